@@ -53,7 +53,9 @@ class HostPort:
         return cls(match["ipv6"] or match["host"].lower(), int(match["port"]))
 
     def __str__(self) -> str:
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        if ":" in self.host:
+            return f"[{self.host}]:{self.port}"
+        return f"{self.host}:{self.port}"
 
     @property
     def ip(self) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
@@ -80,7 +82,8 @@ class HostPort:
         """Raise `ConfigurationError` unless this can be the first of `port_count` ports that are bound or dialed."""
         if is_dialed and (self.is_wildcard or (self.ip and self.ip.is_multicast)):
             raise ConfigurationError(f"{self.host} cannot be dialed; use a name or an address that reaches the host")
-        lowest, highest = int(is_dialed), MAX_PORT + 1 - port_count
+        lowest = int(is_dialed)
+        highest = MAX_PORT + 1 - port_count
         if not lowest <= self.port <= highest:
             raise ConfigurationError(f"the port must be in {lowest}..{highest}, got {self.port}")
 
@@ -124,7 +127,8 @@ def is_peer_id(text: object) -> bool:
 
 def encode_base58(data: bytes) -> str:
     """Return `data` in the Bitcoin base58 alphabet."""
-    number, digits = int.from_bytes(data, "big"), ""
+    number = int.from_bytes(data, "big")
+    digits = ""
     while number:
         number, digit = divmod(number, 58)
         digits = _ALPHABET[digit] + digits

@@ -79,7 +79,8 @@ class Dialer:
             self._retry = trio.Event()
             if await self._connect():
                 self._retry = trio.Event()  # Discard retry requests that were made while the connection was still up.
-                self._failures, self.error = 0, None
+                self._failures = 0
+                self.error = None
                 self._reported.clear()
             else:
                 self._failures += 1

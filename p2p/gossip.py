@@ -112,7 +112,12 @@ class GossipService:
         """The ids of the messages that the handler is validating, so that it does not also get their copies."""
         self._router = HardenedRouter()
         self._gossipsub = Gossipsub(
-            host.libp2p, tuple(self._topics), self._on_packet, self._router, host.close_peer, counters
+            host=host.libp2p,
+            topic_ids=tuple(self._topics),
+            on_packet=self._on_packet,
+            router=self._router,
+            close_peer=host.close_peer,
+            counters=counters,
         )
         self.set_peers(config.peers)
 

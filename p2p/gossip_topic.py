@@ -24,7 +24,9 @@ from p2p.rate_limit import RateLimiter
 
 def is_subscribed(config: NetworkConfig, topic: TopicName) -> bool:
     """Return whether a node with this configuration subscribes to the topic and publishes on it."""
-    return config.is_gossip_enabled if topic == "items" else config.is_verdict_gossip_enabled
+    if topic == "items":
+        return config.is_gossip_enabled
+    return config.is_verdict_gossip_enabled
 
 
 def make_topics(config: NetworkConfig, counters: Counter[str]) -> dict[TopicName, Topic]:

@@ -98,7 +98,8 @@ class Host:
         self, peer: RemoteHost, serve: ConnectionHandler, on_failure: Callable[[str], None] = lambda reason: None
     ) -> bool:
         """Connect to `peer`, serve the connection until it ends, and return whether it became usable."""
-        connection, reason = None, "timed out"
+        connection = None
+        reason = "timed out"
         with trio.move_on_after(DIAL_SECONDS):
             try:
                 stream = await trio.open_tcp_stream(*parse_address(peer.address))
@@ -121,7 +122,14 @@ class Host:
 
     def get_connection(self, peer_id: str) -> Connection | None:
         """Return an open connection with a peer, whichever side dialed it."""
-        return next((each for each in self.connections if each.peer_id == peer_id and not each.is_closed), None)
+        return next(
+            (
+                connection
+                for connection in self.connections
+                if connection.peer_id == peer_id and not connection.is_closed
+            ),
+            None,
+        )
 
     def close_peer(self, peer_id: str) -> None:
         """Abort every connection of one peer."""

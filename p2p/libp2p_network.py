@@ -68,17 +68,18 @@ class Libp2pNetwork:
         self._topics: dict[TopicName, Topic] = make_topics(config, self._counters)
         if self._topics:
             self._gossip = GossipService(
-                config,
-                self._hosts["open"],
-                tuple(self._topics.values()),
-                self._untrusted,
-                self._is_banned,
-                self.report_misbehaviour,
-                self._counters,
+                config=config,
+                host=self._hosts["open"],
+                topics=tuple(self._topics.values()),
+                connections=self._untrusted,
+                is_banned=self._is_banned,
+                report_misbehaviour=self.report_misbehaviour,
+                counters=self._counters,
             )
 
     def set_peers(self, peers: tuple[RemotePeer, ...]) -> None:
-        previous, self._links = self._links, {}
+        previous = self._links
+        self._links = {}
         self._admission.set_peers(peers)
         if self._gossip is not None:
             self._gossip.set_peers(peers)
@@ -104,21 +105,25 @@ class Libp2pNetwork:
         self, links: dict[StreamName, _Link], remote: RemotePeer, streams: tuple[StreamName, ...]
     ) -> dict[StreamName, _Link]:
         """Remove and return the links of `streams` if they all lead to the hosts of `remote`."""
-        if all(each in links and links[each].dialer.remote.peer_id == remote.peer_ids[each] for each in streams):
+        if all(
+            stream in links and links[stream].dialer.remote.peer_id == remote.peer_ids[stream] for stream in streams
+        ):
             return {stream: links.pop(stream) for stream in streams}
         return {}
 
     def _add_links(self, remote: RemotePeer, streams: tuple[StreamName, ...]) -> dict[StreamName, _Link]:
-        config, peer, links = self._config, Peer(remote.name, streams), {}
+        config = self._config
+        peer = Peer(remote.name, streams)
+        links = {}
         self._nursery.start_soon(peer.run, self._handler)
         for stream in streams:
             dialer = Dialer(
-                self._hosts[stream],
-                remote.hosts[stream],
-                partial(self._serve, stream),
-                self._is_banned,
-                (config.min_backoff_seconds, config.max_backoff_seconds),
-                lambda address, reason: config.log_warning(
+                host=self._hosts[stream],
+                remote=remote.hosts[stream],
+                serve=partial(self._serve, stream),
+                is_banned=self._is_banned,
+                delay_seconds=(config.min_backoff_seconds, config.max_backoff_seconds),
+                on_unreachable=lambda address, reason: config.log_warning(
                     "peer_unreachable", peer=peer.name, address=address, reason=reason
                 ),
             )

@@ -62,7 +62,8 @@ class Peer:
         self._disconnect(tuple(self._sessions.values()), handler)
 
     def _disconnect(self, sessions: tuple[Session, ...], handler: EventHandler) -> None:
-        was_up, self._active = self.is_up, {}
+        was_up = self.is_up
+        self._active = {}
         for session in sessions:
             session.abort()
         if was_up:

@@ -68,7 +68,9 @@ def describe_socket_error(error: OSError) -> str:
     if isinstance(error, socket.gaierror):
         return f"the host name does not resolve ({error.strerror})"
     cause = error.__cause__.exceptions[0] if isinstance(error.__cause__, ExceptionGroup) else error
-    return os.strerror(cause.errno) if isinstance(cause, OSError) and cause.errno else str(cause)
+    if isinstance(cause, OSError) and cause.errno:
+        return os.strerror(cause.errno)
+    return str(cause)
 
 
 def describe_owner(port: int) -> str:

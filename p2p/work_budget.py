@@ -39,7 +39,8 @@ class WorkBudget:
         self._total = total
         self._per_address = per_address
         self._per_peer = per_peer
-        total, per_address = HARD_LIMIT_FACTOR * total, HARD_LIMIT_FACTOR * per_address
+        total = HARD_LIMIT_FACTOR * total
+        per_address = HARD_LIMIT_FACTOR * per_address
         self._hard_limit = TokenBucket(total, 2 * total * BURST_SECONDS)
         self._address_limits = RateLimiter(per_address, per_address * BURST_SECONDS, MAX_BUSY_PEERS)
         self._busy_until: dict[tuple[str, str], float] = {}
@@ -76,7 +77,9 @@ class Quota:
     peer_id: str = ""
 
     def get_delay(self) -> float:
-        return 0 if self.budget is None else self.budget.get_delay(self.address, self.peer_id, trio.current_time())
+        if self.budget is None:
+            return 0
+        return self.budget.get_delay(self.address, self.peer_id, trio.current_time())
 
     def charge(self, cost: float) -> None:
         if self.budget is not None:
@@ -92,7 +95,8 @@ class Quota:
 @types.coroutine
 def measure_cpu(coroutine: Coroutine[Any, Any, _T]) -> Generator[Any, Any, tuple[_T, float]]:
     """Await a trio coroutine, and return its result and its CPU seconds, excluding those of other tasks."""
-    seconds, resumed_with = 0.0, None
+    seconds = 0.0
+    resumed_with = None
     while True:
         started = time.thread_time()
         try:

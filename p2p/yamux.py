@@ -23,7 +23,10 @@ from p2p.work_budget import Quota
 HEADER: Final = struct.Struct("!BBHII")
 """Version, type, flags, stream id, and a value: the body length, the window increment or the id of a ping."""
 DATA, WINDOW_UPDATE, PING, GO_AWAY = range(4)
-SYN, ACK, FIN, RST = 1, 2, 4, 8
+SYN = 1
+ACK = 2
+FIN = 4
+RST = 8
 
 INITIAL_WINDOW_BYTES: Final = 256 << 10
 WINDOW_UPDATE_BYTES: Final = INITIAL_WINDOW_BYTES // 2
@@ -220,7 +223,8 @@ class Muxer:
     def flush(self) -> None:
         """Write the control frames, and queued data until the windows or the socket are full. Streams take turns."""
         while not self.close_reason:
-            parts, self._control = self._control, []
+            parts = self._control
+            self._control = []
             for stream in self._streams.values():
                 if stream.queued_bytes and stream._send_window and not self._socket.is_blocked:
                     parts += stream._pop_frame()
@@ -311,7 +315,8 @@ class Muxer:
                     break
                 self._on_header(*HEADER.unpack_from(data))
                 data = data[HEADER.size :]
-            body, data = data[: self._frame_missing], data[self._frame_missing :]
+            body = data[: self._frame_missing]
+            data = data[self._frame_missing :]
             self._frame_missing -= len(body)
             stream = self._frame_stream
             if stream is not None and not stream.ended.is_set():
@@ -323,7 +328,9 @@ class Muxer:
 
     def _on_header(self, version: int, kind: int, flags: int, stream_id: int, value: int) -> None:
         self._work += 1
-        self._frame_stream, self._frame_flags, self._frame_missing = None, flags, value if kind == DATA else 0
+        self._frame_stream = None
+        self._frame_flags = flags
+        self._frame_missing = value if kind == DATA else 0
         if version != 0 or kind > GO_AWAY:
             raise ProtocolViolation(f"frame: unknown version {version} or type {kind}")
         if kind == GO_AWAY:

@@ -109,9 +109,11 @@ class Libp2pHost:
 
     async def _handshake(self, stream: trio.SocketStream, dialed_peer_id: str | None) -> tuple[ID, Muxer]:
         expected = None if dialed_peer_id is None else ID.from_string(dialed_peer_id)
-        tcp, is_initiator = _HandshakeStream(stream), expected is not None
+        tcp = _HandshakeStream(stream)
+        is_initiator = expected is not None
         secure = await self._swarm.upgrader.upgrade_security(RawConnection(tcp, is_initiator), is_initiator, expected)
-        communicator, yamux = MultiselectCommunicator(secure), TProtocol(YAMUX_ID)
+        communicator = MultiselectCommunicator(secure)
+        yamux = TProtocol(YAMUX_ID)
         if is_initiator:
             await MultiselectClient().select_one_of([yamux], communicator)
         else:

@@ -63,7 +63,9 @@ class ClaimInfo(Struct, frozen=True):
 
     def to_proof(self) -> ClaimProof:
         claim = Claim(ClaimKind[self.kind.upper()], self.id, self.payee, int(self.amount))
-        return ClaimProof(claim, tuple(Sibling(each.digest, int(each.total), each.is_left) for each in self.path))
+        return ClaimProof(
+            claim, tuple(Sibling(sibling.digest, int(sibling.total), sibling.is_left) for sibling in self.path)
+        )
 
 
 class ClaimsResponse(Struct, frozen=True):

@@ -17,7 +17,9 @@ from typing import Any
 def get_runtime_directory() -> Path:
     """Return the current user's directory for discovery files and locks."""
     runtime = os.environ.get("XDG_RUNTIME_DIR")
-    return Path(runtime) / "sequencer" if runtime else Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
+    if runtime:
+        return Path(runtime) / "sequencer"
+    return Path(tempfile.gettempdir()) / f"sequencer-{os.getuid()}"
 
 
 def make_discovery_path() -> Path:

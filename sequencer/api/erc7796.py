@@ -114,7 +114,9 @@ def read_evm_options(value: object, chain_id: int, path: str) -> tuple[EvmCondit
             raise DecodeError(account_path, "must map slots to values; storage roots are not supported")
         check_condition_count(len(conditions) + len(state), path, MAX_CONDITIONS)
         conditions += [_read_evm_field(chain_id, address, *field, account_path) for field in state.items()]
-    return tuple(sorted(conditions, key=lambda each: (each.kind, each.address, each.slot, each.value)))
+    return tuple(
+        sorted(conditions, key=lambda condition: (condition.kind, condition.address, condition.slot, condition.value))
+    )
 
 
 def _read_evm_field(chain_id: int, address: bytes, name: str, value: object, account_path: str) -> EvmCondition:

@@ -286,11 +286,9 @@ def explain_abort(reason: str) -> str:
         return f"{rollup} refused {describe_failure(failure)}."
     if code in ("WRONG_RECIPIENTS", "BAD_CIPHERTEXT", "BAD_PLAINTEXT"):
         return explain_decryption_abort(reason)
-    return (
-        ABORT_SENTENCES[code].format(detail)
-        if code in ABORT_SENTENCES
-        else f"The bundle failed: {describe_code(reason)}."
-    )
+    if code in ABORT_SENTENCES:
+        return ABORT_SENTENCES[code].format(detail)
+    return f"The bundle failed: {describe_code(reason)}."
 
 
 def describe_rejection(reason: str, path: str, detail: str) -> str:
@@ -301,7 +299,8 @@ def describe_rejection(reason: str, path: str, detail: str) -> str:
 
 def explain_error(message: str, data: Mapping[str, object]) -> str:
     """Return the message of a JSON-RPC error with the code of a rejection or a failed preflight in words."""
-    reason, path = str(data.get("reason")), str(data.get("path"))
+    reason = str(data.get("reason"))
+    path = str(data.get("path"))
     if message.startswith(prefix := f"{reason} at {path}"):
         return f"the transaction was rejected: {describe_rejection(reason, path, '')}{message.removeprefix(prefix)}"
     if message == f"{data.get('detail')}: {reason}":

@@ -71,7 +71,9 @@ def _read_block_id(value: object, path: str) -> int | str | bytes:
         if value.get("blockHash") is not None:
             return read_data(value["blockHash"], path, 32, 32)
         return _read_block_number(value["blockNumber"], path)
-    return read_data(value, path) if type(value) is str and len(value) == 66 else _read_block_number(value, path)
+    if type(value) is str and len(value) == 66:
+        return read_data(value, path)
+    return _read_block_number(value, path)
 
 
 def _read_alternatives(value: object, path: str, size: int) -> frozenset[bytes]:
@@ -79,7 +81,7 @@ def _read_alternatives(value: object, path: str, size: int) -> frozenset[bytes]:
     values = value if isinstance(value, list) else [value]
     if len(values) > MAX_ALTERNATIVES:
         raise DecodeError(path, f"must have at most {MAX_ALTERNATIVES} entries")
-    return frozenset(() if None in values else [read_data(each, path, size, size) for each in values])
+    return frozenset(() if None in values else [read_data(value, path, size, size) for value in values])
 
 
 if TYPE_CHECKING:

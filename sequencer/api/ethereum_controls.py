@@ -39,7 +39,8 @@ def _read_mine_options(value: object, path: str) -> tuple[int | None, int]:
     """Parse a timestamp, or an object with an optional timestamp and number of blocks."""
     if not isinstance(value, dict):
         return _read_seconds(value, path), 1
-    timestamp, blocks = value.get("timestamp"), value.get("blocks")
+    timestamp = value.get("timestamp")
+    blocks = value.get("blocks")
     count = 1 if blocks is None else read_quantity(blocks, f"{path}.blocks")
     return None if timestamp is None else _read_seconds(timestamp, f"{path}.timestamp"), count
 

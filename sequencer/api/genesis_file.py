@@ -25,7 +25,9 @@ def read_genesis(path: Path, *, as_predecessor: bool = False) -> Genesis:
     with path.open("rb") as file:
         data = file.read(MAX_GENESIS_BYTES + 1)  # The decoder rejects the extra byte.
     try:
-        return Genesis.from_predecessor_bytes(data) if as_predecessor else Genesis.from_bytes(data)
+        if as_predecessor:
+            return Genesis.from_predecessor_bytes(data)
+        return Genesis.from_bytes(data)
     except ProtocolVersionError as error:
         remedy = "or the current genesis.bin if the network has been upgraded"
         raise GenesisFileError(f"{path}: {error.reason}, {remedy}", check="genesis.format") from None

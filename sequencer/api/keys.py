@@ -68,11 +68,10 @@ def _encode(seed: bytes, key_type: KeyType, passphrase: bytes | None) -> bytes:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    key = (
-        Ed25519PrivateKey.from_private_bytes(seed)
-        if key_type == "Ed25519"
-        else derive_private_key(int.from_bytes(seed), SECP256K1())
-    )
+    if key_type == "Ed25519":
+        key = Ed25519PrivateKey.from_private_bytes(seed)
+    else:
+        key = derive_private_key(int.from_bytes(seed), SECP256K1())
     if passphrase is None:
         return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     return _encrypt(key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()), passphrase)
@@ -140,7 +139,8 @@ def read_hex_key(path: Path) -> bytes:
 def _read_secret(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
-            mode, data = os.fstat(file.fileno()).st_mode, file.read(_MAX_FILE_BYTES)
+            mode = os.fstat(file.fileno()).st_mode
+            data = file.read(_MAX_FILE_BYTES)
     except OSError as error:
         raise KeyFileError(path, f"cannot read the file: {error.strerror}", "unreadable") from None
     if stat.S_ISREG(mode) and mode & (stat.S_IRWXG | stat.S_IRWXO):

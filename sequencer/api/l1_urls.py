@@ -38,7 +38,10 @@ def resolve_urls(text: str, directory: Path = Path()) -> list[str]:
     """Return the URLs, or raise `LocalError`. A relative file is looked up in `directory`."""
     urls = []
     for entry in split_urls(text):
-        found = [entry] if _is_url(entry) else _read_reference(entry, directory).replace(",", " ").split()
+        if _is_url(entry):
+            found = [entry]
+        else:
+            found = _read_reference(entry, directory).replace(",", " ").split()
         if not found or not all(map(_is_url, found)):
             raise LocalError(f"{entry} must hold http(s) URLs, separated by commas or white space")
         urls += found
@@ -48,7 +51,7 @@ def resolve_urls(text: str, directory: Path = Path()) -> list[str]:
 def make_absolute(text: str) -> str:
     """Return the list with absolute paths, so that it means the same in any directory. Raises like `split_urls`."""
     entries = split_urls(text)
-    return ",".join(f"file:{Path(each[5:]).absolute()}" if each.startswith("file:") else each for each in entries)
+    return ",".join(f"file:{Path(entry[5:]).absolute()}" if entry.startswith("file:") else entry for entry in entries)
 
 
 def redact_urls(text: str) -> str:
@@ -58,7 +61,8 @@ def redact_urls(text: str) -> str:
 
 def remove_secrets(text: str, url: str) -> str:
     """Like `redact_urls`, but also remove the secret parts of `url` where a server has quoted them on their own."""
-    parts, text = urlsplit(url), redact_urls(text)
+    parts = urlsplit(url)
+    text = redact_urls(text)
     for secret in re.split(r"[/&=]", f"{parts.username or ''}/{parts.password or ''}/{parts.path}/{parts.query}"):
         if len(secret) >= MIN_SECRET_LENGTH:
             text = text.replace(secret, "...").replace(unquote(secret), "...")

@@ -47,7 +47,7 @@ def render_document() -> str:
 
 
 def _describe_method(builder: SchemaBuilder, constant: str, method: methods.Method[Any, Any]) -> dict[str, Any]:
-    variants = [builder.describe(each, is_result=False) for each in get_args(method.params) or [method.params]]
+    variants = [builder.describe(arg, is_result=False) for arg in get_args(method.params) or [method.params]]
     description: dict[str, Any] = {
         "name": method.name,
         "description": get_docstring(methods.__name__, constant),
@@ -77,7 +77,9 @@ def _list_params(variants: list[Schema]) -> list[dict[str, Any]]:
 
 def _describe_error(builder: SchemaBuilder, code: ErrorCode) -> dict[str, Any]:
     error = {"code": code.value, "message": get_docstring(ErrorCode.__module__, f"ErrorCode.{code.name}")}
-    return error | {"data": builder.describe(ERROR_DATA[code], is_result=True)} if code in ERROR_DATA else error
+    if code in ERROR_DATA:
+        return error | {"data": builder.describe(ERROR_DATA[code], is_result=True)}
+    return error
 
 
 if __name__ == "__main__":

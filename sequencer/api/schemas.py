@@ -65,13 +65,20 @@ def _describe_scalar(scalar: Any) -> Schema:
     """Return the schema of `Amount` or of a type from `make_scalar`."""
     if scalar is encoding.Amount:
         return _make_string("(0|[1-9][0-9]{0,19})", "An unsigned 64-bit integer as a decimal string.")
-    read, bounds = scalar.read.func, scalar.read.keywords
+    read = scalar.read.func
+    bounds = scalar.read.keywords
     if read in (encoding.read_hex, ethereum.read_data, ethereum.read_address):
         if read is ethereum.read_address:
             bounds = dict.fromkeys(("min_bytes", "max_bytes"), 20)
         digit, case = ("[0-9a-f]", "lower-case ") if read is encoding.read_hex else ("[0-9a-fA-F]", "")
-        low, high = bounds.get("min_bytes", 0), bounds.get("max_bytes")
-        size = "Bytes" if high is None else f"{high} bytes" if low == high else f"{low} to {high} bytes"
+        low = bounds.get("min_bytes", 0)
+        high = bounds.get("max_bytes")
+        if high is None:
+            size = "Bytes"
+        elif low == high:
+            size = f"{high} bytes"
+        else:
+            size = f"{low} to {high} bytes"
         lengths = _omit_none(minLength=2 + 2 * low, maxLength=high and 2 + 2 * high)
         return _make_string(f"0x({digit}{{2}})*", f"{size} in {case}hex.") | lengths
     if read is encoding.read_number:
@@ -116,7 +123,7 @@ class SchemaBuilder:
             case types.Metadata():
                 return {"allOf": [self._convert(info.type, is_result), info.extra_json_schema or {}]}
             case types.UnionType():
-                return _make_union([self._convert(each, is_result) for each in info.types])
+                return _make_union([self._convert(member_type, is_result) for member_type in info.types])
             case types.AnyType():
                 return {}
             case types.NoneType():
@@ -134,7 +141,7 @@ class SchemaBuilder:
                 items = self._convert(info.item_type, is_result)
                 return _omit_none(type="array", items=items, minItems=info.min_length, maxItems=info.max_length)
             case types.TupleType():
-                members = [self._convert(each, is_result) for each in info.item_types]
+                members = [self._convert(item_type, is_result) for item_type in info.item_types]
                 return {"type": "array", "items": members, "minItems": len(members), "maxItems": len(members)}
             case types.DictType():
                 return {"type": "object", "additionalProperties": self._convert(info.value_type, is_result)}
@@ -158,10 +165,8 @@ class SchemaBuilder:
         required = []
         is_strict = sends_defaults = False
         if isinstance(info, types.StructType):
-            is_strict, sends_defaults = (
-                info.forbid_unknown_fields,
-                is_result and not cls.__struct_config__.omit_defaults,
-            )
+            is_strict = info.forbid_unknown_fields
+            sends_defaults = is_result and not cls.__struct_config__.omit_defaults
             if info.tag_field is not None:
                 properties[info.tag_field] = {"type": "string", "enum": [info.tag]}
                 required.append(info.tag_field)
@@ -193,13 +198,17 @@ def _get_field_docstring(cls: type, field: str) -> str | None:
 @cache
 def _read_bases(module: str) -> dict[str, list[str]]:
     body = ast.parse(inspect.getsource(sys.modules[module])).body
-    return {each.name: list(map(ast.unparse, each.bases)) for each in body if isinstance(each, ast.ClassDef)}
+    return {
+        statement.name: list(map(ast.unparse, statement.bases))
+        for statement in body
+        if isinstance(statement, ast.ClassDef)
+    }
 
 
 def _describe_enum(cls: Any) -> Schema:
-    notes = [f"`{each.value}`: {text}" for each in cls if (text := _get_field_docstring(cls, each.name))]
+    notes = [f"`{member.value}`: {text}" for member in cls if (text := _get_field_docstring(cls, member.name))]
     description = "\n\n".join([get_docstring(cls.__module__, cls.__name__), *notes])
-    return {"description": description, "enum": [each.value for each in cls]}
+    return {"description": description, "enum": [member.value for member in cls]}
 
 
 def _make_union(members: list[Schema]) -> Schema:

@@ -178,7 +178,9 @@ class RawTransaction(StrictStruct, frozen=True):
 def get_rollup_name(genesis: Genesis, rollup: RollupId) -> str:
     """Return a namespace's name in the API, or `#<id>` if the genesis has no such rollup."""
     try:
-        return SYSTEM_NAME if rollup == SYSTEM_NAMESPACE else genesis.get_rollup(rollup).name
+        if rollup == SYSTEM_NAMESPACE:
+            return SYSTEM_NAME
+        return genesis.get_rollup(rollup).name
     except LocalError:
         return f"#{rollup}"
 
@@ -186,7 +188,9 @@ def get_rollup_name(genesis: Genesis, rollup: RollupId) -> str:
 def read_rollup(name: str, genesis: Genesis, path: str = "$.rollup", *, allow_system: bool = False) -> RollupId:
     """Return the id of the named rollup."""
     try:
-        return SYSTEM_NAMESPACE if allow_system and name == SYSTEM_NAME else genesis.get_rollup_by_name(name).id
+        if allow_system and name == SYSTEM_NAME:
+            return SYSTEM_NAMESPACE
+        return genesis.get_rollup_by_name(name).id
     except LocalError:
         names = ", ".join(rollup.name for rollup in genesis.rollups)
         raise DecodeError(path, f"must name a rollup of this network ({names})") from None
@@ -220,17 +224,17 @@ def read_bundle(value: object, genesis: Genesis) -> Bundle:
 
 def _to_bundle(transaction: TransactionObject, genesis: Genesis) -> Bundle:
     return Bundle(
-        transaction.network_id,
-        transaction.payer,
-        transaction.nonce_key,
-        transaction.sequence,
-        transaction.valid_from,
-        transaction.valid_until,
-        transaction.decide_within,
-        transaction.deps,
-        tuple(_to_leg(leg, genesis, f"$.legs[{index}]") for index, leg in enumerate(transaction.legs)),
-        transaction.no_wait,
-        transaction.max_price,
+        network_id=transaction.network_id,
+        payer=transaction.payer,
+        nonce_key=transaction.nonce_key,
+        sequence=transaction.sequence,
+        valid_from=transaction.valid_from,
+        valid_until=transaction.valid_until,
+        decide_within=transaction.decide_within,
+        deps=transaction.deps,
+        legs=tuple(_to_leg(leg, genesis, f"$.legs[{index}]") for index, leg in enumerate(transaction.legs)),
+        no_wait=transaction.no_wait,
+        max_price=transaction.max_price,
     )
 
 
@@ -264,7 +268,9 @@ def _to_condition(condition: ConditionObject, path: str) -> Condition:
 def _to_state_value(value: str, path: str) -> StateValue:
     if value == "0":
         raise DecodeError(path, "must not be 0; use null for an absent key")
-    return read_hex(value, path, MAX_VALUE_BYTES, 1) if value.startswith("0x") else read_amount(value, path)
+    if value.startswith("0x"):
+        return read_hex(value, path, MAX_VALUE_BYTES, 1)
+    return read_amount(value, path)
 
 
 def _to_operation(operation: OperationObject, path: str) -> Operation:
@@ -277,7 +283,9 @@ def _to_argument(argument: str | ArgumentObject, path: str) -> Argument:
         case str() if argument.startswith("0x"):
             return read_hex(argument, path, MAX_VALUE_BYTES)
         case str():
-            return read_amount(argument, path) if _starts_with_digit(argument) else read_text(argument, path)
+            if _starts_with_digit(argument):
+                return read_amount(argument, path)
+            return read_text(argument, path)
         case ArgumentObject(text=str(text), leg=UnsetType(), output=UnsetType()):
             return text
         case ArgumentObject(text=UnsetType(), leg=int(leg), output=str(output)):
@@ -298,18 +306,18 @@ def _to_access_set(entries: list[AccessObject], path: str) -> AccessSet:
 def make_transaction_object(bundle: Bundle, genesis: Genesis, signatures: tuple[bytes, ...] = ()) -> TransactionObject:
     """Return the object form of a bundle."""
     return TransactionObject(
-        bundle.network_id,
-        bundle.payer,
-        bundle.nonce_key,
-        bundle.sequence,
-        bundle.valid_from,
-        bundle.valid_until,
-        bundle.decide_within,
-        bundle.deps,
-        [_from_leg(leg, genesis) for leg in bundle.legs],
-        signatures,
-        bundle.no_wait,
-        bundle.max_price,
+        network_id=bundle.network_id,
+        payer=bundle.payer,
+        nonce_key=bundle.nonce_key,
+        sequence=bundle.sequence,
+        valid_from=bundle.valid_from,
+        valid_until=bundle.valid_until,
+        decide_within=bundle.decide_within,
+        deps=bundle.deps,
+        legs=[_from_leg(leg, genesis) for leg in bundle.legs],
+        signatures=signatures,
+        no_wait=bundle.no_wait,
+        max_price=bundle.max_price,
     )
 
 
@@ -350,4 +358,6 @@ def _from_argument(argument: Argument) -> str | ArgumentObject:
         case bytes():
             return to_hex(argument)
         case str():
-            return ArgumentObject(text=argument) if _starts_with_digit(argument) else argument
+            if _starts_with_digit(argument):
+                return ArgumentObject(text=argument)
+            return argument

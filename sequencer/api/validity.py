@@ -60,13 +60,16 @@ class BacklogResponse(Struct, frozen=True):
 
     @classmethod
     def from_backlog(cls, backlog: Backlog) -> BacklogResponse:
-        record, state = backlog.record, backlog.record.proven
+        record = backlog.record
+        state = backlog.record.proven
         return cls(
             *(record.domain, record.genesis_digest, state.root, state.size, state.step_chain, state.void_chain),
             *(record.proven_steps, record.steps, record.step_chain, backlog.first_segment, backlog.end_segment),
             tuple(
-                PaymentInfo(each.payer.to_bytes(KEY_BYTES), each.recipient.to_bytes(KEY_BYTES), Amount(each.amount))
-                for each in backlog.payments
+                PaymentInfo(
+                    payment.payer.to_bytes(KEY_BYTES), payment.recipient.to_bytes(KEY_BYTES), Amount(payment.amount)
+                )
+                for payment in backlog.payments
             ),
         )
 
@@ -74,11 +77,16 @@ class BacklogResponse(Struct, frozen=True):
         """Reverse `from_backlog`, or raise `ValueError` if a payment is out of range."""
         state = ProvenState(self.root, self.size, self.step_chain, self.void_chain)
         record = ValidityRecord(
-            self.domain, self.genesis_digest, state, self.proven_steps, self.latest_step_chain, self.steps
+            domain=self.domain,
+            genesis_digest=self.genesis_digest,
+            proven=state,
+            proven_steps=self.proven_steps,
+            step_chain=self.latest_step_chain,
+            steps=self.steps,
         )
         payments = (
-            Payment(number, int.from_bytes(each.payer), int.from_bytes(each.recipient), each.amount)
-            for number, each in enumerate(self.payments, self.proven_steps)
+            Payment(number, int.from_bytes(payment.payer), int.from_bytes(payment.recipient), payment.amount)
+            for number, payment in enumerate(self.payments, self.proven_steps)
         )
         return Backlog(record, self.first_segment, self.end_segment, tuple(payments))
 

@@ -64,7 +64,8 @@ class WebSocket:
         Raises:
             DecodeError: The message is too large, or is text although that is not allowed.
         """
-        message, fragments = bytearray(), 0
+        message = bytearray()
+        fragments = 0
         while True:
             match event := await self.receive_event():
                 case events.TextMessage() if not is_text_allowed:

@@ -144,7 +144,9 @@ def run_guarded(command: Callable[[], None], *, as_json: bool) -> int:
         if as_json:
             identity = {"id": "0x" + cause.bundle_id.hex()} if hasattr(cause, "bundle_id") else {}
             print_json({"error": get_reason(cause), "message": message, **identity})
-        return ExitCode.CHECK_FAILED if isinstance(cause, VerificationError | InvariantViolation) else ExitCode.ERROR
+        if isinstance(cause, VerificationError | InvariantViolation):
+            return ExitCode.CHECK_FAILED
+        return ExitCode.ERROR
     return ExitCode.OK
 
 
@@ -178,7 +180,9 @@ def _explain_error(error: BaseException) -> str:
     from sequencer.api.errors import explain_error
     from sequencer.sdk.errors import ResponseError
 
-    return explain_error(error.message, error.data) if isinstance(error, ResponseError) else _format_error(error)
+    if isinstance(error, ResponseError):
+        return explain_error(error.message, error.data)
+    return _format_error(error)
 
 
 def reject_options(explanation: str, **options: object) -> None:

@@ -94,7 +94,9 @@ def add_saved_directory(genesis: Genesis) -> Genesis:
 
     path = get_state_directory(genesis).with_name(DIRECTORY_FILE)
     data = path.read_bytes() if path.is_file() else b""
-    return amend_genesis(genesis, decode_directory(data)) if data else genesis
+    if data:
+        return amend_genesis(genesis, decode_directory(data))
+    return genesis
 
 
 def open_archive(directory: Path) -> EpochChangeStore:
@@ -162,7 +164,7 @@ def _update(
     if is_seeded(genesis) and (newest := archive.get(archive.end - 1)) is not None:
         # Every devnet with the same seed has this genesis hash, but its own history.
         page = call_node(url, "seq_getEpochChanges", {"from": newest.epoch, "limit": 1})
-        if [each["digest"] for each in page] != ["0x" + newest.commitment.digest.hex()]:
+        if [change["digest"] for change in page] != ["0x" + newest.commitment.digest.hex()]:
             shutil.rmtree(directory)
             archive = open_archive(directory)
     client = LightClient(genesis, verify_ed25519, None if trust is None else TrustedEpoch.parse(trust), archive)

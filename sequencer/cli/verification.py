@@ -88,7 +88,10 @@ def _list_expected_facts(request: Mapping[str, Any], genesis: Genesis) -> dict[s
         facts |= {name: request[name] for name in ("address", "asset", "epoch") if name in request}
     elif "address" in request:
         payer = read_hex(request["address"], "--address", 32, 32)
-        key = make_sequence_key(payer, request["nonce_key"]) if kind == "sequence" else make_fee_balance_key(payer)
+        if kind == "sequence":
+            key = make_sequence_key(payer, request["nonce_key"])
+        else:
+            key = make_fee_balance_key(payer)
         facts |= {"proves": "state", "rollup": "system", "key": key}
     return facts
 
@@ -158,7 +161,9 @@ def verify_path(path: Path, verifier: OfflineVerifier, absent: Digest | None) ->
 
 def split_entries(data: bytes) -> dict[str, bytes]:
     """Return the encoded objects in a binary file or in JSON evidence by index suffix, or raise `DecodeError`."""
-    return _read_json_evidence(data) if data.lstrip()[:1] in (b"[", b"{") else {"": data}
+    if data.lstrip()[:1] in (b"[", b"{"):
+        return _read_json_evidence(data)
+    return {"": data}
 
 
 def _read_json_evidence(data: bytes) -> dict[str, bytes]:
@@ -240,15 +245,15 @@ def _describe_legs(proof: VerifiedReceipt | VerifiedInclusion, genesis: Genesis)
 def _describe_effects(proof: VerifiedEffects, genesis: Genesis) -> dict[str, object]:
     return {
         "height": proof.height,
-        "transactions": ["0x" + each.transaction_hash.hex() for each in proof.effects],
+        "transactions": ["0x" + effect.transaction_hash.hex() for effect in proof.effects],
         "effects": [
             {
-                "rollup": _rollup_name(each.rollup, genesis),
-                "block": each.block_number,
-                "status": int(each.is_success),
-                "logs": [to_json(log._asdict()) for log in each.logs],
+                "rollup": _rollup_name(effect.rollup, genesis),
+                "block": effect.block_number,
+                "status": int(effect.is_success),
+                "logs": [to_json(log._asdict()) for log in effect.logs],
             }
-            for each in proof.effects
+            for effect in proof.effects
         ],
     }
 
@@ -332,7 +337,7 @@ def _describe_evidence(proof: EvidenceSummary) -> dict[str, object]:
 
 def _rollup_name(namespace: RollupId, genesis: Genesis) -> str:
     """A rollup that registered after the last `proof sync` has only its id."""
-    return {0: "system", **{each.id: each.name for each in genesis.rollups}}.get(namespace, f"#{namespace}")
+    return {0: "system", **{rollup.id: rollup.name for rollup in genesis.rollups}}.get(namespace, f"#{namespace}")
 
 
 def _rollup_names(namespaces: Sequence[RollupId], genesis: Genesis) -> list[str]:

@@ -134,7 +134,8 @@ class HealthMonitor(Collector):
         """Record the heights periodically, and log each change in the set of problems."""
         while True:
             await trio.sleep(CHECK_INTERVAL_SECONDS)
-            (statistics, stored), now = self._observe(), trio.current_time()
+            statistics, stored = self._observe()
+            now = trio.current_time()
             self._samples.append(_Sample(now, statistics.finalized_height, stored, statistics.signed_height))
             while self._samples[1].time <= now - self._window:
                 self._samples.popleft()
@@ -151,7 +152,8 @@ class HealthMonitor(Collector):
     def _log_clock_skew(self, skew_ms: int | None) -> None:
         if skew_ms is None:
             return
-        was_skewed, self._is_clock_skewed = self._is_clock_skewed, abs(skew_ms) > CLOCK_SKEW_WARNING_MS
+        was_skewed = self._is_clock_skewed
+        self._is_clock_skewed = abs(skew_ms) > CLOCK_SKEW_WARNING_MS
         if self._is_clock_skewed and not was_skewed:
             self._log.warning("clock_skew", skew_ms=skew_ms, remedy="check NTP on this host and on the validators")
 
@@ -170,13 +172,17 @@ class HealthMonitor(Collector):
         """Return a description of each current problem by its code. The result is empty if the node is healthy."""
         statistics, stored = self._observe()
         found = (*_check_duties(statistics), *self._check_peers(statistics), *self._check_progress(statistics, stored))
-        found += tuple(each for check in self._checks for each in check())
+        found += tuple(problem for check in self._checks for problem in check())
         return {problem.value: description for problem, description in found}
 
     def _check_peers(self, statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]]:
         membership = self._get_membership()
-        committee, members = membership.committee, membership.committee.select_members(statistics.peers)
-        own = [membership.index] if membership.index is not None and statistics.role == "validator" else []
+        committee = membership.committee
+        members = membership.committee.select_members(statistics.peers)
+        if membership.index is not None and statistics.role == "validator":
+            own = [membership.index]
+        else:
+            own = []
         if committee.is_quorum([*own, *members]):
             return
         if not statistics.peers:
@@ -185,7 +191,9 @@ class HealthMonitor(Collector):
             yield (Problem.NO_QUORUM, f"only {len(members) + 1} of {committee.size} validators are reachable")
 
     def _check_progress(self, statistics: ReplicaStatistics, stored: Height) -> Iterator[tuple[Problem, str]]:
-        past, finalized, certified = self._samples[0], statistics.finalized_height, statistics.certified_height
+        past = self._samples[0]
+        finalized = statistics.finalized_height
+        certified = statistics.certified_height
         is_due = trio.current_time() - past.time >= self._window
         if statistics.has_stopped:
             return  # No block is expected at the halt of an upgrade, which reports its own problems.

@@ -95,7 +95,12 @@ def extract_signatures(sender: ValidatorIndex, message: PeerMessage) -> Iterator
     match message:
         case Proposal(header=header):
             yield WireSignature(
-                sender, RecordKind.PROPOSAL, header.epoch, header.view, header.digest, message.signature
+                signer=sender,
+                kind=RecordKind.PROPOSAL,
+                epoch=header.epoch,
+                number=header.view,
+                digest=header.digest,
+                signature=message.signature,
             )
         case Vote():
             yield _read_vote(sender, message)
@@ -116,5 +121,10 @@ def _read_vote(sender: ValidatorIndex, vote: Vote) -> WireSignature:
 def _read_batch(batch: Batch) -> WireSignature:
     header = batch.header
     return WireSignature(
-        header.lane, RecordKind.OWN_BATCH, header.epoch, header.position, header.digest, batch.signature
+        signer=header.lane,
+        kind=RecordKind.OWN_BATCH,
+        epoch=header.epoch,
+        number=header.position,
+        digest=header.digest,
+        signature=batch.signature,
     )

@@ -39,7 +39,8 @@ class NodeCollector(Collector):
     """Event counters to export in addition to those of the replica, the store and the network."""
 
     def collect(self) -> Iterator[Metric]:
-        replica, store = self.replica.get_statistics(), self.store.get_statistics()
+        replica = self.replica.get_statistics()
+        store = self.store.get_statistics()
         network = self.network.get_statistics()
         for name, description, value in (
             ("epoch", "Current epoch.", replica.epoch),
@@ -104,7 +105,7 @@ class NodeCollector(Collector):
         description = "Block time that challenge windows have not counted, because of prices or halts."
         yield GaugeMetricFamily("sequencer_window_clock_delay_seconds", description, clock.delay_ms / 1_000)
         usage = describe_state_usage(self.replica.engine)
-        sizes, quotas = ({name: getattr(each, field) for name, each in usage.items()} for field in ("size", "quota"))
+        sizes, quotas = ({name: getattr(used, field) for name, used in usage.items()} for field in ("size", "quota"))
         yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)
         yield _make_gauge("state_quota_bytes", "Size at which the state stops growing.", "namespace", quotas)
         evm_rollups = [rollup for rollup in self.replica.engine.genesis.rollups if rollup.supports.evm_bundles]

@@ -182,7 +182,8 @@ async def _run_until_upgrade(home: Home, hooks: NodeHooks, on_started: Callable[
         if home.config.validator.record_wire:
             wire_log = stack.enter_context(open_log(home.path / WIRE_LOG_FILE))
             recorder = WireRecorder(wire_log)
-        stops, registry = StopRecord(home.path, log), CollectorRegistry()
+        stops = StopRecord(home.path, log)
+        registry = CollectorRegistry()
         registry.register(stops)
         with stops.record(hooks.describe_stop):
             await trio.to_thread.run_sync(store.open_database)
@@ -213,7 +214,8 @@ async def _run_until_upgrade(home: Home, hooks: NodeHooks, on_started: Callable[
 
 def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
     """Return the RPC settings with as many connections as the limit on open files allows."""
-    rpc, p2p = home.config.rpc, home.config.p2p
+    rpc = home.config.rpc
+    p2p = home.config.p2p
     reserved = count_reserved_descriptors(
         hosts=3 if is_validator else 1,
         validators=2 * len(home.genesis.validators),  # The membership includes validators that join or leave.
@@ -249,7 +251,9 @@ async def _run_services(
     hooks: NodeHooks,
     on_started: Callable[[NodeAddresses], None],
 ) -> None:
-    genesis, config, identity = home.genesis, home.config, find_executor_identity(home)
+    genesis = home.genesis
+    config = home.config
+    identity = find_executor_identity(home)
     followers = FollowerServer(
         network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids), store.predecessor
     )
@@ -288,7 +292,14 @@ async def _run_services(
     )
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
     driver = Driver(
-        core, store, publisher, get_rules, verify_ed25519_batch, registry, network.coalesce, hooks.get_time_ns
+        core=core,
+        store=store,
+        sink=publisher,
+        get_rules=get_rules,
+        verify_batch=verify_ed25519_batch,
+        registry=registry,
+        coalesce=network.coalesce,
+        get_time_ns=hooks.get_time_ns,
     )
     driver.fetch_rollup_state = StateFetcher(config.executor, store.states, log).fetch
     loader = BlockLoader(lambda: replica.engine.missing)
@@ -297,13 +308,18 @@ async def _run_services(
     registry.register(NodeCollector(replica, driver, store, network, followers, counters))
     bridge = BridgeService(home, replica, store, registry, log)
     health = HealthMonitor(
-        genesis,
-        lambda: replica.membership,
-        config.health.max_lag_seconds,
-        lambda: (replica.get_statistics(), publisher.height),
-        log,
-        [bridge.check_health, SeatChecker(home, replica).find_problems, loader.find_problems, upgrades.find_problems],
-        lambda: find_state_warnings(describe_state_usage(replica.engine)),
+        genesis=genesis,
+        get_membership=lambda: replica.membership,
+        max_lag_seconds=config.health.max_lag_seconds,
+        observe=lambda: (replica.get_statistics(), publisher.height),
+        log=log,
+        checks=[
+            bridge.check_health,
+            SeatChecker(home, replica).find_problems,
+            loader.find_problems,
+            upgrades.find_problems,
+        ],
+        get_warnings=lambda: find_state_warnings(describe_state_usage(replica.engine)),
     )
     registry.register(health)
     disk = Disk(Durability(config.storage.durability), hooks.sync_file)
@@ -330,13 +346,13 @@ async def _run_services(
         state_server=None if identity is None else StateServer(genesis.hash, identity, store),
     )
     evm = EvmBackend(
-        replica,
-        publisher,
-        store.reader,
-        store.archive,
-        hooks.get_time_ns,
-        hooks.on_console,
-        upstreams,
+        replica=replica,
+        publisher=publisher,
+        reader=store.reader,
+        archive=store.archive,
+        get_time_ns=hooks.get_time_ns,
+        on_console=hooks.on_console,
+        upstreams=upstreams,
         predecessors=predecessors,
     )
     journal.prefetch = partial(prefetch_items, evm) if upstreams else None

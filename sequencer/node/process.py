@@ -60,15 +60,19 @@ def run_process(
     received: list[str] = []
 
     def describe_stop() -> str:
-        return f"received {received[0]}" if received else "standard input was closed"
+        if received:
+            return f"received {received[0]}"
+        return "standard input was closed"
 
     run = partial(run_node, home, replace(hooks, describe_stop=describe_stop, on_restarted=_release_previous_services))
     try:
         trio.run(_run, run, announce, received, (on_input or (lambda data: None)) if is_stdin_watched else None)
     except* (StoreError, InvariantViolation) as failures:
-        reason, return_code = str(unwrap_exception_group(failures)), 1
+        reason = str(unwrap_exception_group(failures))
+        return_code = 1
     else:
-        reason, return_code = describe_stop(), 0
+        reason = describe_stop()
+        return_code = 0
     print(f"sequencer: {home.config.name} stopped: {reason}", file=sys.stderr, flush=True)
     return return_code
 

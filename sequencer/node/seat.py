@@ -35,17 +35,16 @@ class SeatChecker:
     def _check_committees(self, own_keys: set[bytes]) -> Iterator[tuple[Problem, str]]:
         current = self._replica.committee
         for committee in (current, self._replica.engine.committees.get_committee(current.epoch + 1)):
-            for each in committee.validators:
-                has_hosts = not self._hosts.isdisjoint((each.votes, each.data, each.open))
-                if each.public_key in own_keys or not (has_hosts or each.name == self._name):
+            for validator in committee.validators:
+                has_hosts = not self._hosts.isdisjoint((validator.votes, validator.data, validator.open))
+                if validator.public_key in own_keys or not (has_hosts or validator.name == self._name):
                     continue
-                remedy = (
-                    f"copy its key set, which no other node may use, into a new numbered directory of {KEY_DIRECTORY}/"
-                    if has_hosts
-                    else "it has other hosts, so keep their node running until this home's registration serves"
-                )
-                listing = f"the committee of epoch {committee.epoch} lists {each.name} with the consensus key"
-                yield Problem.MISSING_KEY, f"{listing} 0x{each.public_key.hex()}, which this node lacks; {remedy}"
+                if has_hosts:
+                    remedy = f"copy its key set, which no other node may use, into a new numbered directory of {KEY_DIRECTORY}/"
+                else:
+                    remedy = "it has other hosts, so keep their node running until this home's registration serves"
+                listing = f"the committee of epoch {committee.epoch} lists {validator.name} with the consensus key"
+                yield Problem.MISSING_KEY, f"{listing} 0x{validator.public_key.hex()}, which this node lacks; {remedy}"
                 return
 
     def _check_jailing(self, own_keys: set[bytes]) -> Iterator[tuple[Problem, str]]:

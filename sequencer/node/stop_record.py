@@ -49,7 +49,9 @@ class StopRecord(Collector):
     """The end of the previous run in a locked home, and the means to record that of this one."""
 
     def __init__(self, home: Path, log: FilteringBoundLogger) -> None:
-        self._path, self._log, self._started = home / STOP_FILE, log, time.time()
+        self._path = home / STOP_FILE
+        self._log = log
+        self._started = time.time()
         self.previous: StopCause | None = None
         """None at a node's first start."""
         with suppress(FileNotFoundError):

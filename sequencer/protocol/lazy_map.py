@@ -13,7 +13,8 @@ class LazyMap(Mapping[_Key, _Value]):
     """Has the given keys, and calls `create` at most once for each."""
 
     def __init__(self, keys: Collection[_Key], create: Callable[[_Key], _Value]) -> None:
-        self._keys, self._create = keys, create
+        self._keys = keys
+        self._create = create
         self.created: dict[_Key, _Value] = {}
         """The values so far. One that is deleted here is created again on demand."""
 

@@ -107,8 +107,11 @@ def round_price(price: int) -> int:
 @lru_cache(maxsize=64)
 def _multiply_by_exp(numerator: int, denominator: int) -> int:
     """Return about `MIN_PRICE` × e^(numerator / denominator), by the Taylor series in integers of EIP-4844."""
-    total, term, index = 0, MIN_PRICE * denominator, 0
+    total = 0
+    term = MIN_PRICE * denominator
+    index = 0
     while term:
-        total, index = total + term, index + 1
+        total = total + term
+        index = index + 1
         term = term * numerator // (denominator * index)
     return total // denominator

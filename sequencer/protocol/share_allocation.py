@@ -50,17 +50,20 @@ class ShareAllocation:
 def allocate_shares(committee: Committee) -> ShareAllocation | None:
     """Return the allocation, or None if a validator of the genesis lacks a valid encryption key."""
     validators = committee.validators
-    if not all(is_valid_point(each.encryption_key) for each in validators):
+    if not all(is_valid_point(validator.encryption_key) for validator in validators):
         return None
-    counts, threshold = round_powers([each.power for each in validators], committee.fault_power)
-    keys = tuple(each.encryption_key for each, count in zip(validators, counts, strict=True) for _ in range(count))
+    counts, threshold = round_powers([validator.power for validator in validators], committee.fault_power)
+    keys = tuple(
+        validator.encryption_key for validator, count in zip(validators, counts, strict=True) for _ in range(count)
+    )
     indices = tuple(range(start, stop) for start, stop in pairwise(accumulate(counts, initial=0)))
     return ShareAllocation(Recipients(keys, threshold), indices)
 
 
 def round_powers(powers: Sequence[int], fault_power: int) -> tuple[list[int], int]:
     """Return the number of shares of each validator, and the threshold."""
-    total_power, scale = sum(powers), len(powers)
+    total_power = sum(powers)
+    scale = len(powers)
     while True:
         counts = [(3 * scale * power + total_power) // (3 * total_power) for power in powers]
         faulty = _bound_faulty_shares(powers, counts, fault_power)
@@ -71,9 +74,11 @@ def round_powers(powers: Sequence[int], fault_power: int) -> tuple[list[int], in
 
 def _bound_faulty_shares(powers: Sequence[int], counts: Sequence[int], fault_power: int) -> int:
     """Bound the shares of any validators with at most `fault_power` by solving the fractional knapsack problem."""
-    shares, room = 0, fault_power
-    for power, count in sorted(zip(powers, counts, strict=True), key=lambda each: -Fraction(each[1], each[0])):
+    shares = 0
+    room = fault_power
+    for power, count in sorted(zip(powers, counts, strict=True), key=lambda share: -Fraction(share[1], share[0])):
         if power > room:
             return shares + count * room // power
-        shares, room = shares + count, room - power
+        shares = shares + count
+        room = room - power
     return shares

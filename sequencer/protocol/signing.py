@@ -91,7 +91,8 @@ def verify_signer_set(
     if signers and signers[-1] >= committee.size:
         raise PeerError(f"certificate signer {signers[-1]} is not in the committee", check="certificate.signer")
     if not committee.is_quorum(signers):
-        power, needed = committee.get_power(signers), committee.total_power - committee.fault_power
+        power = committee.get_power(signers)
+        needed = committee.total_power - committee.fault_power
         raise PeerError(f"certificate has power {power}, but a quorum needs {needed}", check="certificate.quorum")
     for signer, signature in zip(signers, signatures, strict=True):
         if not verifier(committee.validators[signer].public_key, message, signature):

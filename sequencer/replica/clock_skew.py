@@ -33,6 +33,7 @@ class ClockSkewEstimator:
         """The local wall clock minus block time, or None if it is not known."""
         if len(self._samples) < SAMPLES:
             return None
-        times, ages = [time for time, _ in self._samples], [age for _, age in self._samples]
+        times = [time for time, _ in self._samples]
+        ages = [age for _, age in self._samples]
         is_steady = abs(ages[-1] - ages[0]) <= MAX_DRIFT_FRACTION * (times[-1] - times[0])
         return min(ages) if is_steady or min(ages) < 0 else None  # No delay can explain a block from the future.

@@ -61,12 +61,16 @@ class ReplicaConfig:
     def snapshot_interval_heights(self) -> int:
         """Only blocks below the second newest snapshot can be pruned, so a short retention needs more snapshots."""
         interval = self.genesis.parameters.snapshot_interval_heights
-        return min(interval, max(1, self.local_retain_heights // 2)) if self.local_retain_heights else interval
+        if self.local_retain_heights:
+            return min(interval, max(1, self.local_retain_heights // 2))
+        return interval
 
     @property
     def external_rollups(self) -> frozenset[RollupId]:
         """The external rollups that this node executes."""
-        return frozenset() if self.executor is None else frozenset({self.executor.rollup})
+        if self.executor is None:
+            return frozenset()
+        return frozenset({self.executor.rollup})
 
     def find_member(self, committee: Committee) -> tuple[ValidatorIndex, PrivateKeys] | tuple[None, None]:
         """Return this node's index in `committee` and the keys that belong to it, if it is a member."""
@@ -81,7 +85,8 @@ class ReplicaConfig:
         index, keys = self.find_member(committee)
         if index is None or keys is None:
             return None
-        validator, problems = committee.validators[index], []
+        validator = committee.validators[index]
+        problems = []
         encryption_key = keys.decryption_key and derive_public_key(keys.decryption_key)
         if allocate_shares(committee) is not None and encryption_key != validator.encryption_key:
             registered = f"the registered encryption key 0x{validator.encryption_key.hex()}"
@@ -89,7 +94,9 @@ class ReplicaConfig:
         if self.genesis.l1 is not None and (keys.l1_key and get_address(keys.l1_key)) != validator.l1_address:
             registered = f"the registered L1 address 0x{validator.l1_address.hex()}"
             problems.append(f"l1.pem does not match {registered}, so no L1 checkpoints are signed")
-        return "; ".join((*problems, "restore the key file and restart, or register new keys")) if problems else None
+        if not problems:
+            return None
+        return "; ".join((*problems, "restore the key file and restart, or register new keys"))
 
     def check_item(self, item: bytes, rules: ItemRules, *, is_verified: bool = False) -> CheckedItem:
         """Decode a stored item and apply the stateless checks, including its signatures unless `is_verified` (A3)."""

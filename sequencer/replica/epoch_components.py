@@ -65,7 +65,15 @@ class EpochComponents:
         head = replay.engine.header
         committee = replay.engine.committees.get_committee(head.epoch)
         self.services.rebind(replay.engine, committee)
-        return EpochComponents(config, self.services, recovery, replay, committee, head, self)
+        return EpochComponents(
+            config=config,
+            services=self.services,
+            recovery=recovery,
+            replay=replay,
+            committee=committee,
+            head=head,
+            previous=self,
+        )
 
     def for_next_epoch(self, config: ReplicaConfig) -> EpochComponents:
         """Build the next committee's components, from the same state that the store would return (E5)."""
@@ -83,7 +91,15 @@ class EpochComponents:
         committee = self.engine.committees.get_committee(self.engine.header.epoch + 1)
         self.services.rebind(self.engine, committee)
         head = self.engine.header.get_base(committee.size)
-        return EpochComponents(config, self.services, recovery, replay, committee, head, self)
+        return EpochComponents(
+            config=config,
+            services=self.services,
+            recovery=recovery,
+            replay=replay,
+            committee=committee,
+            head=head,
+            previous=self,
+        )
 
     def with_new_key(self, config: ReplicaConfig) -> EpochComponents:
         """Build this epoch's components again, as after a restart, for a key that has arrived late (K2).
@@ -91,27 +107,37 @@ class EpochComponents:
         A node without a seat adds nothing to its vote log, so the records that it has loaded are still complete (D1).
         """
         assert self.may_take_seat
-        engine, header, epoch = self.engine, self.engine.header, self.committee.epoch
+        engine = self.engine
+        header = self.engine.header
+        epoch = self.committee.epoch
         head = header if header.epoch == epoch else header.get_base(self.committee.size)
         stored = self.stored
         if stored.finalized_header is not None and stored.finalized_header.view < head.view:
             stored = replace(stored, finalized_header=None, finalization=None)
-        unordered = (each for each in stored.batches if each.header.position > head.cut[each.header.lane].position)
+        unordered = (batch for batch in stored.batches if batch.header.position > head.cut[batch.header.lane].position)
         recovery = replace(
             stored,
             storage=engine.storage,
             snapshot_header=header,
             commitment=self.certifier.certificate,
             batches=tuple(unordered),
-            headers=tuple(each for each in stored.headers if each.view > head.view),
-            certificates=tuple(each for each in stored.certificates if each.view > head.view),
+            headers=tuple(header for header in stored.headers if header.view > head.view),
+            certificates=tuple(certificate for certificate in stored.certificates if certificate.view > head.view),
             vote_log_epoch=epoch,
         )
         # A block in progress may be waiting for this validator's shares, so it starts again on a copy of the state.
         replay = Replay(config, recovery, (engine.copy() if header.height else None) if engine.is_busy else engine)
         replay.snapshot_schedule = self.snapshot_schedule
         self.services.rebind(replay.engine, self.committee)
-        return EpochComponents(config, self.services, recovery, replay, self.committee, head, self)
+        return EpochComponents(
+            config=config,
+            services=self.services,
+            recovery=recovery,
+            replay=replay,
+            committee=self.committee,
+            head=head,
+            previous=self,
+        )
 
     def __init__(
         self,
@@ -124,8 +150,12 @@ class EpochComponents:
         previous: EpochComponents | None = None,
     ) -> None:
         """Build the components on top of `head`, taking over the evidence and the view of `previous`."""
-        genesis, epoch, follower = config.genesis, committee.epoch, services.follower
-        self.config, self.services, self.committee = config, services, committee
+        genesis = config.genesis
+        epoch = committee.epoch
+        follower = services.follower
+        self.config = config
+        self.services = services
+        self.committee = committee
         self.engine: ExecutionEngine = replay.engine
         self.certifier: CommitmentCertifier = replay.certifier
         self.snapshot_schedule: SnapshotSchedule = replay.snapshot_schedule
@@ -140,10 +170,10 @@ class EpochComponents:
         self._redirected_fetches = 0
 
         # mutant: old_epoch_wal.2
-        self.stored = select_epochs(recovery, lambda each: each == epoch)
+        self.stored = select_epochs(recovery, lambda record_epoch: record_epoch == epoch)
         """The stored records of this epoch."""
-        self._stored_later: RecoveredState = select_epochs(recovery, lambda each: each > epoch)
-        self.unordered = [each for each in recovery.batches if each.header.epoch < epoch and self._is_own(each)]
+        self._stored_later: RecoveredState = select_epochs(recovery, lambda record_epoch: record_epoch > epoch)
+        self.unordered = [batch for batch in recovery.batches if batch.header.epoch < epoch and self._is_own(batch)]
         """This validator's batches that earlier epochs ended without ordering (E5)."""
         own_tip, observer_reason = self._check_vote_log(head, keys)
         # mutant: signs_in_past_epoch
@@ -156,14 +186,14 @@ class EpochComponents:
         start = self.engine.get_epoch_start(epoch)
         self.certifier.start_epoch(committee, index, signer, start.height)
         self.lanes: Lanes = Lanes(
-            genesis.hash,
-            committee,
-            genesis.parameters,
-            index,
-            signer if config.is_lane_enabled else None,
-            config.verifier,
-            head.cut,
-            own_tip,
+            genesis_hash=genesis.hash,
+            committee=committee,
+            parameters=genesis.parameters,
+            own_index=index,
+            signer=signer if config.is_lane_enabled else None,
+            verifier=config.verifier,
+            cut=head.cut,
+            own_top=own_tip,
             has_vote_log=signer is not None,
             spam=replay.make_spam_window(committee, start.height),
         )
@@ -175,28 +205,28 @@ class EpochComponents:
         finalized = self.stored.finalized_header or self._find_final_without_certificate(recovery, replay, head)
         anchor = Anchor(head, finalized, self.stored.finalization, self.stored.headers, closing_time_ms)
         self.consensus: Consensus = Consensus(
-            genesis.hash,
-            committee,
-            genesis.parameters,
-            index,
-            vote_signer,
-            config.verifier,
-            self.lanes,
-            anchor,
+            genesis_hash=genesis.hash,
+            committee=committee,
+            parameters=genesis.parameters,
+            own_index=index,
+            signer=vote_signer,
+            verifier=config.verifier,
+            availability=self.lanes,
+            anchor=anchor,
             is_interactive=genesis.is_development,
         )
         self.guard: SigningGuard = SigningGuard(
-            config,
-            committee,
-            index,
-            self.engine,
-            self.lanes,
-            vote_signer,
-            self.consensus,
-            self.certifier,
-            recovery.alarm,
-            keys,
-            observer_reason,
+            _config=config,
+            _committee=committee,
+            _index=index,
+            _engine=self.engine,
+            _lanes=self.lanes,
+            _vote_signer=vote_signer,
+            _consensus=self.consensus,
+            _certifier=self.certifier,
+            _stored_alarm=recovery.alarm,
+            keys=keys,
+            observer_reason=observer_reason,
         )
 
         self.forwarder = Forwarder(
@@ -207,7 +237,14 @@ class EpochComponents:
         self.epoch_end = EpochEnd(config, committee, follower, self.engine, self.certifier, self.l1_certifier)
         held = recovery.evidence if previous is None else previous.evidence.held
         self.evidence: EvidencePool = EvidencePool(
-            genesis, index, config.verifier, held, self.lanes.freeze, follower, epoch, is_verified=previous is not None
+            genesis=genesis,
+            own_index=index,
+            verifier=config.verifier,
+            stored=held,
+            on_fork=self.lanes.freeze,
+            committees=follower,
+            epoch=epoch,
+            is_verified=previous is not None,
         )
         add_to_lane = None if self.lanes.own is None else self.lanes.add_item
         self.accuser = Accuser(self.engine, get_staking_rules(genesis), committee, index, add_to_lane)
@@ -242,7 +279,7 @@ class EpochComponents:
             return None, self.stored.observer_reason
         own_tip, reason = find_own_tip(self.index, self.stored, head.cut)
         public_key = keys.signer.public_key
-        if any(each.kind is RecordKind.ROLLBACK and each.digest == public_key for each in self.stored.votes):
+        if any(vote.kind is RecordKind.ROLLBACK and vote.digest == public_key for vote in self.stored.votes):
             reason = ROLLBACK_REASON
         return own_tip, self.stored.observer_reason or reason
 
@@ -292,7 +329,7 @@ class EpochComponents:
         if self.services.follower.epoch > epoch + 1:
             committees.append(self.services.follower.committee)
         validators = {validator.id: validator for committee in committees for validator in committee.validators}
-        return Membership(self.committee, self.index, tuple(validators[each] for each in sorted(validators)))
+        return Membership(self.committee, self.index, tuple(validators[validator] for validator in sorted(validators)))
 
     def make_link_report(self, now: Instant) -> LinkReport:
         """Return this member's report of the validators that it cannot reach, signed if it may sign (F7)."""
@@ -307,11 +344,13 @@ class EpochComponents:
             positions=self.lanes.get_positions(),
         )
         keys = self.guard.keys
-        return report if keys is None else report.sign(self.config.genesis.hash, keys.signer)
+        if keys is None:
+            return report
+        return report.sign(self.config.genesis.hash, keys.signer)
 
     def address(self, effects: list[Effect]) -> list[Effect]:
         """Replace the index of the peer with its id in the effects of this epoch's components."""
-        return [self._address(each) if isinstance(each, Send | BanPeer) else each for each in effects]
+        return [self._address(effect) if isinstance(effect, Send | BanPeer) else effect for effect in effects]
 
     def _address(self, effect: Send | BanPeer) -> Effect:
         peer = self.committee.validators[effect.peer].id

@@ -52,5 +52,6 @@ class Pacer:
     @property
     def batch_interval_ms(self) -> int:
         """The minimum time between small batches, which shrinks in proportion to the pace limit."""
-        interval_ms, full_ms = self._parameters.batch_interval_ms, self._parameters.pace_ms
+        interval_ms = self._parameters.batch_interval_ms
+        full_ms = self._parameters.pace_ms
         return max(interval_ms * self.max_pace_ms // full_ms if full_ms else interval_ms, self.min_pace_ms * 2 // 3)

@@ -75,10 +75,10 @@ def select_epochs(recovery: RecoveredState, is_selected: Callable[[Epoch], bool]
         EMPTY_RECOVERY,
         finalization=recovery.finalization if is_final else None,
         finalized_header=recovery.finalized_header if is_final else None,
-        votes=tuple(each for each in recovery.votes if is_selected(each.epoch) or each.kind is RecordKind.ROLLBACK),
-        batches=tuple(each for each in recovery.batches if is_selected(each.header.epoch)),
-        headers=tuple(each for each in recovery.headers if is_selected(each.epoch)),
-        certificates=tuple(each for each in recovery.certificates if is_selected(each.epoch)),
+        votes=tuple(vote for vote in recovery.votes if is_selected(vote.epoch) or vote.kind is RecordKind.ROLLBACK),
+        batches=tuple(batch for batch in recovery.batches if is_selected(batch.header.epoch)),
+        headers=tuple(header for header in recovery.headers if is_selected(header.epoch)),
+        certificates=tuple(certificate for certificate in recovery.certificates if is_selected(certificate.epoch)),
         observer_reason=recovery.observer_reason,
         vote_log_epoch=recovery.vote_log_epoch,
     )
@@ -95,7 +95,10 @@ def execute_block(
     items = [item for batch in block.batches for item in decode_payload(batch.payload)]
     # An admitted INBOX item can hold forged forced items, and its entries shift the indices of all later items (B4).
     # Decrypted items shift the indices of all others (H8).
-    end = 0 if block.shares else next((i for i, item in enumerate(items) if is_inbox_item(item)), len(items))
+    if block.shares:
+        end = 0
+    else:
+        end = next((i for i, item in enumerate(items) if is_inbox_item(item)), len(items))
     check = partial(config.check_item, rules=engine.genesis.item_rules)
     checked = [(item, check(item, is_verified=i < end and i in admitted)) for i, item in enumerate(items)]
     engine.begin(block.header, checked, config.verifier)
@@ -106,12 +109,12 @@ def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> Executio
     if recovery.snapshot is None or recovery.snapshot_header is None:
         return ExecutionEngine(config.genesis, config.external_rollups, config.vms)
     return ExecutionEngine.restore(
-        config.genesis,
-        recovery.snapshot,
-        recovery.snapshot_header,
-        config.external_rollups,
-        config.vms,
-        recovery.storage,
+        genesis=config.genesis,
+        snapshot=recovery.snapshot,
+        header=recovery.snapshot_header,
+        external_rollups=config.external_rollups,
+        vms=config.vms,
+        storage=recovery.storage,
     )
 
 

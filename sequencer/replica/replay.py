@@ -26,14 +26,14 @@ class Replay:
         self._genesis = genesis = config.genesis
         logged = {record.number: record.digest for record in recovery.votes if record.kind is RecordKind.COMMITMENT}
         self.certifier = CommitmentCertifier(
-            genesis.hash,
-            genesis.committee,
-            genesis.parameters,
-            None,
-            None,
-            config.verifier,
-            recovery.commitment,
-            logged,
+            genesis_hash=genesis.hash,
+            committee=genesis.committee,
+            parameters=genesis.parameters,
+            own_index=None,
+            signer=None,
+            verifier=config.verifier,
+            certificate=recovery.commitment,
+            logged=logged,
         )
         window = genesis.parameters.max_delivery_lag + WINDOW_BLOCKS
         self._classified: deque[list[tuple[ValidatorIndex, ItemClass]]] = deque(maxlen=window)
@@ -41,7 +41,8 @@ class Replay:
         self.closing: BlockHeader | None = None
         """The closing block that precedes the epoch of the last replayed block, if replay has passed it."""
         recovered = recover(config, recovery, self._on_replayed, restored)
-        self.engine, self.blocks = recovered.engine, recovered.replayed
+        self.engine = recovered.engine
+        self.blocks = recovered.replayed
         self.snapshot_schedule = recovered.snapshot_schedule
         if not self.blocks and self.engine.height:
             self.certifier.on_restored(self.engine.height, self.engine.commitment.digest, self.engine.header.is_closing)

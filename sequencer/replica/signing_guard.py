@@ -80,7 +80,8 @@ class SigningGuard:
 
     def confirm_lane(self, peer: ValidatorIndex, position: Position, now: Instant) -> None:
         """Record how far a peer holds this validator's lane, and start signing once a quorum holds no more (D3)."""
-        rollback, own = self._vote_signer.rollback, self._lanes.own
+        rollback = self._vote_signer.rollback
+        own = self._lanes.own
         if rollback is not None and not rollback.is_lane_confirmed:
             was_paused = self._vote_signer.is_paused
             rollback.on_position(peer, position, U64_MAX if own is None else own.top.position)
@@ -90,7 +91,8 @@ class SigningGuard:
 
     def check_finalized(self, header: BlockHeader) -> None:
         """Look for a proposal or batch that this validator has forgotten (D3)."""
-        rollback, own = self._vote_signer.rollback, self._lanes.own
+        rollback = self._vote_signer.rollback
+        own = self._lanes.own
         if rollback is not None:
             rollback.check_finalized(header, None if own is None else own.top.position)
 
@@ -99,10 +101,12 @@ class SigningGuard:
         if self._vote_signer.rollback is None or not self._vote_signer.rollback.is_detected:
             return ()
         assert self._index is not None
-        epoch, public_key = self._committee.epoch, self._committee.validators[self._index].public_key
+        epoch = self._committee.epoch
+        public_key = self._committee.validators[self._index].public_key
         record = VoteRecord(RecordKind.ROLLBACK, epoch, 0, public_key)
         self.rollback_records = (record,)
-        self.observer_reason, self._vote_signer.rollback = ROLLBACK_REASON, None
+        self.observer_reason = ROLLBACK_REASON
+        self._vote_signer.rollback = None
         self._stop_signing()
         unsent = self._consensus.output.effects  # Votes that were cast just before the detection may conflict too.
         unsent[:] = [effect for effect in unsent if not isinstance(effect, Broadcast)]
@@ -130,4 +134,6 @@ class SigningGuard:
         """One of "validator", "observer", "executor" and "full"."""
         if self._index is None:
             return "full" if self._config.executor is None else "executor"
-        return "validator" if self.observer_reason is None and self.alarm is None else "observer"
+        if self.observer_reason is None and self.alarm is None:
+            return "validator"
+        return "observer"

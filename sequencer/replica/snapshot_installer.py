@@ -53,7 +53,9 @@ def verify_fetched(fetched: FetchedSnapshot, genesis: Genesis, storage: StateSto
 
 def get_inline_limit(engine: ExecutionEngine) -> int:
     """Return the size of the largest state that the engine's snapshots contain in full."""
-    return MAX_INLINE_STATE_BYTES if engine.storage is None else engine.storage.max_inline_bytes
+    if engine.storage is None:
+        return MAX_INLINE_STATE_BYTES
+    return engine.storage.max_inline_bytes
 
 
 def restore_fetched(
@@ -97,7 +99,8 @@ class SnapshotInstaller:
 
     def begin(self, engine: ExecutionEngine, manifest: SnapshotManifest, snapshot: bytes) -> InstallSnapshot:
         """Return the effect that installs a verified snapshot, from which `engine` was restored."""
-        self.engine, self.is_running = engine, True
+        self.engine = engine
+        self.is_running = True
         states = engine.capture_snapshot().find_large_states(get_inline_limit(engine))
         return InstallSnapshot(manifest, snapshot, states)
 
@@ -133,8 +136,11 @@ class SnapshotInstaller:
 
     def end(self) -> tuple[ExecutionEngine | None, tuple[Event, ...]]:
         """Finish the installation and return the engine and the deferred events in arrival order."""
-        engine, self.engine, self.is_running = self.engine, None, False
-        deferred, self.deferred_messages = tuple(self._deferred), 0
+        engine = self.engine
+        self.engine = None
+        self.is_running = False
+        deferred = tuple(self._deferred)
+        self.deferred_messages = 0
         self._deferred.clear()
         self._deferred_bytes = 0
         self._hello_peers.clear()

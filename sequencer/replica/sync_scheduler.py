@@ -32,7 +32,8 @@ class SyncScheduler:
     """Polls block sync and state sync with the progress of one epoch's components."""
 
     def __init__(self, epoch: EpochComponents) -> None:
-        self._epoch, self._services = epoch, epoch.services
+        self._epoch = epoch
+        self._services = epoch.services
         self._snapshot_need = SnapshotNeed.NONE
         self._missing_headers_since_ms: int | None = None
         self._blocked_since_ms: int | None = None
@@ -45,7 +46,8 @@ class SyncScheduler:
         """Request a snapshot or finalized blocks if the node is behind (R2)."""
         self._update_peer_heights()
         self._update_blocked_since(now)
-        epoch, services = self._epoch, self._services
+        epoch = self._epoch
+        services = self._services
         delivered = self._epoch.pipeline.supplied_height
         self._update_trust(now)
         self._snapshot_need = self._find_snapshot_need()
@@ -78,7 +80,8 @@ class SyncScheduler:
     @property
     def _may_sync_blocks(self) -> bool:
         """Whether blocks could be of use. Those after a closing block cannot be verified before the next epoch."""
-        epoch, services = self._epoch, self._services
+        epoch = self._epoch
+        services = self._services
         if services.follower.is_before_trust or self._is_trust_expired:
             return False
         is_closed = epoch.pipeline.delivered.is_closing and not epoch.pipeline.lacks_shares
@@ -90,7 +93,8 @@ class SyncScheduler:
     @property
     def _is_trust_expired(self) -> bool:
         """Whether peers' blocks could bear the signatures of validators that have withdrawn their stake (E13)."""
-        epoch, services = self._epoch, self._services
+        epoch = self._epoch
+        services = self._services
         if services.state_sync.first_trusted_epoch is not None or epoch.config.genesis.is_development:
             return False
         # The members of a halted epoch may need each other's blocks in order to end it.
@@ -98,7 +102,8 @@ class SyncScheduler:
 
     def _update_peer_heights(self) -> None:
         """Infer peers' heights from the certificates they signed, since HELLO reports a height only once (R2)."""
-        epoch, services = self._epoch, self._services
+        epoch = self._epoch
+        services = self._services
         for signers, height in (epoch.consensus.get_finalizers(), epoch.certifier.get_certifiers()):
             if height > self._inferred_height:
                 self._inferred_height = height
@@ -111,7 +116,8 @@ class SyncScheduler:
 
         This runs last so that the store has handled all other effects before it installs the snapshot.
         """
-        epoch, services = self._epoch, self._services
+        epoch = self._epoch
+        services = self._services
         for fetched in services.state_sync.output.fetched.drain():
             if self._is_unneeded(fetched):
                 services.state_sync.on_unneeded(now)
@@ -130,7 +136,9 @@ class SyncScheduler:
                     self._install_with_rollup(recovery, None, epoch.engine.get_head(epoch.config.executor.rollup))
                 )
         if self._fetched_state is not None and (waiting := services.installer.recovery) is not None:
-            download, self._fetched_state, services.installer.recovery = self._fetched_state, None, None
+            download = self._fetched_state
+            self._fetched_state = None
+            services.installer.recovery = None
             if isinstance(result := download.result, str):
                 services.state_sync.on_incomplete(result, now)
             elif self._is_unneeded(waiting.fetched):
@@ -141,7 +149,9 @@ class SyncScheduler:
 
     def _restore(self, fetched: FetchedSnapshot, effects: list[out.Effect], now: Instant) -> ExecutionEngine | None:
         """Return a snapshot's engine, or None after rejecting it or starting to download its next large state."""
-        config, storage, state_sync = self._epoch.config, self._epoch.engine.storage, self._services.state_sync
+        config = self._epoch.config
+        storage = self._epoch.engine.storage
+        state_sync = self._services.state_sync
         try:
             fetched = verify_fetched(fetched, config.genesis, storage)
             assert fetched.omitted is not None
@@ -187,7 +197,9 @@ class SyncScheduler:
         if since_ms is None:
             return None
         is_certified = epoch.has_ended or epoch.certifier.certified_height > epoch.engine.height
-        return since_ms - MIN_BLOCKED_MS if epoch.index is None or is_certified else since_ms
+        if epoch.index is None or is_certified:
+            return since_ms - MIN_BLOCKED_MS
+        return since_ms
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in milliseconds at which any kind of sync next needs polling."""
@@ -199,7 +211,8 @@ class SyncScheduler:
 
     def _update_trust(self, now: Instant) -> None:
         """Find the first epoch whose snapshots can be believed, by its start and never by peers' claims (E13)."""
-        genesis, trusted = self._epoch.config.genesis, self._services.follower.trusted_change
+        genesis = self._epoch.config.genesis
+        trusted = self._services.follower.trusted_change
         starts = [(self._epoch.committee.epoch, self._epoch.start_time_ms)]
         if trusted is not None:
             starts.append((trusted.epoch + 1, trusted.commitment.time_ms))
@@ -216,7 +229,8 @@ class SyncScheduler:
         """
         if self._services.follower.is_before_trust or self._services.state_sync.first_trusted_epoch is None:
             return SnapshotNeed.NONE
-        need, config = self._compute_need(), self._epoch.config
+        need = self._compute_need()
+        config = self._epoch.config
         if need is SnapshotNeed.FAR_BEHIND and config.executor is not None:
             return SnapshotNeed.NONE
         is_disabled = config.is_archive or self._epoch.guard.alarm is not None

@@ -27,7 +27,9 @@ class Signature(NamedTuple):
     @property
     def selector(self) -> bytes:
         """The first four bytes of the calldata. They are empty for a signature without a name."""
-        return keccak(f"{self.name}({','.join(self.inputs)})".encode())[:4] if self.name else b""
+        if self.name:
+            return keccak(f"{self.name}({','.join(self.inputs)})".encode())[:4]
+        return b""
 
 
 @lru_cache(maxsize=256)
@@ -53,9 +55,9 @@ def _parse_types(text: str) -> tuple[str, ...]:
     if text == "()":
         return ()
     parsed: Any = parse(normalize(text))  # type: ignore[no-untyped-call]
-    if not text.endswith(")") or not all(is_encodable_type(each.to_type_str()) for each in parsed.components):
+    if not text.endswith(")") or not all(is_encodable_type(component.to_type_str()) for component in parsed.components):
         raise ValueError(text)
-    return tuple(each.to_type_str() for each in parsed.components)
+    return tuple(component.to_type_str() for component in parsed.components)
 
 
 def encode_call(signature: str, *arguments: object) -> bytes:
@@ -129,11 +131,14 @@ def _parse_value(kind: Any, text: str) -> object:
 def _split_list(text: str, brackets: str) -> list[str]:
     if text[:1] + text[-1:] != brackets:
         raise ValueError(text)
-    parts, depth = [""], 0
+    parts = [""]
+    depth = 0
     for character in text[1:-1]:
         depth += (character in "[(") - (character in "])")
         if character == "," and not depth:
             parts.append("")
         else:
             parts[-1] += character
-    return [part.strip().strip('"') for part in parts] if text[1:-1].strip() else []
+    if text[1:-1].strip():
+        return [part.strip().strip('"') for part in parts]
+    return []

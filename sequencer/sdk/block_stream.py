@@ -38,7 +38,8 @@ async def follow_blocks(
     endpoints: Sequence[Endpoint], verifier: FinalityVerifier, failover_seconds: float
 ) -> AsyncGenerator[FinalBlock, None]:
     """Yield every block from the verifier's next height exactly once. `Client.follow_final` lists the errors."""
-    backoff, stall_seconds = Backoff(), failover_seconds
+    backoff = Backoff()
+    stall_seconds = failover_seconds
     faulty: set[Endpoint] = set()  # The nodes that cannot serve the next height.
     for endpoint in cycle(endpoints):
         verifier.reset()

@@ -86,7 +86,9 @@ class BlockingProxy(Generic[_ClientT]):
         @wraps(attribute)
         def call(*args: object, **kwargs: object) -> object:
             result = self._wait(partial(attribute, *args, **kwargs))
-            return self._iterate(result) if isinstance(result, AsyncGenerator) else result
+            if isinstance(result, AsyncGenerator):
+                return self._iterate(result)
+            return result
 
         return call
 

@@ -110,7 +110,8 @@ def pack_entries(entries: Iterable[bytes]) -> Iterator[list[bytes]]:
             raise LocalError(f"entries[{index}]: must have 1..{MAX_ENTRY_BYTES} bytes, not {len(entry)}; {remedy}")
         if size + len(entry) > MAX_ENTRY_BYTES or len(group) == MAX_ENTRIES_PER_LEG:
             yield group
-            group, size = [], 0
+            group = []
+            size = 0
         group.append(entry)
         size += len(entry) + _ENTRY_HEADER_BYTES
     if group:
@@ -261,7 +262,7 @@ class BundleBuilder:
             max_price: The highest multiple of the lowest fees to pay. `with_suggested_price` adapts it to congestion.
         """
         rollups = [self._genesis.get_rollup(leg.rollup) for leg in self._legs if leg.rollup != SYSTEM_NAMESPACE]
-        default_timeout = DEFAULT_DECIDE_WITHIN if any(each.supports.attestations for each in rollups) else 0
+        default_timeout = DEFAULT_DECIDE_WITHIN if any(rollup.supports.attestations for rollup in rollups) else 0
         bundle = Bundle(
             network_id=self._genesis.network_id,
             payer=payer.address if isinstance(payer, Account) else payer,
@@ -351,5 +352,5 @@ def with_suggested_price(bundle: Bundle, genesis: Genesis, prices: Prices) -> Bu
     """Return an unsigned bundle with the `max_price` that suits the `prices` of `Client.get_account`."""
     used = {*bundle.rollups, *(destination for _, destination in bundle.sends)}
     return replace(
-        bundle, max_price=suggest_max_price(prices, (each.name for each in genesis.rollups if each.id in used))
+        bundle, max_price=suggest_max_price(prices, (rollup.name for rollup in genesis.rollups if rollup.id in used))
     )

@@ -132,7 +132,8 @@ class Client(RpcCaller):
         self._nonce_key_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
         self._committees: VerifiedCommittees | None = None
         self._is_genesis_verified = genesis is not None
-        self._is_genesis_compared, self._comparison_lock = genesis is None, anyio.Lock()
+        self._is_genesis_compared = genesis is None
+        self._comparison_lock = anyio.Lock()
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -176,7 +177,8 @@ class Client(RpcCaller):
             )
         is_expiring = genesis_hash is not None or self._trust is not None
         self._light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
-        self._committees, self._is_genesis_verified = None, is_expiring
+        self._committees = None
+        self._is_genesis_verified = is_expiring
         return await self.sync_rollups() if response.is_amended else genesis
 
     async def check_genesis(self) -> None:
@@ -210,7 +212,9 @@ class Client(RpcCaller):
         async with detect_upgrade(self.genesis, self.endpoints):
             await sync_epochs(self.light, self)
         newest = self.light.archive.get(self.light.archive.end - 1)
-        return None if newest is None else TrustedEpoch(newest.epoch, newest.commitment.digest)
+        if newest is None:
+            return None
+        return TrustedEpoch(newest.epoch, newest.commitment.digest)
 
     async def verify(self, verify: FileVerifier[_Verified], data: bytes) -> _Verified:
         """Verify a file with the light client, after fetching any committee changes that it needs."""
@@ -304,7 +308,7 @@ class Client(RpcCaller):
             await sync_directory(self.light, self, self.max_age_seconds)
         elif getattr(request, "rollup", SYSTEM_NAME) not in (
             SYSTEM_NAME,
-            *(each.name for each in self.genesis.rollups),
+            *(rollup.name for rollup in self.genesis.rollups),
         ):
             await self.sync_rollups()
         proven = await self.verify(verify, proof)
@@ -393,7 +397,7 @@ class Client(RpcCaller):
             found += page.claims
         if page.next is not None:
             raise LocalError(f"the node lists over {len(found)} claims; read them from its data directory instead")
-        return [each.to_proof() for each in found]
+        return [result.to_proof() for result in found]
 
     async def accuse(self, account: Account, evidence: bytes | Offence, *, nonce_key: int = 0) -> VerifiedReceipt:
         """Slash an equivocator, given an evidence file or an offence, and earn 5% of its stake (K3).
@@ -529,13 +533,13 @@ class Client(RpcCaller):
     async def encrypt(self, signed: SignedBundle, payer: Account) -> EncryptedItem:
         """Encrypt a signed bundle without sending it. Raises like `get_committees` and `encrypt_item`."""
         return encrypt_item(
-            signed.item_bytes,
-            signed.bundle,
-            payer,
-            self.genesis,
-            await self.get_committees(),
-            sum(signed.bundle.declared_gas.values()),
-            signed.bundle.max_price,
+            item=signed.item_bytes,
+            header=signed.bundle,
+            payer=payer,
+            genesis=self.genesis,
+            verified=await self.get_committees(),
+            gas=sum(signed.bundle.declared_gas.values()),
+            max_price=signed.bundle.max_price,
         )
 
     async def send_and_wait(

@@ -47,4 +47,5 @@ async def _sync_once(light: LightClient, node: RpcCaller, max_age_seconds: float
         light.check_current(proven, get_time_ms(), max_age_seconds)
     amended: Genesis = verify_directory(data, proven, light.genesis)
     if proven.height >= light.directory_height:
-        light.genesis, light.directory_height = amended, proven.height
+        light.genesis = amended
+        light.directory_height = proven.height

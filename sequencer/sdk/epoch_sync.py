@@ -30,7 +30,8 @@ def get_time_ms() -> int:
 async def sync_epochs(light: LightClient, node: RpcCaller, epoch: Epoch = U64_MAX) -> None:
     """Apply proofs until the committee of `epoch` is known or the node has no more. Raises like `LightClient.apply`."""
     while light.is_behind(epoch):
-        first, trust = light.next_epoch, light.trust
+        first = light.next_epoch
+        trust = light.trust
         for info in await _fetch_page(node, first):
             light.apply(decode(info.bytes, EpochChange, "epoch_change"), get_time_ms())
         if light.trust is not None:
@@ -41,7 +42,8 @@ async def sync_epochs(light: LightClient, node: RpcCaller, epoch: Epoch = U64_MA
 
 async def _fetch_page(node: RpcCaller, first: Epoch) -> list[EpochChangeInfo]:
     """Fetch proofs. A long history exceeds the node's rate limit, so a refused request is retried."""
-    params, backoff = methods.EpochChangesParams(first), Backoff()
+    params = methods.EpochChangesParams(first)
+    backoff = Backoff()
     for _ in range(MAX_RETRIES):
         try:
             return await node.request(methods.GET_EPOCH_CHANGES, params)

@@ -49,7 +49,8 @@ async def request_funds(
     Raises:
         FaucetError: The network is not a devnet, or a transfer aborted.
     """
-    faucet, sent = await _fetch_account(client), {}
+    faucet = await _fetch_account(client)
+    sent = {}
     if fee_amount:
         await _send(client, faucet, BundleBuilder(client.genesis).add_payment(faucet, to, fee_amount))
         sent["fees"] = fee_amount

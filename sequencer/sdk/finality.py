@@ -97,7 +97,8 @@ class FinalityVerifier:
     def reset(self) -> None:
         """Discard the uncertified blocks, so that they can be fetched again from another node."""
         self.next_height -= len(self._uncertified)
-        self._uncertified, self._uncertified_bytes = [], 0
+        self._uncertified = []
+        self._uncertified_bytes = 0
         self._parent = self._last_final
 
     def add(self, message: BlockMessage) -> tuple[FinalBlock, ...]:
@@ -121,7 +122,14 @@ class FinalityVerifier:
         height = commitment.height
         self._uncertified.append(
             FinalBlock(
-                height, commitment.time_ms, commitment.digest, 0, transactions, message.leaves, entries, publications
+                height=height,
+                time_ms=commitment.time_ms,
+                commitment=commitment.digest,
+                certified_height=0,
+                transactions=transactions,
+                leaves=message.leaves,
+                entries=entries,
+                publications=publications,
             )
         )
         self._parent = commitment
@@ -129,7 +137,8 @@ class FinalityVerifier:
         if message.certificate is None:
             return ()
         final = tuple(replace(block, certified_height=height) for block in self._uncertified)
-        self._uncertified, self._uncertified_bytes = [], 0
+        self._uncertified = []
+        self._uncertified_bytes = 0
         self._last_final = commitment
         return final
 
@@ -175,7 +184,8 @@ class FinalityVerifier:
 
 
 def _verify_roots(message: BlockMessage, entries: tuple[NamespaceEntry, ...], namespace: RollupId) -> None:
-    commitment, leaves = message.commitment, message.leaves
+    commitment = message.commitment
+    leaves = message.leaves
     where = f"of height {commitment.height}"
     if compute_root(message.entries) != commitment.batch_root:
         raise VerificationError(f"batch: the entries {where} do not match its batch root", check="batch.root")

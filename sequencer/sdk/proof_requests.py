@@ -25,7 +25,10 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 
 def check_matches_request(proven: VerifiedFile, request: methods.ProofParams, genesis: Genesis) -> None:
     """Raise `VerificationError` if a valid proof differs from the request in its kind, rollup, key, id or height."""
-    rollup = read_rollup(request.rollup, genesis, allow_system=True) if hasattr(request, "rollup") else SYSTEM_NAMESPACE
+    if hasattr(request, "rollup"):
+        rollup = read_rollup(request.rollup, genesis, allow_system=True)
+    else:
+        rollup = SYSTEM_NAMESPACE
     match request, proven:
         case methods.StateProofParams(key=key), VerifiedState() as state:
             matches = {"rollup": state.namespace == rollup, "key": state.key == key}

@@ -184,7 +184,15 @@ class SendQueue:
             nonce_key = self._nonce_keys[key] = _NonceKey(home, self.nodes[home])
         if not nonce_key.transactions and not nonce_key.is_in_flight:
             nonce_key.node = self._choose_node(nonce_key.home, now)
-        transaction = self._open[item_id] = _Transaction(item, item_id, sequence, tag, nonce_key, now, plaintext_id)
+        transaction = self._open[item_id] = _Transaction(
+            item=item,
+            id=item_id,
+            sequence=sequence,
+            tag=tag,
+            nonce_key=nonce_key,
+            queued_at=now,
+            plaintext_id=plaintext_id,
+        )
         if plaintext_id is not None:
             self._by_plaintext[plaintext_id] = transaction
         self.size_bytes += len(item)
@@ -223,7 +231,8 @@ class SendQueue:
             raise DecodeError("response", "must have the id of an open request and one code per item")
         del node.requests[response.id]
         reasons = {r.position: r.reason for r in response.rejections if r.reason != Reason.DUPLICATE}
-        retried, rejected = [], []
+        retried = []
+        rejected = []
         for position, (transaction, code) in enumerate(zip(batch, response.codes, strict=True)):
             transaction.is_in_flight = transaction.nonce_key.is_in_flight = False
             # The node may lag behind the one from which the caller took `valid_from`.
@@ -344,7 +353,8 @@ class SendQueue:
         node.overloaded_since = min(node.overloaded_since, now)
         if now - node.overloaded_since >= self._failover_seconds:
             # The node may be cut off from its peers. Nonce keys of which it has nothing can move without duplicates.
-            node.avoid_until, node.overloaded_since = now + AVOID_SECONDS, math.inf
+            node.avoid_until = now + AVOID_SECONDS
+            node.overloaded_since = math.inf
             for nonce_key in [
                 nonce_key for nonce_key in node.ready if node.sent.keys().isdisjoint(nonce_key.transactions)
             ]:
@@ -407,7 +417,15 @@ class SendQueue:
         if self._is_open(transaction):
             self._remove(transaction)
             self._on_done(
-                Completion(transaction.id, transaction.tag, fate, status, reason, height, transaction.accepted_at)
+                Completion(
+                    id=transaction.id,
+                    tag=transaction.tag,
+                    fate=fate,
+                    status=status,
+                    reason=reason,
+                    height=height,
+                    accepted_at=transaction.accepted_at,
+                )
             )
 
     def _is_open(self, transaction: _Transaction) -> bool:

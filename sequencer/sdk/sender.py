@@ -166,7 +166,15 @@ class Sender:
             (signed.signed, signed.plaintext.id) if isinstance(signed, EncryptedItem) else (signed, None)
         )
         (payer, nonce_key), sequence = sent.nonces[0]
-        self.send_raw_nowait(sent.item_bytes, sent.id, payer, nonce_key, sequence, tag, plaintext_id)
+        self.send_raw_nowait(
+            item=sent.item_bytes,
+            item_id=sent.id,
+            payer=payer,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            tag=tag,
+            plaintext_id=plaintext_id,
+        )
 
     def send_raw_nowait(
         self,
@@ -220,7 +228,8 @@ class Sender:
                 self._connections[node].cancel()
 
     async def _stay_connected(self, node: NodeQueue) -> None:
-        endpoint, backoff = self._client.endpoints[node.index], Backoff()
+        endpoint = self._client.endpoints[node.index]
+        backoff = Backoff()
         while True:
             try:
                 connection = await endpoint.connect(SUBMIT_PATH, self._client.failover_seconds)

@@ -189,7 +189,8 @@ class Submission:
 
         Once the transaction is overdue, the nodes are polled in turn, because the first may be cut off from the chain.
         """
-        holder, is_overdue = self._endpoint, False
+        holder = self._endpoint
+        is_overdue = False
         heights: dict[Endpoint, Height] = {}
         while True:
             try:
@@ -205,7 +206,8 @@ class Submission:
 
     async def _poll(self, heights: dict[Endpoint, Height] | None) -> VerifiedReceipt | None:
         """Poll one node. Given each node's first observed height, return None once the chain has advanced from it."""
-        endpoint, bundle_id = self._endpoint, self._signed.id
+        endpoint = self._endpoint
+        bundle_id = self._signed.id
         while True:
             try:
                 receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))

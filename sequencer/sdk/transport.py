@@ -62,7 +62,8 @@ class Backoff:
         """Return the seconds to wait. A node's hint takes precedence, because only the node knows its backlog."""
         if hint_ms > 0:
             return min(hint_ms, self.MAX_HINT_MS) / 1000
-        seconds, self._seconds = self._seconds, min(2 * self._seconds, self.MAX_SECONDS)
+        seconds = self._seconds
+        self._seconds = min(2 * self._seconds, self.MAX_SECONDS)
         return random.uniform(seconds / 2, seconds)
 
 
@@ -81,7 +82,8 @@ def _load_tls_context(file: str | None, directory: str | None) -> ssl.SSLContext
 
 def _describe(error: BaseException) -> str:
     """Describe a failure by its root cause, which httpcore and anyio wrap in exceptions that often have no text."""
-    text, cause = str(error) or type(error).__name__, error
+    text = str(error) or type(error).__name__
+    cause = error
     while True:
         if isinstance(cause, ssl.SSLCertVerificationError):
             return f"TLS certificate rejected: {cause.verify_message}; SSL_CERT_FILE selects the trusted authorities"
@@ -91,7 +93,10 @@ def _describe(error: BaseException) -> str:
             return "timed out"
         if isinstance(cause, OSError) and cause.strerror:
             return cause.strerror
-        inner = cause.exceptions[0] if isinstance(cause, BaseExceptionGroup) else cause.__cause__ or cause.__context__
+        if isinstance(cause, BaseExceptionGroup):
+            inner = cause.exceptions[0]
+        else:
+            inner = cause.__cause__ or cause.__context__
         if inner is None:
             return text
         cause = inner
@@ -116,7 +121,9 @@ class _Body:
 def _list_credentials(url: httpx.URL) -> list[tuple[bytes, bytes]]:
     """Return the header for the user name and the password in a URL, if it has them."""
     credentials = b64encode(f"{url.username}:{url.password}".encode())
-    return [(b"authorization", b"Basic " + credentials)] if url.userinfo else []
+    if url.userinfo:
+        return [(b"authorization", b"Basic " + credentials)]
+    return []
 
 
 @lru_cache(maxsize=256)
@@ -217,7 +224,8 @@ class Endpoint(RpcCaller):
         `make_token` returns the bearer token of each request.
         """
         base, separator, query = re.sub(r"(?i)^ws(?=s?:)", "http", url).partition("?")
-        self._base, self._query = base if name else base.rstrip("/") + "/", separator + query
+        self._base = base if name else base.rstrip("/") + "/"
+        self._query = separator + query
         self.url = name or re.sub(r"//[^/]*@", "//", self._base, count=1)
         """The URL for messages. It omits the credentials and the query, which may be secret."""
         self._max_response_bytes = max_response_bytes
@@ -253,17 +261,20 @@ class Endpoint(RpcCaller):
 
     async def call_batch(self, calls: Sequence[tuple[str, Params]]) -> list[Any]:
         """Make calls in one request and return their results in order. Raise like `call` if any of them fails."""
-        requests = [{"jsonrpc": "2.0", "id": i, "method": name, "params": each} for i, (name, each) in enumerate(calls)]
+        requests = [
+            {"jsonrpc": "2.0", "id": i, "method": name, "params": arguments}
+            for i, (name, arguments) in enumerate(calls)
+        ]
         status, body = await self._exchange(requests, "")
         try:
-            responses = {each["id"]: each for each in json.loads(body)}
+            responses = {load["id"]: load for load in json.loads(body)}
             ordered = [responses[index] for index in range(len(calls))]
         except (ValueError, RecursionError, KeyError, TypeError):
             raise _make_error(self.url, _parse_response(body), status) from None
         for response in ordered:
             if "result" not in response:
                 raise _make_error(self.url, response, status)
-        return [each["result"] for each in ordered]
+        return [response["result"] for response in ordered]
 
     async def _exchange(self, request: object, path: str) -> tuple[int, bytearray]:
         if self._is_closed:  # Another task may close the endpoint at any time.

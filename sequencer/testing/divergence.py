@@ -104,7 +104,9 @@ class Difference(NamedTuple):
     @property
     def rule(self) -> str:
         """The id of the rule that defines the key's value."""
-        return _RULE_BY_PREFIX.get(self.key.partition("/")[0], "A11") if self.rollup == SYSTEM_NAMESPACE else "A11"
+        if self.rollup == SYSTEM_NAMESPACE:
+            return _RULE_BY_PREFIX.get(self.key.partition("/")[0], "A11")
+        return "A11"
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +152,9 @@ def name_namespace(namespace: RollupId, genesis: Genesis | None) -> str:
     """Return a phrase such as "namespace 1 (alpha)"."""
     names = {rollup.id: rollup.name for rollup in genesis.rollups} if genesis else {}
     name = SYSTEM_NAME if namespace == SYSTEM_NAMESPACE else names.get(namespace)
-    return f"namespace {namespace} ({name})" if name else f"namespace {namespace}"
+    if name:
+        return f"namespace {namespace} ({name})"
+    return f"namespace {namespace}"
 
 
 def list_differences(height: Height, expected: States, actual: States) -> list[Difference]:
@@ -236,7 +240,10 @@ def format_values(expected: Value, actual: Value) -> tuple[str, str]:
     """Return both values as text. Long ones are cut to the part around their first difference."""
     texts = [_format_value(expected), _format_value(actual)]
     common = sum(takewhile(bool, map(eq, *texts))) // 2 * 2  # The number of equal characters, in whole bytes.
-    start = 0 if max(map(len, texts)) <= MAX_VALUE_CHARACTERS else max(0, common - MAX_VALUE_CHARACTERS // 2)
+    if max(map(len, texts)) <= MAX_VALUE_CHARACTERS:
+        start = 0
+    else:
+        start = max(0, common - MAX_VALUE_CHARACTERS // 2)
     end = start + MAX_VALUE_CHARACTERS
     wanted, found = (("0x…" if start else "") + text[start:end] + ("…" if len(text) > end else "") for text in texts)
     return wanted, found

@@ -28,7 +28,9 @@ def describe_error(error: BaseException) -> str:
     """Return what has ended a run early, such as "a signal" or "OSError: disk full"."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
-    return "a signal" if isinstance(error, KeyboardInterrupt) else f"{type(error).__name__}: {error}".rstrip(". ")
+    if isinstance(error, KeyboardInterrupt):
+        return "a signal"
+    return f"{type(error).__name__}: {error}".rstrip(". ")
 
 
 def _interrupt(number: int, frame: FrameType | None) -> None:

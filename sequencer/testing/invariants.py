@@ -14,7 +14,8 @@ from typing import Any, Literal, NamedTuple
 Invariant = Literal["agreement", "durability", "atomicity", "conservation", "progress"]
 State = dict[str, str]
 """State entries in their JSON-RPC form."""
-ETHER, WEI_PER_GWEI = "eth", 10**9
+ETHER = "eth"
+WEI_PER_GWEI = 10**9
 WITHDRAWALS_ADDRESS = f"{0xB0D6:040x}"
 """The contract that holds the withdrawn ether of an EVM rollup. Its slot for a payee has the total in wei (B6)."""
 
@@ -69,7 +70,8 @@ class Chain:
 
     def add(self, node: str, block: Mapping[str, Any]) -> list[Violation]:
         """Index the next block, or compare an earlier one. A block that would leave a gap is ignored."""
-        height, digests = block["height"], (block["digest"], block["commitment"]["digest"])
+        height = block["height"]
+        digests = (block["digest"], block["commitment"]["digest"])
         if height in self._digests:
             first, expected = self._digests[height]
             if digests != expected:
@@ -149,8 +151,11 @@ def check_atomicity(
             outcome = "committed" if is_committed else "did not commit"
             detail = f"bundle {marker.bundle_id} {outcome}, but took effect on {present} of {sampled}"
             words = {True: "present", False: "absent"}
-            values = tuple((f"The marker on {each}", words[is_committed], words[each in present]) for each in sampled)
-            wrong = next(each for each in sampled if (each in present) != is_committed)
+            values = tuple(
+                (f"The marker on {invariant}", words[is_committed], words[invariant in present])
+                for invariant in sampled
+            )
+            wrong = next(invariant for invariant in sampled if (invariant in present) != is_committed)
             yield Violation("atomicity", sample.height, detail, sample.executors.get(wrong, ""), values)
 
 

@@ -27,7 +27,8 @@ def send(
         TimeoutError: The response did not end within `max_seconds` and `MAX_RESPONSE_BYTES`.
         OSError: The URL is invalid, or the connection failed.
     """
-    deadline, data = time.monotonic() + max_seconds, bytearray()
+    deadline = time.monotonic() + max_seconds
+    data = bytearray()
     try:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
@@ -55,12 +56,17 @@ def call_batch(url: str, method: str, parameters: Sequence[object], max_seconds:
     Raises:
         CallError: The server did not answer with JSON in time.
     """
-    calls = [{"jsonrpc": "2.0", "id": index, "method": method, "params": each} for index, each in enumerate(parameters)]
+    calls = [
+        {"jsonrpc": "2.0", "id": index, "method": method, "params": parameter}
+        for index, parameter in enumerate(parameters)
+    ]
     try:
         responses = json.loads(send(url, json.dumps(calls[0] if len(calls) == 1 else calls), max_seconds)[1])
     except (OSError, ValueError) as error:
         raise CallError(f"{method} at {url}: {error}") from error
-    return sorted(responses, key=lambda each: each["id"] or 0) if isinstance(responses, list) else [responses]
+    if isinstance(responses, list):
+        return sorted(responses, key=lambda response: response["id"] or 0)
+    return [responses]
 
 
 def call(url: str, method: str, *positional: object, **named: object) -> Any:

@@ -45,7 +45,8 @@ def _verify(key: bytes, proof: bytes) -> bytes | None:
 @contextmanager
 def accept_simulated_proofs() -> Iterator[None]:
     """Replace the library's verifier in this whole process."""
-    original, native.extension.verify_proof = native.extension.verify_proof, _verify
+    original = native.extension.verify_proof
+    native.extension.verify_proof = _verify
     try:
         yield
     finally:

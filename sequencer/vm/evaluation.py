@@ -35,7 +35,9 @@ class Evaluation(Struct):
 
     def get_failures(self) -> tuple[LegFailure, ...]:
         """Return all failures, sorted by rollup."""
-        return tuple([failure for _, failure in sorted(self.failures.items())]) if self.failures else ()
+        if self.failures:
+            return tuple([failure for _, failure in sorted(self.failures.items())])
+        return ()
 
     def get_verdict(self, rollup: RollupId) -> Verdict | None:
         """Return the verdict of a rollup that was run, or None if it is waiting for an output."""
@@ -51,9 +53,11 @@ def evaluate(
 
     All writes stay in the VMs, even those of failed legs. The caller must revert them unless the bundle commits.
     """
-    evaluation, may_block = Evaluation(), False
+    evaluation = Evaluation()
+    may_block = False
     for index, leg in enumerate(bundle.legs):
-        vm, outputs = vms.get(leg.rollup), None
+        vm = vms.get(leg.rollup)
+        outputs = None
         if vm is None:
             outputs = known_outputs.get(index)
         elif leg.rollup not in evaluation.stopped and not (may_block and _is_blocked(leg, evaluation.outputs)):

@@ -49,7 +49,7 @@ def has_balances(rollup: Rollup) -> bool:
 
 def list_destinations(genesis: Genesis) -> dict[RollupId, Height]:
     """Return the rollups that accept transfers, each with the first height whose bundles may send to it (A53)."""
-    return {each.id: genesis.get_first_height(each.id) for each in genesis.rollups if has_balances(each)}
+    return {rollup.id: genesis.get_first_height(rollup.id) for rollup in genesis.rollups if has_balances(rollup)}
 
 
 def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ()) -> list[Rollup]:
@@ -58,9 +58,9 @@ def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ())
     Every node needs the VM of a secured rollup, to replay a challenged step (W12) or to read a payment (Z3).
     """
     return [
-        each
-        for each in genesis.rollups
-        if not each.supports.attestations or each.supports.steps or each.id in external_rollups
+        rollup
+        for rollup in genesis.rollups
+        if not rollup.supports.attestations or rollup.supports.steps or rollup.id in external_rollups
     ]
 
 

@@ -137,7 +137,15 @@ def send(
         reject_options(
             "cannot be used with an Ethereum address", nonce_key=nonce_key or None, sequence=sequence, **unused
         )
-        evm.transfer(url, evm.require_key(private_key), rollup, bytes.fromhex(to[2:]), amount, asset, as_json)
+        evm.transfer(
+            url=url,
+            key=evm.require_key(private_key),
+            rollup=rollup,
+            to=bytes.fromhex(to[2:]),
+            amount=amount,
+            token=asset,
+            as_json=as_json,
+        )
         return
     if sender is None:
         raise CommandError("pass --from, the account that pays, or an Ethereum address as --to")
@@ -229,7 +237,10 @@ def _store(name: str, seed: bytes, passphrase: bytes | None, as_json: bool) -> N
 
 
 def _read_hex_seed() -> bytes:
-    text = keyring.prompt_secret("Private key: ") if sys.stdin.isatty() else sys.stdin.buffer.read(256)
+    if sys.stdin.isatty():
+        text = keyring.prompt_secret("Private key: ")
+    else:
+        text = sys.stdin.buffer.read(256)
     match = re.fullmatch(rb"(?:0x)?([0-9a-fA-F]{64})", text.strip())
     if match is None:
         raise CommandError("standard input: expected a private key of 64 hex digits; or pass FILE", "invalid_key")

@@ -334,7 +334,8 @@ def status(l1: L1Url = None, genesis: GenesisFile = None, url: RpcUrl = None, as
     """Show the contract's checkpoints, inbox and freeze deadline."""
 
     async def run(bridge: Bridge) -> dict[str, object]:
-        state, config = await bridge.contract.get_status(), bridge.contract.config
+        state = await bridge.contract.get_status()
+        config = bridge.contract.config
         return {
             "l1_chain_id": config.chain_id,
             "contract": "0x" + config.contract.hex(),
@@ -439,13 +440,17 @@ def _choose_key(bridge: Bridge, text: str | None) -> bytes:
 
     if text is None and bridge.contract.config.chain_id != DEVELOPMENT_CHAIN_ID:
         raise CommandError("pass --private-key, or set ETH_PRIVATE_KEY, for an account with ether on the L1")
-    return derive_key(0) if text is None else parse_key("--private-key", text)
+    if text is None:
+        return derive_key(0)
+    return parse_key("--private-key", text)
 
 
 def _choose_payee(text: str | None, key: bytes) -> bytes:
     from sequencer.protocol.ethereum.transaction import get_address
 
-    return get_address(key) if text is None else parse_address("--to", text)
+    if text is None:
+        return get_address(key)
+    return parse_address("--to", text)
 
 
 def _choose_devnet(url: str | None) -> dict[str, Any]:
@@ -495,7 +500,8 @@ def _run(
         l1_urls = resolve_urls(l1_url)
     except LocalError as error:
         raise CommandError(f"--l1: {error}") from None
-    urls, start = nodes if is_devnet else resolve_url(url), TrustedEpoch.parse(trust) if trust else None
+    urls = nodes if is_devnet else resolve_url(url)
+    start = TrustedEpoch.parse(trust) if trust else None
     genesis = read_genesis(genesis_file) if genesis_file else None
 
     async def fetch_genesis() -> Genesis:

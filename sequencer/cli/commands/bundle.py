@@ -143,11 +143,17 @@ def send(
         unsupported = {"payer": payer, "encrypt": encrypt or None, "preflight": preflight or None}
         unsupported |= {"abort_if_contended": no_wait or None, "no_wait": None if wait else True}
         reject_options("cannot be used with a mixed bundle", **unsupported)
-        legs, client = (
-            evm.parse_legs(source[1:], evm.require_key(private_key), gas_limit),
-            make_client(url, genesis_file, trust),
+        legs = evm.parse_legs(source[1:], evm.require_key(private_key), gas_limit)
+        client = make_client(url, genesis_file, trust)
+        evm.send_mixed(
+            url=url,
+            legs=legs,
+            draft=_read_draft(source[:1]) or {},
+            keys=keys or (),
+            passphrase_file=passphrase_file,
+            trusted=client,
+            as_json=as_json,
         )
-        evm.send_mixed(url, legs, _read_draft(source[:1]) or {}, keys or (), passphrase_file, client, as_json)
         return
     draft = _read_draft(source)
     if draft is None:
@@ -158,14 +164,34 @@ def send(
         if encrypt and payer is None:
             raise CommandError("--encrypt needs --payer, the sequencer account that pays for the encrypted bundle")
         legs = evm.parse_legs(source, evm.require_key(private_key), gas_limit)
-        evm.send_legs(url, legs, payer, encrypt, passphrase_file, make_client(url, genesis_file, trust), as_json)
+        evm.send_legs(
+            url=url,
+            legs=legs,
+            payer=payer,
+            encrypt=encrypt,
+            passphrase_file=passphrase_file,
+            trusted=make_client(url, genesis_file, trust),
+            as_json=as_json,
+        )
         return
     reject_options("requires --leg", gas_limit=gas_limit, payer=payer)
     if encrypt and preflight:
         raise CommandError("--preflight cannot be used with --encrypt, because a dry run would reveal the bundle")
     draft |= {"no_wait": True} if no_wait else {}
     client = make_client(url, genesis_file, trust)
-    print_outcome(submit_draft(url, draft, keys, passphrase_file, wait, preflight, encrypt, client), as_json)
+    print_outcome(
+        submit_draft(
+            url=url,
+            draft=draft,
+            keys=keys,
+            passphrase_file=passphrase_file,
+            wait=wait,
+            preflight=preflight,
+            encrypt=encrypt,
+            client=client,
+        ),
+        as_json,
+    )
 
 
 @app.command(cls=SectionedCommand, context_settings=_LEG_SETTINGS)
@@ -256,7 +282,8 @@ def _trace_calls(
         async with Endpoint(resolve_url(url)) as node:
             return await call_tree.fetch_legs(node, receipt)
 
-    decoder, legs = load_decoder(abi_paths), trio.run(fetch)
+    decoder = load_decoder(abi_paths)
+    legs = trio.run(fetch)
     tree = call_tree.format_tree(legs, receipt["status"] == "committed", decoder)
     return tree, call_tree.name_custom_errors(receipt, legs, decoder)
 
@@ -288,7 +315,9 @@ def cancel(
                 f"cannot cancel {bundle_id} here; send an Ethereum transaction with the same nonce and higher fees"
             )
             raise CommandError(message, "not_cancellable")
-        payer, nonce_key, sequence = receipt["payer"], receipt["nonce_key"], receipt["sequence"]
+        payer = receipt["payer"]
+        nonce_key = receipt["nonce_key"]
+        sequence = receipt["sequence"]
     if payer is None or sequence is None:
         raise CommandError("pass a bundle ID, or both --payer and --sequence")
     # An empty leg on an embedded rollup is decided immediately, without waiting for executors (A18).

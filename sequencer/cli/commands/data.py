@@ -113,7 +113,8 @@ def _read_entries(texts: list[str] | None, files: list[Path] | None, lines: Path
 def _format_entries(block: FinalBlock, as_json: bool) -> Iterator[str]:
     entries = ((publication, entry) for publication in block.publications for entry in publication.entries)
     for index, (publication, entry) in enumerate(entries):
-        signer, data = "0x" + publication.signer.hex(), "0x" + entry.hex()
+        signer = "0x" + publication.signer.hex()
+        data = "0x" + entry.hex()
         if as_json:
             position = {"height": block.height, "index": index, "bundle": "0x" + publication.bundle_id.hex()}
             yield json.dumps({**position, "signer": signer, "data": data}, separators=(",", ":"))

@@ -69,7 +69,8 @@ def export(
     if output.exists():
         raise CommandError(f"--output {output}: the file exists; choose another name")
     node = read_home(home, read_passphrase(passphrase_file))
-    (commitment, trust), progress = export_home(node, output, height), read_progress(node)
+    commitment, trust = export_home(node, output, height)
+    progress = read_progress(node)
     if later := max(0, progress.stored_height - commitment.height):
         print_diagnostic(f"warning: the export omits {later} later block(s) of this node", "yellow")
     result = {

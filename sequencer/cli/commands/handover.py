@@ -46,7 +46,11 @@ def approve(
     verified = read_export(export, home, None, passphrase)
     genesis = _read_continuation(genesis_file, verified)
     members = {validator.l1_address for validator in verified.committee.validators}
-    keys = [each for each in read_home(home, passphrase, is_upgrading=True).keys.key_sets if each.l1_address in members]
+    keys = [
+        key_set
+        for key_set in read_home(home, passphrase, is_upgrading=True).keys.key_sets
+        if key_set.l1_address in members
+    ]
     if not keys:
         raise CommandError(f"--home {home}: has no key of the committee of epoch {verified.committee.epoch}", "no_seat")
     approval = sign_digest(keys[0].l1, compute_approval_digest(genesis))
@@ -84,9 +88,10 @@ def hand_over(
 
     if l1_key is None:
         raise CommandError("pass --l1-key, or set SEQUENCER_L1_KEY, for an account with ether on the L1")
-    if not all(re.fullmatch(r"0x[0-9a-fA-F]{130}", each) for each in approvals):
+    if not all(re.fullmatch(r"0x[0-9a-fA-F]{130}", approval) for approval in approvals):
         raise CommandError("APPROVAL: expected 0x and 130 hex digits, as `sequencer bridge approve` prints them")
-    key, signatures = parse_key("--l1-key", l1_key), [bytes.fromhex(each[2:]) for each in approvals]
+    key = parse_key("--l1-key", l1_key)
+    signatures = [bytes.fromhex(approval[2:]) for approval in approvals]
     verified = read_export(export, predecessor, trust, read_passphrase(passphrase_file))
     genesis = _read_continuation(genesis_file, verified)
     verify_approvals(genesis, verified.committee, signatures)
@@ -107,7 +112,8 @@ async def _post_remaining(contract: SettlementContract, key: bytes, export: Veri
     """Bring the contract to the last committee, which alone can approve."""
     from sequencer.sdk.bridge.l1 import L1Error
 
-    changes, anchored = export.epoch_changes, await contract.count_anchored()
+    changes = export.epoch_changes
+    anchored = await contract.count_anchored()
     if anchored > export.committee.epoch:
         problem = f"the contract has anchored epoch {anchored - 1}, which is later than the export"
         raise CommandError(f"{problem}; export a later state, unless the contract has been handed over", "stale_export")
@@ -115,7 +121,7 @@ async def _post_remaining(contract: SettlementContract, key: bytes, export: Veri
         raise CommandError(
             "the contract still follows an earlier genesis; complete that handover first", "stale_contract"
         )
-    committees = (export.genesis.committee.validators, *(each.next_validators for each in changes))
+    committees = (export.genesis.committee.validators, *(change.next_validators for change in changes))
     for change, signers in list(zip(changes, committees, strict=False))[anchored - export.genesis.first_epoch :]:
         print_diagnostic(f"posting the checkpoint of epoch {change.epoch}")
         try:

@@ -300,7 +300,19 @@ def init(
     elif genesis is not None:
         name, address = (name or "full0", None) if candidate is None else _parse_member(candidate, "--candidate")
         exported = verify_export() if any(continuing.values()) else None
-        result = _init_node(home, name, address, genesis, peers, seeds, rpc, overrides, passphrase, executes, exported)
+        result = _init_node(
+            home=home,
+            name=name,
+            address=address,
+            genesis_file=genesis,
+            peers=peers,
+            seeds=seeds,
+            rpc=rpc,
+            overrides=overrides,
+            passphrase=passphrase,
+            watched=executes,
+            export=exported,
+        )
     else:
         staking = _parse_staking_options(allow_validator, open_staking, stake)
         if any(continuing.values()):
@@ -315,9 +327,18 @@ def init(
             print_result(_write_network(home, recovery, members, overrides, passphrase, None), as_json)
             return
         plan = _NewNetwork(
-            name or "network", rollups, alloc or (), genesis_state or (), param or (), staking, registration
+            name=name or "network",
+            rollups=rollups,
+            allocations=alloc or (),
+            state_files=genesis_state or (),
+            parameters=param or (),
+            staking=staking,
+            registration=registration,
         )
-        deploy = None if l1 is None else _parse_l1_options(l1, l1_key, freeze_delay, recovery_address, as_json)
+        if l1 is None:
+            deploy = None
+        else:
+            deploy = _parse_l1_options(l1, l1_key, freeze_delay, recovery_address, as_json)
         if deploy is not None:
             from sequencer.cli.commands.deployment import resume_deployment
 
@@ -386,13 +407,17 @@ def _generate(plan: _NewNetwork, validators: str, executors: str | None) -> tupl
     from sequencer.node.home.member import describe_validator
 
     addresses = parse_validators(validators)
-    configs = None if executors is None else [_parse_executor(entry) for entry in executors.split(",")]
+    if executors is None:
+        configs = None
+    else:
+        configs = [_parse_executor(entry) for entry in executors.split(",")]
     _check_names("--executors", [*addresses, *(node.name for node in configs or ())])
     network = create_network(plan.make_config(), list(addresses), configs)
     network = replace(network, genesis=plan.add_stakes(network.genesis))
     pairs = zip(network.genesis.committee.validators, network.keys, strict=True)
     members: list[Member] = [
-        describe_validator(each.name, addresses[each.name], keys, each.account) for each, keys in pairs
+        describe_validator(validator.name, addresses[validator.name], keys, validator.account)
+        for validator, keys in pairs
     ]
     return network, [*members, *(executor.member for executor in network.executors)]
 
@@ -411,7 +436,7 @@ def _read_members(paths: Sequence[Path]) -> list[Member]:
     from sequencer.node.home.member import ValidatorMember, read_members
 
     members = read_members(paths)
-    validators = [f"{each.name}={each.address}" for each in members if isinstance(each, ValidatorMember)]
+    validators = [f"{member.name}={member.address}" for member in members if isinstance(member, ValidatorMember)]
     if not validators:
         raise CommandError("--member: at least one of the files must describe a validator")
     parse_validators(",".join(validators))
@@ -445,7 +470,9 @@ def _write_network(
         homes = [str(directory / node.name) for node in settings]
         return {**result, "homes": homes, "accounts": str(directory / files.ACCOUNTS_DIRECTORY)}
 
-    return write(network) if l1 is None else deploy_network(directory, network, write, *l1)
+    if l1 is None:
+        return write(network)
+    return deploy_network(directory, network, write, *l1)
 
 
 def _init_node(
@@ -487,12 +514,16 @@ def _init_node(
         # A validator lists the first port of its peers, and a full node the third.
         first_ports = {peer: replace(public, port=max(0, public.port - 2)) for peer, public in follows.items()}
         settings |= {"p2p.listen": choose_listen_address(address), "p2p.advertise": address, "p2p.peers": first_ports}
-    keys = make_full_node_keys(None, name) if address is None else make_validator_keys(secrets.token_bytes(32), name)
+    if address is None:
+        keys = make_full_node_keys(None, name)
+    else:
+        keys = make_validator_keys(secrets.token_bytes(32), name)
     account = {}
     if watched is not None:
         if not genesis.get_rollup_by_name(watched).supports.steps:
             raise CommandError(f"--executes {watched}: only a secured rollup can be executed without a seat")
-        keys, settings["executor.rollup"] = replace(keys, executor=(seed := secrets.token_bytes(32))), watched
+        keys = replace(keys, executor=(seed := secrets.token_bytes(32)))
+        settings["executor.rollup"] = watched
         account = {"account": "0x" + Ed25519Signer(seed).public_key.hex()}
     if export is not None:
         reject_options("cannot be used with --export, which lacks that rollup's state", executes=watched)
@@ -527,7 +558,10 @@ def select_peers(requested: str | None, genesis_file: Path, validators: Sequence
     from sequencer.node.genesis.files import PEERS_FILE
 
     path = genesis_file.with_name(PEERS_FILE)
-    lines = read_file(path, MAX_PEERS_FILE_BYTES).decode(errors="replace").split() if path.is_file() else []
+    if path.is_file():
+        lines = read_file(path, MAX_PEERS_FILE_BYTES).decode(errors="replace").split()
+    else:
+        lines = []
     known = dict(line.partition("=")[::2] for line in lines)
     entries = [entry.partition("=") for entry in (known or validators if requested is None else requested.split(","))]
     _check_names("--peers", [name for name, _, _ in entries])

@@ -93,8 +93,10 @@ def make_settings(members: Sequence[Member], overrides: Mapping[str, object]) ->
     from sequencer.node.home.config_file import override
     from sequencer.node.home.member import ExecutorMember, ValidatorMember
 
-    addresses = {each.name: HostPort.parse(each.address) for each in members if isinstance(each, ValidatorMember)}
-    executors = [each for each in members if isinstance(each, ExecutorMember)]
+    addresses = {
+        member.name: HostPort.parse(member.address) for member in members if isinstance(member, ValidatorMember)
+    }
+    executors = [member for member in members if isinstance(member, ExecutorMember)]
     rpc_ports = [address.port + RPC_PORT_OFFSET for address in addresses.values()]
     rpc_ports += range(FULL_NODE_RPC_PORT, FULL_NODE_RPC_PORT + len(executors))
     return [
@@ -120,20 +122,25 @@ def join_genesis(
     if not (home / MEMBER_FILE).is_file():
         remedy = "pass --full-node or --candidate to join, or --keys first to become a member of a new genesis"
         raise CommandError(f"--genesis: {home} has no {MEMBER_FILE}; {remedy}")
-    genesis, own = read_genesis(genesis_file), read_members([home / MEMBER_FILE])[0]
+    genesis = read_genesis(genesis_file)
+    own = read_members([home / MEMBER_FILE])[0]
     if genesis.is_development:
         problem = f"{genesis_file} is a development genesis, whose test controls let anyone change any account"
         raise VerificationError(f"{problem}; ask for one from `sequencer init`", check="genesis.development")
     members = read_members([genesis_file.with_name(MEMBERS_FILE)])
     # The executors of a continuation keep their seats, and are not members.
-    count = len(genesis.validators) + sum(len(each.executors) for each in genesis.rollups if not genesis.predecessor)
+    count = len(genesis.validators) + sum(
+        len(rollup.executors) for rollup in genesis.rollups if not genesis.predecessor
+    )
     if own not in members or len(members) != count or not all(_is_listed(member, genesis) for member in members):
         problem = f"{genesis_file} and {MEMBERS_FILE} must list {own.name} exactly as in {MEMBER_FILE}"
         raise VerificationError(f"{problem}, and agree on all other members", check="member.missing")
-    snapshot, result = None, describe_genesis(genesis)
+    snapshot = None
+    result = describe_genesis(genesis)
     if genesis.predecessor is not None:
         verify_continuation(genesis, export := read_export())
-        snapshot, result["created_stake"] = export.snapshot, count_created_stake(genesis, export)
+        snapshot = export.snapshot
+        result["created_stake"] = count_created_stake(genesis, export)
     elif expects_continuation:
         problem = f"{genesis_file} does not continue another network, but has a state of its own"
         raise VerificationError(f"{problem}; the coordinator must pass --export too", check="continuation.predecessor")
@@ -143,7 +150,7 @@ def join_genesis(
         result["freeze_delay"] = verify_deployment(genesis, l1)
     elif genesis.l1 is not None and isinstance(own, ValidatorMember):
         raise CommandError(f"{genesis_file} names a contract; pass --l1 with your own endpoint, so that it is checked")
-    config = next(each for each in make_settings(members, overrides) if each.name == own.name)
+    config = next(setting for setting in make_settings(members, overrides) if setting.name == own.name)
     complete_home(home, config, genesis, snapshot=snapshot)
     return {**result, "home": str(home), "rpc": str(config.rpc.listen)}
 
@@ -152,8 +159,8 @@ def _is_listed(member: Member, genesis: Genesis) -> bool:
     from sequencer.node.home.member import ValidatorMember
 
     if isinstance(member, ValidatorMember):
-        return member.to_genesis() in (replace(each, power=1) for each in genesis.validators)
-    return any(each.name == member.rollup and member.to_genesis() in each.executors for each in genesis.rollups)
+        return member.to_genesis() in (replace(validator, power=1) for validator in genesis.validators)
+    return any(rollup.name == member.rollup and member.to_genesis() in rollup.executors for rollup in genesis.rollups)
 
 
 def describe_genesis(genesis: Genesis) -> dict[str, object]:
@@ -165,8 +172,11 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
     from sequencer.api.encoding import to_hex
     from sequencer.protocol.parameters import Parameters
 
-    unit, predecessor, rollups = genesis.parameters.stake_unit, genesis.predecessor, genesis.rollups
-    defaults, rules = asdict(Parameters()), genesis.registration
+    unit = genesis.parameters.stake_unit
+    predecessor = genesis.predecessor
+    rollups = genesis.rollups
+    defaults = asdict(Parameters())
+    rules = genesis.registration
     optional = {
         "allowed_validators": [to_hex(account) for account in genesis.allowed_validators or ()],
         "allowed_registrants": [to_hex(account) for account in rules.accounts or ()],
@@ -175,13 +185,17 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
         "registered_state_bytes": rules.accounts != () and rules.state_bytes,
         "fee_units": sum(amount for _, amount in genesis.fee_balances if predecessor is None),
         "executors": {
-            rollup.name: [each.name for each in rollup.executors] for rollup in rollups if rollup.supports.attestations
+            rollup.name: [executor.name for executor in rollup.executors]
+            for rollup in rollups
+            if rollup.supports.attestations
         },
         "state_quotas": {rollup.name: rollup.state_quota for rollup in rollups if not rollup.supports.attestations},
         "call_groups": {rollup.name: rollup.call_group for rollup in rollups if rollup.call_group},
         "parameters": {name: value for name, value in asdict(genesis.parameters).items() if value != defaults[name]},
         "contract": genesis.l1 and to_hex(genesis.l1.contract),
-        "recovery_addresses": sorted({to_hex(each.recovery_address) for each in rollups if each.recovery_address}),
+        "recovery_addresses": sorted(
+            {to_hex(rollup.recovery_address) for rollup in rollups if rollup.recovery_address}
+        ),
         "continues": predecessor and f"{to_hex(predecessor.commitment.genesis_hash)} at {genesis.header.height}",
     }
     return {

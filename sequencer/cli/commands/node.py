@@ -84,7 +84,10 @@ def run_node(
         if reports is not None:
             reports.take_stdout()
 
-    config, hooks, on_input, reports = node_home.config, NodeHooks(), None, None
+    config = node_home.config
+    hooks = NodeHooks()
+    on_input = None
+    reports = None
     if is_supervised:
         from sequencer.node.store.disk import Durability
         from sequencer.testing.devnet.faults.injector import FaultInjector
@@ -92,7 +95,8 @@ def run_node(
 
         reports = ReportWriter()
         injector = FaultInjector(Durability(config.storage.durability), reports.acknowledge)
-        faults, on_input = (injector.make_network, injector.sync_file, injector.get_time_ns), injector.on_input
+        faults = (injector.make_network, injector.sync_file, injector.get_time_ns)
+        on_input = injector.on_input
         hooks = NodeHooks(*faults, on_block=reports.on_block, on_console=reports.on_console)
     if config.devnet.behaviours or config.executor.behaviour:
         from sequencer.testing.byzantine.node_hooks import add_behaviours

@@ -62,7 +62,12 @@ def receipt(
             message += "; it needs a certificate and the block that ordered it, which pruning or an upgrade can remove"
         raise CommandError(message, response["status"])
     proven, saved = _verify_and_save(
-        response["proof"], {"kind": "outcome", "id": bundle_id}, out, genesis_file, trust, url
+        hex_proof=response["proof"],
+        request={"kind": "outcome", "id": bundle_id},
+        path=out,
+        genesis_file=genesis_file,
+        trust=trust,
+        url=url,
     )
     status = "committed" if proven["outcome"] == "COMMIT" else "aborted"
     details = {name: proven[name] for name in ("height", "index", "reason")}

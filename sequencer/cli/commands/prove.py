@@ -48,7 +48,8 @@ def prove(
         print_json({**fields, "message": sentence}) if as_json else print_line(sentence)
 
     async def run(wallet: Wallet) -> None:
-        genesis, payer = wallet.client.genesis, get_signer(wallet, key)
+        genesis = wallet.client.genesis
+        payer = get_signer(wallet, key)
         rollups = _select_rollups(genesis, names or [])
         await reclaim_deposit(wallet.client, payer)  # The account may not have a second one.
         if (await wallet.client.get_account(payer.address)).fee_balance < genesis.parameters.upload_deposit:
@@ -58,7 +59,15 @@ def prove(
         saved_folds = root / genesis.network_id.hex()
         urls = executors or _list_default_executors(resolve_url(url))
         with ProverProgram(await run_in_thread(partial(build_prover, print_diagnostic))) as program:
-            service = ProverService(wallet.client, urls, payer, rollups, program, saved_folds, report)
+            service = ProverService(
+                client=wallet.client,
+                executors=urls,
+                payer=payer,
+                rollups=rollups,
+                circuits=program,
+                directory=saved_folds,
+                report=report,
+            )
             if not once:
                 print_diagnostic(f"Waiting for steps on {', '.join(rollup.name for rollup in rollups)}.")
                 await service.run()

@@ -102,11 +102,15 @@ def reserves(
     from sequencer.execution.transfers.reserves import make_in_transit_key, make_reserve_key
 
     in_transit = call_node(url, "seq_getState", {"rollup": SYSTEM_NAME, "key": make_in_transit_key(asset)})
-    height, held = in_transit["height"], {}
+    height = in_transit["height"]
+    held = {}
     for rollup in call_node(url, "seq_rollups", {}):
         query = {"rollup": SYSTEM_NAME, "key": make_reserve_key(rollup["id"], asset), "height": height}
         held[rollup["name"]] = call_node(url, "seq_getState", query)["value"] or "0"
-    rollups = {"rollups": held} if as_json else {f"rollup {name}": amount for name, amount in held.items()}
+    if as_json:
+        rollups = {"rollups": held}
+    else:
+        rollups = {f"rollup {name}": amount for name, amount in held.items()}
     print_result({"height": height, "in_transit": in_transit["value"] or "0", **rollups}, as_json)
 
 

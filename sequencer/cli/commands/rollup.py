@@ -102,7 +102,8 @@ def register(
     async def send(wallet: Wallet) -> dict[str, object]:
         from msgspec.structs import replace
 
-        client, payer = wallet.client, get_signer(wallet, key)
+        client = wallet.client
+        payer = get_signer(wallet, key)
         funded_address = draft.funded_address
         if fund is None and supports.vault and find_escrow_chain(client.genesis):
             funded_address = VAULT_ADDRESS
@@ -137,10 +138,13 @@ def renew(
     from sequencer.sdk.builder import BundleBuilder
 
     async def send(wallet: Wallet) -> dict[str, object]:
-        client, payer = wallet.client, get_signer(wallet, key)
+        client = wallet.client
+        payer = get_signer(wallet, key)
         builder = BundleBuilder(client.genesis).add_renewal(payer, (await _find_rollup(client, name)).id)
         result = await send_operation(client, builder, payer)
-        return result | await _report(client, name, None, wait) if result["status"] == "committed" else result
+        if result["status"] == "committed":
+            return result | await _report(client, name, None, wait)
+        return result
 
     print_outcome(run_with_wallet(url, [key], passphrase_file, send), as_json)
 
@@ -164,7 +168,8 @@ def transfer_seat(
     from sequencer.sdk.builder import BundleBuilder
 
     async def send(wallet: Wallet) -> dict[str, object]:
-        client, payer = wallet.client, get_signer(wallet, key)
+        client = wallet.client
+        payer = get_signer(wallet, key)
         rollup = await _find_rollup(client, name)
         builder = BundleBuilder(client.genesis).add_seat_transfer(payer, rollup.id, seat, wallet.get_address(to))
         return await send_operation(client, builder, payer)
@@ -212,7 +217,8 @@ def set_executor(
     from sequencer.sdk.builder import BundleBuilder
 
     async def send(wallet: Wallet) -> dict[str, object]:
-        client, owner = wallet.client, get_signer(wallet, key)
+        client = wallet.client
+        owner = get_signer(wallet, key)
         rollup = await _find_rollup(client, name)
         if seat >= len(rollup.seats):
             raise CommandError(f"--seat {seat}: {name} has {len(rollup.seats)} seats, which are numbered from 0")
@@ -250,7 +256,8 @@ async def _create_home(wallet: Wallet, home: Path, name: str, seat: int, listen:
     from sequencer.node.home.config_file import override
     from sequencer.node.home.home import NodeKeys, write_home
 
-    genesis, seat_file = wallet.client.genesis.original, await _prove_seat(wallet.client, name, seat)
+    genesis = wallet.client.genesis.original
+    seat_file = await _prove_seat(wallet.client, name, seat)
     try:
         address = HostPort.parse(listen)
     except ValueError as error:
@@ -277,10 +284,12 @@ async def _list_peers(client: Client) -> dict[str, dict[str, HostPort]]:
     from p2p.addresses import HostPort, parse_address
     from sequencer.api import methods
 
-    founders = {each.open: each.name for each in client.genesis.validators}
-    peers, seeds = dict[str, HostPort](), dict[str, HostPort]()
+    founders = {validator.open: validator.name for validator in client.genesis.validators}
+    peers = dict[str, HostPort]()
+    seeds = dict[str, HostPort]()
     for validator in (await client.request(methods.VALIDATORS, methods.EpochParams())).validators:
-        peer_id, address = validator.open.peer_id, validator.open.address
+        peer_id = validator.open.peer_id
+        address = validator.open.address
         if address is not None:
             (peers if peer_id in founders else seeds)[founders.get(peer_id, peer_id)] = HostPort(
                 *parse_address(address)
@@ -291,7 +300,7 @@ async def _list_peers(client: Client) -> dict[str, dict[str, HostPort]]:
 
 
 async def _find_rollup(client: Client, name: str) -> ListedRollup:
-    rollups = {each.name: each for each in (await client.get_directory()).rollups}
+    rollups = {rollup.name: rollup for rollup in (await client.get_directory()).rollups}
     if name not in rollups:
         raise CommandError(f"no rollup is called {name!r}; register it, or choose from {', '.join(rollups)}")
     return rollups[name]
@@ -303,9 +312,13 @@ async def _report(client: Client, name: str, seat: int | None, wait: bool) -> di
 
     from sequencer.sdk.epoch_sync import get_time_ms
 
-    rollup, directory = await _find_rollup(client, name), await client.get_directory()
-    is_waiting = (rollup.first_height is None or rollup.is_dormant) if seat is None else _is_changing(rollup, seat)
-    vacant = [index for index, each in enumerate(rollup.seats) if not (each.next_public_key or each.accepted_key)]
+    rollup = await _find_rollup(client, name)
+    directory = await client.get_directory()
+    if seat is None:
+        is_waiting = rollup.first_height is None or rollup.is_dormant
+    else:
+        is_waiting = _is_changing(rollup, seat)
+    vacant = [index for index, seat in enumerate(rollup.seats) if not (seat.next_public_key or seat.accepted_key)]
     if is_waiting and client.genesis.is_development and directory.epoch_end_ms - get_time_ms() > LONG_WAIT_MS:
         print_diagnostic("this devnet's epochs are long; start one with --epoch-seconds 5 to register without waiting")
     while wait and is_waiting and (await client.get_directory()).epoch == directory.epoch:  # noqa: ASYNC110
@@ -338,7 +351,10 @@ def print_genesis(
     from sequencer.vm.geth.vm import get_block_gas_limit
 
     node = read_home(home, read_passphrase(passphrase_file))
-    rollup = node.genesis.get_rollup_by_name(node.config.executor.rollup) if node.keys.executor else None
+    if node.keys.executor:
+        rollup = node.genesis.get_rollup_by_name(node.config.executor.rollup)
+    else:
+        rollup = None
     if rollup is None or not rollup.supports.engine_api:
         raise CommandError(f"--home {home}: pass the home of an executor whose rollup has the VM geth")
     if flags:
@@ -365,6 +381,9 @@ def list_rollups(url: RpcUrl = None, as_json: JsonFlag = False) -> None:
 
 
 def _describe_seat(seat: dict[str, Any]) -> str:
-    change = "" if seat["next_public_key"] == seat["public_key"] else f", next key {seat['next_public_key']}"
+    if seat["next_public_key"] == seat["public_key"]:
+        change = ""
+    else:
+        change = f", next key {seat['next_public_key']}"
     change += f", offered to {seat['offered_to']}" if seat["offered_to"] not in (None, seat["account"]) else ""
     return f"account {seat['account']}, key {seat['public_key'] or 'none'}{change}"

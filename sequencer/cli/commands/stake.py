@@ -116,7 +116,8 @@ def export_registration(
     from sequencer.node.home.registration import RegistrationFile, make_home_registration, rotate_keys
 
     passphrase = read_passphrase(passphrase_file)
-    node, address = read_home(home, passphrase), resolve_address(account, passphrase)
+    node = read_home(home, passphrase)
+    address = resolve_address(account, passphrase)
     with out.open("wb") as file:  # A bad path must fail before keys are added.
         registration = make_home_registration(rotate_keys(node) if rotate else node, address)
         file.write(RegistrationFile(node.genesis.network_id, address, registration).to_bytes())
@@ -219,7 +220,8 @@ def _transact(
     from sequencer.sdk.builder import BundleBuilder
 
     async def send(wallet: Wallet) -> dict[str, object]:
-        client, account = wallet.client, get_signer(wallet, key)
+        client = wallet.client
+        account = get_signer(wallet, key)
         if network_id not in (None, client.genesis.network_id):
             raise CommandError("--rpc belongs to another network than the validator; pass the URL of one of its peers")
         return await send_operation(client, add_operation(BundleBuilder(client.genesis), account), account)

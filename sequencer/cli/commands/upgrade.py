@@ -269,7 +269,10 @@ def _schedule(home: Path, source: Path, passphrase: bytes | None) -> dict[str, o
     from sequencer.node.upgrade.plan_file import MAX_PLAN_BYTES, PlanFile, describe_plan
     from sequencer.node.upgrade.preparation import correct_upgrade, parse_pending_plan
 
-    contents = sys.stdin.buffer.read(MAX_PLAN_BYTES) if str(source) == "-" else read_file(source, MAX_PLAN_BYTES)
+    if str(source) == "-":
+        contents = sys.stdin.buffer.read(MAX_PLAN_BYTES)
+    else:
+        contents = read_file(source, MAX_PLAN_BYTES)
     plan = PlanFile.from_bytes(contents, source)
     _, genesis = read_config(home, is_upgrading=True)
     if parse_pending_plan(contents, genesis, source) is None:

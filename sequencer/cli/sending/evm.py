@@ -104,8 +104,9 @@ def send_mixed(
     async def send(client: EvmClient) -> Outcome:
         await _check_targets(client, legs)
         wallet = await open_wallet(client.client, keys, read_passphrase(passphrase_file))
-        others, signers = read_bundle(await wallet.complete(draft), client.client.genesis), [*wallet.accounts.values()]
-        if (payer := next((each for each in signers if each.address == others.payer), None)) is None:
+        others = read_bundle(await wallet.complete(draft), client.client.genesis)
+        signers = [*wallet.accounts.values()]
+        if (payer := next((signer for signer in signers if signer.address == others.payer), None)) is None:
             raise CommandError("$.payer: must sign; pass its key with --key", "unknown_key")
         builder = BundleBuilder(client.client.genesis).add_legs(others.legs)
         return await client.send_bundle([*calls, builder], payer=payer, signers=signers)
@@ -219,7 +220,8 @@ def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Leg:
     for name, kind in (("value", "uint256"), ("nonce", "uint64"), ("salt", "uint256")):
         if f"--{name}" in words[:-1]:
             index = words.index(f"--{name}")
-            options[name], words = parse_argument(kind, words[index + 1]), words[:index] + words[index + 2 :]
+            options[name] = parse_argument(kind, words[index + 1])
+            words = words[:index] + words[index + 2 :]
     is_creation = words[1:2] == ["--create"]
     words = words[:1] + words[2:] if is_creation else words
     if len(words) < 2 or any(word.startswith("--") for word in words):
@@ -229,14 +231,20 @@ def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Leg:
     if "salt" in options:
         if not is_creation:
             raise LocalError("--salt: applies only to --create")
-        to, data = CREATE2_DEPLOYER, options["salt"].to_bytes(32) + _make_initcode(target, texts)
+        to = CREATE2_DEPLOYER
+        data = options["salt"].to_bytes(32) + _make_initcode(target, texts)
     elif is_creation:
-        to, data = b"", _make_initcode(target, texts)
+        to = b""
+        data = _make_initcode(target, texts)
     elif len(texts) <= 1 and (calldata := texts[0] if texts else "0x").startswith("0x"):
-        to, data = parse_argument("address", target), parse_argument("bytes", calldata)
+        to = parse_argument("address", target)
+        data = parse_argument("bytes", calldata)
     else:
-        to, data, needs_code = parse_argument("address", target), _encode_call(texts[0], texts[1:]), True
-    value, nonce = options.get("value", 0), options.get("nonce")
+        to = parse_argument("address", target)
+        data = _encode_call(texts[0], texts[1:])
+        needs_code = True
+    value = options.get("value", 0)
+    nonce = options.get("nonce")
     return Leg(Call(_parse_rollup(rollup), to, data, key=key, value=value, gas=gas, nonce=nonce), needs_code)
 
 
@@ -326,18 +334,22 @@ def _print_outcome(
 ) -> None:
     from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 
-    item, status = outcome.item, "committed" if outcome.is_committed else "aborted"
+    item = outcome.item
+    status = "committed" if outcome.is_committed else "aborted"
     bundle_hash = item and "0x" + item.id.hex()
-    hashes = ["0x" + each.hex() for each in item.hashes] if item else [None] * len(rollups)
+    if item:
+        hashes = ["0x" + transaction_hash.hex() for transaction_hash in item.hashes]
+    else:
+        hashes = [None] * len(rollups)
     legs = [
         {
             "rollup": rollup,
-            "hash": each,
+            "hash": transaction_hash,
             "gas_used": leg.gas_used,
             "error": leg.error,
             "output": "0x" + leg.output.hex(),
         }
-        for rollup, each, leg in zip(rollups, hashes, outcome.legs, strict=False)
+        for rollup, transaction_hash, leg in zip(rollups, hashes, outcome.legs, strict=False)
     ]
     for leg, transaction in zip(legs, item.transactions if item and outcome.is_committed else (), strict=False):
         if transaction.created_address:
@@ -387,7 +399,10 @@ def fetch_balances(url: str | None, address: bytes, rollup: str | None, token: s
     contract = None if token is None else parse_address("--asset", token)
 
     async def fetch(client: EvmClient) -> dict[str, str]:
-        names = _list_rollups(client) if rollup is None else [client.get_rollup(_parse_rollup(rollup)).name]
+        if rollup is None:
+            names = _list_rollups(client)
+        else:
+            names = [client.get_rollup(_parse_rollup(rollup)).name]
         if contract is None:
             return {f"{name}/wei": str(await client.get_balance(name, address)) for name in names}
         balances = {

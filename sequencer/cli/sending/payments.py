@@ -37,7 +37,7 @@ def guard_payment(path: Path, as_json: bool) -> Iterator[PaymentJournal]:
                 raise
             message = str(cause) or "interrupted"
             print_diagnostic(f"incomplete: {message}; repeat the command to continue, it will not pay again", "yellow")
-            ids = ["0x" + each.hex() for each in journal.ids]
+            ids = ["0x" + item_id.hex() for item_id in journal.ids]
             print_result(
                 {"status": "incomplete", "cause": get_reason(cause), "message": message, "transactions": ids}, as_json
             )
@@ -50,7 +50,7 @@ def run_payment(path: Path, run: Callable[[PaymentJournal], Awaitable[Mapping[st
     import trio
 
     with guard_payment(path, as_json) as journal:
-        result = {**trio.run(run, journal), "transactions": ["0x" + each.hex() for each in journal.ids]}
+        result = {**trio.run(run, journal), "transactions": ["0x" + item_id.hex() for item_id in journal.ids]}
         # The journal must outlast the output, or a crash in between would leave no trace of the payment.
         try:
             print_outcome(result, as_json)

@@ -87,8 +87,11 @@ class Wallet:
         """Like `submit`, but encrypt the transaction. The wallet needs the payer's key even for a signed one."""
         genesis = self.client.genesis
         bundle = None if is_signed(draft) else await self.complete({"no_wait": True, **draft})
-        signed = decode(read_item(draft, genesis), SignedBundle, "$.item") if bundle is None else self.sign(bundle)
-        payer = next((each for each in self.accounts.values() if each.address == signed.bundle.payer), None)
+        if bundle is None:
+            signed = decode(read_item(draft, genesis), SignedBundle, "$.item")
+        else:
+            signed = self.sign(bundle)
+        payer = next((account for account in self.accounts.values() if account.address == signed.bundle.payer), None)
         if payer is None:
             raise CommandError("the payer must sign the encrypted bundle; pass its key with --key", "unknown_key")
         async with _lock_payer(payer.address):
@@ -115,7 +118,8 @@ class Wallet:
         return submitted
 
     async def _send_with_backoff(self, parameters: methods.SendParams) -> TransactionStatus:
-        backoff, deadline = Backoff(), trio.current_time() + OVERLOAD_SECONDS
+        backoff = Backoff()
+        deadline = trio.current_time() + OVERLOAD_SECONDS
         while True:
             try:
                 return await self.client.request(methods.SEND_TRANSACTION, parameters)
@@ -127,13 +131,16 @@ class Wallet:
     async def wait(self, sent: Digest | EncryptedItem, seconds: float) -> TransactionInfo:
         """Return the verified outcome of a submitted transaction, with its total fee if the node reports it."""
         if isinstance(sent, EncryptedItem):
-            receipt, bundle_id = await self.client.wait_for_plaintext(sent, seconds), sent.plaintext.id
+            receipt = await self.client.wait_for_plaintext(sent, seconds)
+            bundle_id = sent.plaintext.id
             paying = [bundle_id, sent.signed.id]
         else:
-            receipt, bundle_id, paying = await self.client.wait_for_final(sent, seconds), sent, [sent]
+            receipt = await self.client.wait_for_final(sent, seconds)
+            bundle_id = sent
+            paying = [sent]
         fee = None
         with suppress(ClientError, DecodeError):
-            if None not in (reported := [(await self.client.get_receipt(each)).fee for each in paying]):
+            if None not in (reported := [(await self.client.get_receipt(payment)).fee for payment in paying]):
                 fee = Amount(sum(filter(None, reported)))
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
         return TransactionInfo(bundle_id, status, receipt.height, receipt.index, receipt.reason, fee)
@@ -143,7 +150,8 @@ class Wallet:
         if "payer" not in draft or not isinstance(draft.get("legs"), list):
             raise CommandError("a bundle needs a `payer` and a list of `legs`; see `sequencer bundle send --help`")
         genesis = self.client.genesis
-        payer, nonce_key = self._resolve(draft["payer"], "$.payer"), draft.get("nonce_key", 0)
+        payer = self._resolve(draft["payer"], "$.payer")
+        nonce_key = draft.get("nonce_key", 0)
         status = await self.client.get_status()
         height = status.height
         external = {rollup.name for rollup in genesis.rollups if rollup.supports.attestations}
@@ -174,7 +182,9 @@ class Wallet:
 
     def get_address(self, name: str) -> Address:
         """Return the address of an account name, key file or hex address, or raise `CommandError`."""
-        return self.accounts[name].address if name in self.accounts else keyring.resolve_address(name, self.passphrase)
+        if name in self.accounts:
+            return self.accounts[name].address
+        return keyring.resolve_address(name, self.passphrase)
 
     def _resolve(self, name: object, path: str) -> str:
         try:
@@ -197,7 +207,9 @@ class Wallet:
                 for index, condition in enumerate(draft["conditions"])
             ]
         if isinstance(draft.get("operations"), list):
-            rollup = next((each for each in self.client.genesis.rollups if each.name == draft.get("rollup")), None)
+            rollup = next(
+                (rollup for rollup in self.client.genesis.rollups if rollup.name == draft.get("rollup")), None
+            )
             standard = find_standard_operations(rollup) if rollup else set()
             leg["operations"] = [
                 self._complete_operation(operation, standard, f"{path}.operations[{index}]")

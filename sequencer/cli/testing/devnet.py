@@ -288,25 +288,25 @@ def devnet(
         is_resumed = is_devnet(directory)
         if is_resumed:
             config = check_genesis_options(
-                directory,
-                validators,
-                rollups,
-                seed,
-                allocations,
-                config.state_files,
-                config.parameters,
-                l1,
-                freeze_delay,
-                profile,
-                mnemonic,
-                accounts,
-                balance,
-                base_fee,
-                code_size_limit,
+                directory=directory,
+                validators=validators,
+                rollups=rollups,
+                seed=seed,
+                allocations=allocations,
+                state_files=config.state_files,
+                parameters=config.parameters,
+                l1=l1,
+                freeze_delay=freeze_delay,
+                profile=profile,
+                mnemonic=mnemonic,
+                accounts=accounts,
+                balance=balance,
+                base_fee=base_fee,
+                code_size_limit=code_size_limit,
             )
         if not config.is_development:
             reject_options("requires --profile development", **chain_options)
-        if not any(each.supports.controls for each in parse_rollups(config.rollups)):
+        if not any(rollup.supports.controls for rollup in parse_rollups(config.rollups)):
             reject_options("requires an embedded EVM rollup; add NAME:evm to --rollups", **chain_options)
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)
@@ -319,7 +319,12 @@ def devnet(
             edited = list_edited_addresses(config.accounts, config.allocations)
             forks = trio.run(pin_forks, fork_options, edited, config.state_files)
         commands = parse_commands(node or (), config.validators)
-        key_source = "resumed" if is_resumed else "random keys" if seed is None else f"seed {seed}"
+        if is_resumed:
+            key_source = "resumed"
+        elif seed is None:
+            key_source = "random keys"
+        else:
+            key_source = f"seed {seed}"
         lacks_evm = LOAD_ERROR is not None and rollups is None and not is_resumed
         warning = f"warning: this devnet has no EVM chains: {LOAD_ERROR}" if lacks_evm else None
         if fork_warnings := [f"warning: {text}" for pinned in forks.values() for text in pinned.warnings]:
@@ -339,7 +344,10 @@ def devnet(
                 return run(network, replace(options, l1_url=access.provider_url), access)
 
         def run(network: NetworkSpec | None, options: RunOptions, access: L1Access | None) -> None:
-            homes = resume(directory, options) if network is None else create(directory, config, options, network)
+            if network is None:
+                homes = resume(directory, options)
+            else:
+                homes = create(directory, config, options, network)
             genesis = homes[0].genesis
             load_node_vms(genesis, genesis.item_rules.executor_sets)  # Report a bad plug-in once, not for each node.
             for entry in homes:
@@ -348,16 +356,16 @@ def devnet(
             if not stop.is_set:
                 children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
                 supervisor = Supervisor(
-                    directory,
-                    [*homes],
-                    children,
-                    reporter,
-                    ready_file,
-                    started_at,
-                    is_resumed,
-                    RESTART_COMMAND,
-                    access,
-                    controls,
+                    directory=directory,
+                    homes=[*homes],
+                    children=children,
+                    reporter=reporter,
+                    ready_file=ready_file,
+                    started_at=started_at,
+                    is_resumed=is_resumed,
+                    restart_command=RESTART_COMMAND,
+                    l1=access,
+                    controls=controls,
                 )
                 trio.run(run_until_signal, partial(supervisor.run, stop_when_stdin_closes), supervisor.kill, stop)
 

@@ -37,7 +37,9 @@ class KeptFailure:
         """Print the violation before anything that can fail or be slow, then write the replay file and the report."""
         first = result.violations[0]
         print_diagnostic(f"Seed {result.seed} broke {first.rule}: {first.detail}", "red")
-        self._shrinker, self._mutant, self._commit = Shrinker(result, options, run_seed), mutant, get_commit()
+        self._shrinker = Shrinker(result, options, run_seed)
+        self._mutant = mutant
+        self._commit = get_commit()
         print_diagnostic(f"It ran at commit {self._commit}{command and ': '}{command}")
         self._directory = make_failure_directory(f"seed{result.seed}")
         self._save("replay.json")

@@ -80,10 +80,10 @@ class TextReporter:
                 print_result(fields, indent="  ")
         if self.warning:
             print_diagnostic(f"\n{self.warning}", "yellow")
-        for each in ready["rollups"]:
-            if "pin" in each and each["pin"]["chain_id"] == each["chain_id"]:
-                problem = f"what you sign for {each['name']} is also valid on the real chain {each['chain_id']}"
-                remedy = f"use no real key, or put {each['name']}:evm:chain_id=N in --rollups"
+        for rollup in ready["rollups"]:
+            if "pin" in rollup and rollup["pin"]["chain_id"] == rollup["chain_id"]:
+                problem = f"what you sign for {rollup['name']} is also valid on the real chain {rollup['chain_id']}"
+                remedy = f"use no real key, or put {rollup['name']}:evm:chain_id=N in --rollups"
                 print_diagnostic(f"\nwarning: {problem}; {remedy}", "yellow")
         if ready["is_exposed"]:
             print_diagnostic("\nwarning: anyone who can reach the RPC ports controls this devnet", "yellow")
@@ -113,11 +113,12 @@ class TextReporter:
 def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mapping[str, str]]]:
     directory = Path(ready["genesis"]).parent
     l1 = ready.get("l1")
-    chains = {each["name"]: _describe_chain(each) for each in ready["rollups"] if "eth_rpc" in each}
+    chains = {rollup["name"]: _describe_chain(rollup) for rollup in ready["rollups"] if "eth_rpc" in rollup}
     yield "EVM chains", chains
     if chains:
         ethereum = ready["ethereum"]
-        first, total = ethereum["accounts"][0], len(ethereum["accounts"])
+        first = ethereum["accounts"][0]
+        total = len(ethereum["accounts"])
         fields = {"Address": first["address"], "Private key": first["private_key"], "Mnemonic": ethereum["mnemonic"]}
         funds = "a small deposit" if l1 and l1["pid"] is None else f"{ethereum['ether']:,} ether"
         yield f"Ethereum account (the first of {total}, each with {funds})", fields

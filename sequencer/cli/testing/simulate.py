@@ -112,7 +112,15 @@ def simulate(
         seed_range = _parse_seeds("0:20" if seeds is None else seeds)
         limit = DEFAULT_SHRINK_SECONDS if shrink_seconds is None else shrink_seconds
         with nullcontext() if bug is None else bug.apply():
-            passed = _run_campaign(seed_range, options, workers, mutant, keep_going, limit, as_json)
+            passed = _run_campaign(
+                seeds=seed_range,
+                options=options,
+                workers=workers,
+                mutant=mutant,
+                keep_going=keep_going,
+                shrink_seconds=limit,
+                as_json=as_json,
+            )
     if not passed:
         raise Exit(ExitCode.CHECK_FAILED)
 
@@ -134,12 +142,19 @@ class NetworkFlags:
         from sequencer.testing.simulation.options import SimulationOptions
 
         base = defaults or SimulationOptions(DEFAULT_VALIDATORS)
-        powers = () if self.powers is None else tuple(_parse_int(power, "--powers") for power in self.powers.split(","))
-        faults, behaviours = base.faults, base.behaviours
+        if self.powers is None:
+            powers = ()
+        else:
+            powers = tuple(_parse_int(power, "--powers") for power in self.powers.split(","))
+        faults = base.faults
+        behaviours = base.behaviours
         if self.faults == "none":
             faults = ()
         elif self.faults is not None:
-            faults = ALL_FAULTS if self.faults == "all" else _parse_names(self.faults, ALL_FAULTS, "--faults")
+            if self.faults == "all":
+                faults = ALL_FAULTS
+            else:
+                faults = _parse_names(self.faults, ALL_FAULTS, "--faults")
         if self.behaviours is not None:
             # The simulator treats an empty tuple as all behaviours.
             behaviours = () if self.behaviours == "all" else tuple(self.behaviours.split(","))
@@ -184,7 +199,7 @@ class NetworkFlags:
             selections |= dict.fromkeys(("executor_recovery", "backward_sync", "stored_states", "unreliable"), "never")
         if self.behaviours not in (None, "all") or (self.byzantine or 0) > 1:
             selections["unreliable"] = "never"
-        selections |= {name: each for name, each in features.items() if each is not None}
+        selections |= {name: feature for name, feature in features.items() if feature is not None}
         for name, (_, requires, _) in FEATURES.items():
             if requires is not None and (features[name], features[requires]) == ("always", "never"):
                 raise CommandError(f"--{name.replace('_', '-')} always needs --{requires}; remove --{requires} never")
@@ -207,7 +222,10 @@ def _run_campaign(
     from sequencer.testing.simulation.runner import Campaign
     from sequencer.testing.simulation.summary import summarize
 
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    if hasattr(os, "sched_getaffinity"):
+        cores = len(os.sched_getaffinity(0))
+    else:
+        cores = os.cpu_count() or 1
     failures: list[KeptFailure] = []
     campaign = Campaign(seeds.start, seeds.stop, options, workers or cores, stops_at_failure=not keep_going)
     reported: set[int] = set()

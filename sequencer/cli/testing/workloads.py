@@ -90,7 +90,12 @@ def example(
         reject_options("applies only to the example mixed", geth=geth or None)
     if name in ("fork", "mixed", "staking", "bridge", "frontrun", "fraud", "validity", "kvstore"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
-        options = {"uses_geth": True} if geth else {} if swaps is None else {"swaps": swaps}
+        if geth:
+            options = {"uses_geth": True}
+        elif swaps is None:
+            options = {}
+        else:
+            options = {"swaps": swaps}
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))
     url = resolve_url(url)
     module = import_module(f"examples.{name}")
@@ -128,11 +133,12 @@ def load(
 
     if not urls:
         validators = find_devnet().get("validators")
-        urls = [validator["rpc"] for validator in validators] if isinstance(validators, list) else [DEFAULT_RPC_URL]
-    executors, on_second = (
-        list(find_executors(find_devnet(urls[0]), urls[0]).values()),
-        None if as_json else _print_progress,
-    )
+        if isinstance(validators, list):
+            urls = [validator["rpc"] for validator in validators]
+        else:
+            urls = [DEFAULT_RPC_URL]
+    executors = list(find_executors(find_devnet(urls[0]), urls[0]).values())
+    on_second = None if as_json else _print_progress
     report = trio.run(run_mixed_load, urls, Phase(rate, seconds), bundles, on_second, executors)
     print_result(report.to_json(), as_json)
     _require_clean([report.load])

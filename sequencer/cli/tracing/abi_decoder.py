@@ -61,7 +61,9 @@ class AbiDecoder:
     def describe_error(self, data: bytes) -> str:
         """Return the reason in revert data, which may be `Error(string)`, `Panic(uint256)` or a custom error."""
         if (reason := decode_revert_reason(data)) is not None:
-            return _format_value(reason, "string") if len(data) > 36 else f"a panic ({reason})"
+            if len(data) > 36:
+                return _format_value(reason, "string")
+            return f"a panic ({reason})"
         return self.describe_custom_error(data) or (f"the unknown error {format_bytes(data)}" if data else "no reason")
 
     def describe_custom_error(self, data: bytes) -> str | None:
@@ -71,14 +73,17 @@ class AbiDecoder:
     def describe_log(self, topics: Sequence[bytes], data: bytes) -> str:
         """Return an event such as `Transfer(from: 0x…, to: 0x…, value: 7)`."""
         for entry in self._entries.get(("event", topics[0]), ()) if topics else ():
-            indexed = [each for each in entry.inputs if each.is_indexed]
+            indexed = [parameter for parameter in entry.inputs if parameter.is_indexed]
             # The topic of a string, an array or a tuple is its hash.
-            words = [each._replace(type="bytes32") if _is_hashed(each.type) else each for each in indexed]
-            plain = [each for each in entry.inputs if not each.is_indexed]
-            first, second = _decode(words, b"".join(topics[1:])), _decode(plain, data)
+            words = [
+                parameter._replace(type="bytes32") if _is_hashed(parameter.type) else parameter for parameter in indexed
+            ]
+            plain = [parameter for parameter in entry.inputs if not parameter.is_indexed]
+            first = _decode(words, b"".join(topics[1:]))
+            second = _decode(plain, data)
             if len(indexed) == len(topics) - 1 and first is not None and second is not None:
                 parts = {True: iter(first), False: iter(second)}
-                values = [next(parts[each.is_indexed]) for each in entry.inputs]
+                values = [next(parts[parameter.is_indexed]) for parameter in entry.inputs]
                 return f"{entry.name}({_format_arguments(entry.inputs, values)})"
         return f"a log with the topics [{', '.join(map(format_bytes, topics))}] and the data {format_bytes(data)}"
 
@@ -111,13 +116,15 @@ def load_decoder(paths: Sequence[Path]) -> AbiDecoder:
 
 def format_bytes(data: bytes) -> str:
     """Return bytes in hex, shortened if there are many."""
-    return f"0x{data.hex()}" if len(data) <= MAX_SHOWN_BYTES else f"0x{data[:36].hex()}… ({len(data)} bytes)"
+    if len(data) <= MAX_SHOWN_BYTES:
+        return f"0x{data.hex()}"
+    return f"0x{data[:36].hex()}… ({len(data)} bytes)"
 
 
 def _read_parameters(parameters: Iterable[Mapping[str, Any]]) -> list[_Parameter]:
     return [
-        _Parameter(each.get("name", ""), abis.format_tuple([each])[1:-1], bool(each.get("indexed")))
-        for each in parameters
+        _Parameter(parameter.get("name", ""), abis.format_tuple([parameter])[1:-1], bool(parameter.get("indexed")))
+        for parameter in parameters
     ]
 
 
@@ -127,14 +134,17 @@ def _is_hashed(kind: str) -> bool:
 
 def _decode(parameters: Sequence[_Parameter], data: bytes) -> tuple[Any, ...] | None:
     try:
-        return decode([each.type for each in parameters], data)
+        return decode([parameter.type for parameter in parameters], data)
     except (DecodingError, ABITypeError, ParseError, OverflowError, ValueError):
         return None
 
 
 def _format_arguments(parameters: Sequence[_Parameter], values: Sequence[object]) -> str:
     pairs = zip(parameters, values, strict=True)
-    return ", ".join((f"{each.name}: " if each.name else "") + _format_value(value, each.type) for each, value in pairs)
+    return ", ".join(
+        (f"{parameter.name}: " if parameter.name else "") + _format_value(value, parameter.type)
+        for parameter, value in pairs
+    )
 
 
 def _format_value(value: object, kind: str) -> str:
@@ -142,7 +152,7 @@ def _format_value(value: object, kind: str) -> str:
         if kind.endswith("]"):
             kinds = [kind.rpartition("[")[0]] * len(value)
         else:
-            kinds = [each.to_type_str() for each in parse(kind).components]
+            kinds = [component.to_type_str() for component in parse(kind).components]
         items = ", ".join(map(_format_value, value, kinds))
         return f"[{items}]" if kind.endswith("]") else f"({items})"
     if isinstance(value, bytes):

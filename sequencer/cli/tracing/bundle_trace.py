@@ -42,7 +42,10 @@ def format_steps(receipt: Mapping[str, Any]) -> list[str]:
     steps += [f"{_format_verdict(leg, receipt)}, computed by the validators" for leg in embedded.values()]
     for certificate in receipt["certificates"]:
         signers = ", ".join(certificate["signers"])
-        ignored = "" if certificate["accepted"] else f" (ignored: {describe_code(certificate['rejection_reason'])})"
+        if certificate["accepted"]:
+            ignored = ""
+        else:
+            ignored = f" (ignored: {describe_code(certificate['rejection_reason'])})"
         verdict = _format_verdict(certificate, receipt)
         steps.append(f"height {certificate['height']}: {verdict}, signed by {signers}{ignored}")
     steps += _format_failures(receipt)
@@ -110,7 +113,10 @@ def explain(receipt: Mapping[str, Any]) -> str:
         case "pending":
             deadline = "" if receipt["deadline"] is None else f" at least until height {receipt['deadline']}"
             return f"The bundle is waiting for a verdict{deadline}."
-    cost = "each used its nonce and paid for gas" if list_ethereum_legs(receipt) else "the fee was charged"
+    if list_ethereum_legs(receipt):
+        cost = "each used its nonce and paid for gas"
+    else:
+        cost = "the fee was charged"
     return f"{explain_abort(receipt['reason'])} No leg took effect, but {cost}."
 
 

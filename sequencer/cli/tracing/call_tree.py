@@ -37,9 +37,11 @@ async def fetch_legs(node: Endpoint, receipt: Mapping[str, Any]) -> list[TracedL
     legs = list_ethereum_legs(receipt)
     if not legs or receipt["status"] not in ("committed", "aborted"):
         return []
-    report, traced = await node.call("seq_getRawBundle", [receipt["id"]]), []
+    report = await node.call("seq_getRawBundle", [receipt["id"]])
+    traced = []
     for leg, outcome in zip(legs, report["legs"] if report else (), strict=False):
-        calls, problem = None, ""
+        calls = None
+        problem = ""
         if outcome["status"] != "skipped":
             try:
                 calls = await node.call("debug_traceTransaction", [leg["leg_hash"], TRACER], f"evm/{leg['rollup']}")
@@ -56,7 +58,10 @@ def name_custom_errors(
     output = next((_read_hex(leg.calls, "output") for leg in legs if leg.calls and leg.status == "failed"), b"")
     decoded = {"actual": f"execution reverted with {decoder.describe_error(output)}"}
     is_custom = "execution reverted: custom error"
-    return [each | decoded if output and each["actual"].startswith(is_custom) else each for each in receipt["failures"]]
+    return [
+        failure | decoded if output and failure["actual"].startswith(is_custom) else failure
+        for failure in receipt["failures"]
+    ]
 
 
 def format_tree(legs: Sequence[TracedLeg], is_committed: bool, decoder: AbiDecoder) -> list[str]:
@@ -117,7 +122,7 @@ class _TreeBuilder:
                 if parent.chain_id not in (None, node.chain_id):
                     node.text = f"on chain {int(step['chainId'], 16)}: {node.text}"
                 parent.children.append(node)
-                stack += [(node, each) for each in reversed(self._list_steps(step))]
+                stack += [(node, child) for child in reversed(self._list_steps(step))]
         return root
 
     def mark_untaken(self) -> None:
@@ -133,7 +138,9 @@ class _TreeBuilder:
         return [step for _, step in sorted(steps, key=lambda pair: pair[0])] + ([{"ending": ending}] if ending else [])
 
     def _describe_call(self, frame: _Frame) -> str:
-        kind, data, value = frame["type"].lower(), _read_hex(frame, "input"), int(frame.get("value", "0x0"), 16)
+        kind = frame["type"].lower()
+        data = _read_hex(frame, "input")
+        value = int(frame.get("value", "0x0"), 16)
         target = _NAMES.get(frame.get("to", ""), frame.get("to", "a contract"))
         if kind.startswith("create"):
             text = f"{kind} {target} from {len(data)} bytes of initcode"
@@ -145,7 +152,8 @@ class _TreeBuilder:
         return f"{text}{payment} [{int(frame['gasUsed'], 16)} gas]"
 
     def _describe_ending(self, frame: _Frame) -> str:
-        error, output = frame.get("error"), _read_hex(frame, "output")
+        error = frame.get("error")
+        output = _read_hex(frame, "output")
         if error == "execution reverted":
             return f"reverts with {self._decoder.describe_error(output)}"
         if error not in (None, "bundle aborted"):
@@ -155,7 +163,8 @@ class _TreeBuilder:
         return f"returns {self._decoder.describe_output(_read_hex(frame, 'input'), output)}"
 
     def _add_log(self, log: _Frame) -> _Node:
-        topics, data = [bytes.fromhex(topic[2:]) for topic in log["topics"]], _read_hex(log, "data")
+        topics = [bytes.fromhex(topic[2:]) for topic in log["topics"]]
+        data = _read_hex(log, "data")
         if log.get("isUndone"):
             return _Node(f"emits {self._decoder.describe_log(topics, data)}, which is undone")
         if _read_hex(log, "address") == MAILBOX_ADDRESS and len(topics) == 2:

@@ -42,7 +42,9 @@ class AccessIndex:
         else:
             for key, mode in access.items():
                 self._find_key(key, mode, ancestors)
-        return sorted(ancestors, key=attrgetter("position")) if len(ancestors) > 1 else list(ancestors)
+        if len(ancestors) > 1:
+            return sorted(ancestors, key=attrgetter("position"))
+        return list(ancestors)
 
     def has_conflict(self, access: Mapping[str, AccessMode] | None) -> bool:
         """Return whether a new item would have any ancestor, in time proportional to its number of keys."""
@@ -85,7 +87,8 @@ class AccessIndex:
 
     def _clear_key(self, key: str) -> None:
         """Remove a key's writer and readers. Later items depend on them transitively through the new writer."""
-        readers, counts = self._readers.pop(key, {}), self._key_counts
+        readers = self._readers.pop(key, {})
+        counts = self._key_counts
         writer = self._writers.pop(key, None)
         for participant in readers if writer is None else (writer, *readers):
             remaining = counts[participant] - 1

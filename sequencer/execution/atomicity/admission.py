@@ -25,13 +25,19 @@ from sequencer.protocol.items.transfer import Transfer
 
 def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, quote: Quote) -> Rejection | None:
     """Require the payer's next sequence number, a valid height, the fee, and room for the state that the fee covers."""
-    system, height = block.system, block.context.height
+    system = block.system
+    height = block.context.height
     if origin is Origin.FORCED:
         # A bundle that is valid only at this impossible height cannot be ordered in any other way (B8).
         height = FORCED_ONLY_HEIGHT if bundle.valid_from == FORCED_ONLY_HEIGHT else height
         return system_state.check_payer(system, bundle, height, block.context.time_ms, 0)
     rejection = system_state.check_payer(
-        system, bundle, height, block.context.time_ms, 0 if quote.refusal else quote.fee, origin
+        system=system,
+        bundle=bundle,
+        height=height,
+        time_ms=block.context.time_ms,
+        fee=0 if quote.refusal else quote.fee,
+        origin=origin,
     )
     return (
         rejection
@@ -56,19 +62,23 @@ def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> Bun
         return None
     if bundle.no_wait and item.is_contended:
         return CONTENDED
-    if any(each.access is None and not each.is_external for each in item.participants.values()):
+    if any(participant.access is None and not participant.is_external for participant in item.participants.values()):
         return CONTENDED  # With unknown keys, it would block a whole rollup.
     slots, item.deposit = quote_waiting(block, item, bundle)
     item.slot_fee = slots.fee
     if slots.refusal:
         return UNDERPRICED
     balance = block.system.get_amount(make_fee_balance_key(bundle.payer))
-    return DEPOSIT_UNFUNDED if balance < item.fee + item.slot_fee + item.deposit else None
+    if balance < item.fee + item.slot_fee + item.deposit:
+        return DEPOSIT_UNFUNDED
+    return None
 
 
 def check_gas(block: OpenBlock, bundle: Bundle) -> Rejection | None:
     """Require that each budget has the gas that the bundle declares (A34)."""
-    if any(block.meters.get_spare_gas(each) <= 0 for each in list_gas_demands(bundle, block.config.security.settings)):
+    if any(
+        block.meters.get_spare_gas(demand) <= 0 for demand in list_gas_demands(bundle, block.config.security.settings)
+    ):
         return Rejection(Reason.GAS_FULL, "item", "a gas budget that the bundle needs is spent; retry later")
     return None
 
@@ -94,7 +104,8 @@ def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_e
 
 def can_deliver(block: OpenBlock, transfer: Transfer) -> bool:
     """Return whether the destination has room for a queued transfer (A19, Z8)."""
-    contexts, table = block.supervisor.contexts, block.table
+    contexts = block.supervisor.contexts
+    table = block.table
     # A dormant rollup may never get another proof, and its queue would occupy the system state for good.
     is_dormant = transfer.destination in block.config.dormant_rollups
     if transfer.source in contexts and transfer.destination in contexts and not is_dormant:

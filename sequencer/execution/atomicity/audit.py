@@ -49,7 +49,8 @@ class Dispute(WireStruct, frozen=True, dict=True):
         subject = f"height {attestation.number}"
         if isinstance(attestation, VerdictAttestation):
             subject = f"bundle 0x{attestation.bundle_id.hex()}"
-        signers, rollup = ", ".join(self.list_signers(genesis)), genesis.get_rollup(attestation.rollup).name
+        signers = ", ".join(self.list_signers(genesis))
+        rollup = genesis.get_rollup(attestation.rollup).name
         return f"{signers} certified {self.offence} for {subject} on rollup {rollup} (A12)"
 
 
@@ -84,7 +85,7 @@ class Auditor:
 
     def make_record(self) -> AuditRecord:
         """Return an immutable copy of the current state."""
-        verdicts = tuple(tuple(map(encode_certificate_file, each.values())) for each in self._verdicts.values())
+        verdicts = tuple(tuple(map(encode_certificate_file, verdict.values())) for verdict in self._verdicts.values())
         return AuditRecord(tuple(self.disputes), verdicts, tuple(self._roots.items()), self.steps.make_record())
 
     def on_executed(self, height: Height, entry: ExecutionEntry) -> None:

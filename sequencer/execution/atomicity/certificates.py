@@ -31,7 +31,8 @@ from sequencer.protocol.items.outcome import Reason, Rejection
 
 def check_attestation(block: OpenBlock, attestation: Attestation) -> Rejection | None:
     """Return a rejection if a certificate of the attestation would have no effect as the block's next item."""
-    system, height = block.system, block.context.height
+    system = block.system
+    height = block.context.height
     match attestation:
         case Assertion():
             return block.supervisor.check_assertion(attestation)

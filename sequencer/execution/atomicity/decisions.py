@@ -89,17 +89,42 @@ class BlockDecisions:
 
     def add_item(self, item: PendingItem, outcome: BundleOutcome, outputs: Sequence[Outputs | None]) -> ItemResult:
         """Record a bundle or delivery. Deliveries have no verdicts."""
-        verdicts, failures = () if item.bundle is None else make_verdicts(item), item.get_failures()
-        ancestors = ((rollup, ancestor) for rollup, each in item.participants.items() for ancestor in each.ancestors)
+        verdicts = () if item.bundle is None else make_verdicts(item)
+        failures = item.get_failures()
+        ancestors = (
+            (rollup, ancestor)
+            for rollup, participant in item.participants.items()
+            for ancestor in participant.ancestors
+        )
         waits = tuple(islice(ancestors, MAX_REPORTED_WAITS))
-        return self.add(item.id, item.position, outcome, item.fee, verdicts, failures, item.bundle, outputs, waits)
+        return self.add(
+            item_id=item.id,
+            position=item.position,
+            outcome=outcome,
+            fee=item.fee,
+            verdicts=verdicts,
+            failures=failures,
+            bundle=item.bundle,
+            outputs=outputs,
+            waits=waits,
+        )
 
     def add_independent(
         self, bundle: Bundle, position: tuple[Height, int], outcome: BundleOutcome, fee: int, evaluation: Evaluation
     ) -> ItemResult:
         """Record a bundle that was decided without a `PendingItem`."""
-        verdicts, failures = make_embedded_verdicts(bundle.rollups, evaluation), evaluation.get_failures()
-        return self.add(bundle.id, position, outcome, fee, verdicts, failures, bundle, evaluation.outputs)
+        verdicts = make_embedded_verdicts(bundle.rollups, evaluation)
+        failures = evaluation.get_failures()
+        return self.add(
+            item_id=bundle.id,
+            position=position,
+            outcome=outcome,
+            fee=fee,
+            verdicts=verdicts,
+            failures=failures,
+            bundle=bundle,
+            outputs=evaluation.outputs,
+        )
 
     def add_evm_bundle(
         self, bundle: EvmBundle, position: tuple[Height, int], outcome: BundleOutcome, failure: LegFailure | None

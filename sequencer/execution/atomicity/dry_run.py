@@ -70,23 +70,29 @@ def dry_run_bundle(block: OpenBlock, bundle: Bundle) -> DryRunResult:
     if bundle.is_encrypted:  # No node can read the plaintext yet (H6).
         quote = quote_admission(block.meters, block.config, bundle)
         rejection = admission.check_payer(block, bundle, Origin.BATCH, quote)
-        return _reject(rejection) if rejection else DryRunResult(None, Status.PENDING, "", quote.fee, ())
+        if rejection:
+            return _reject(rejection)
+        return DryRunResult(None, Status.PENDING, "", quote.fee, ())
     if bundle.is_system:
         if isinstance(result := coordinator.apply_bundle(0, bundle, Origin.BATCH), Rejection):
             return _reject(result)
         return DryRunResult(None, result.status, result.reason, result.fee, block.decisions.decided[0].failures)
     # Ethereum legs could block the node for too long.
-    unevaluated = tuple(each for each in bundle.rollups if each not in block.vms or each in bundle.declared_gas)
+    unevaluated = tuple(rollup for rollup in bundle.rollups if rollup not in block.vms or rollup in bundle.declared_gas)
     if isinstance(admitted := coordinator.admit(0, bundle, Origin.BATCH), Rejection):
         return _reject(admitted, unevaluated)
-    (item, outcome), surcharge = admitted, 0
+    item, outcome = admitted
+    surcharge = 0
     if outcome is None:
-        participants = [each for each in item.participants.values() if each.rollup not in unevaluated]
+        participants = [
+            participant for participant in item.participants.values() if participant.rollup not in unevaluated
+        ]
         evaluation = block.runner.run_on(item, bundle, participants).evaluation
         for participant in participants:
             participant.record_verdict(evaluation)
         if (outcome := find_outcome(item, block.config.names)) is None:
-            outcome, surcharge = BundleOutcome(Status.PENDING, ""), item.slot_fee + item.deposit
+            outcome = BundleOutcome(Status.PENDING, "")
+            surcharge = item.slot_fee + item.deposit
         elif outcome is COMMIT:
             outputs = dict(enumerate(evaluation.outputs))
             outcome, surcharge = coordinator.try_commit(bundle, item.origin, item.context.height, outputs, item.growth)

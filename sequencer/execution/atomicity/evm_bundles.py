@@ -127,15 +127,19 @@ class EvmRunner:
         """
         if origin is Origin.BATCH and (rejection := self.config.check_gas_budgets(bundle.rollups)):
             return rejection
-        timestamp, valid_until = self.block.time_ms // 1_000, bundle.terms.valid_until
+        timestamp = self.block.time_ms // 1_000
+        valid_until = bundle.terms.valid_until
         if not bundle.is_plain and (problem := admission.check_expiry(valid_until, timestamp)):
             return Rejection(Reason.EXPIRED, "item.body.valid_until", problem[1])
         if self.config.is_development and (rejection := self._check_size(bundle, origin)):
             return rejection
         costs: dict[bytes, int] = {}
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
-            path, (payer, _) = f"item.transactions[{index}]", bundle.nonces[index][0]
-            if origin is not Origin.FORCED and any(each == FORCED_ONLY_ADDRESS for each, _ in transaction.access_list):
+            path = f"item.transactions[{index}]"
+            payer, _ = bundle.nonces[index][0]
+            if origin is not Origin.FORCED and any(
+                address == FORCED_ONLY_ADDRESS for address, _ in transaction.access_list
+            ):
                 return Rejection(Reason.BAD_BINDING, path, "transaction is marked as forced; send it through the L1")
             account = read_account(self.vms[rollup].state, transaction.sender)
             if payer not in costs:  # The stateless checks cover the nonces of a sender's later legs.
@@ -159,7 +163,8 @@ class EvmRunner:
     def _check_size(self, bundle: EvmBundle, origin: Origin) -> Rejection | None:
         """Apply the limits that are part of a development network's state (A43)."""
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
-            path, vm = f"item.transactions[{index}]", self.vms[rollup]
+            path = f"item.transactions[{index}]"
+            vm = self.vms[rollup]
             try:
                 check_initcode(transaction, vm.settings.max_code_bytes)
             except InvalidTransactionError as error:
@@ -209,16 +214,22 @@ class EvmRunner:
         savepoints = {self.vms[rollup]: self.vms[rollup].journal.savepoint() for rollup in bundle.rollups}
         executions: list[Execution] = []
         find_chain = partial(self._join, savepoints)
-        legs = [(self.vms[rollup], each) for rollup, each in zip(bundle.rollups, bundle.transactions, strict=True)]
+        legs = [
+            (self.vms[rollup], transaction)
+            for rollup, transaction in zip(bundle.rollups, bundle.transactions, strict=True)
+        ]
         failure = self._check_conditions(bundle) or (yield from run_legs(legs, self.evm_block, executions, find_chain))
         growth = _measure_growth(savepoints)
         has_room = origin is Origin.FORCED or self._has_room(growth)
-        outcome = find_immediate_outcome(failure, self.config.names) if failure or has_room else STATE_FULL
-        spent = [each.gas_spent for each in executions]
-        spent += [each.min_gas for each in bundle.transactions[len(executions) :]]
+        if failure or has_room:
+            outcome = find_immediate_outcome(failure, self.config.names)
+        else:
+            outcome = STATE_FULL
+        spent = [execution.gas_spent for execution in executions]
+        spent += [transaction.min_gas for transaction in bundle.transactions[len(executions) :]]
         has_failed_alone = bundle.is_plain and bool(executions) and executions[0].error is not None
         if outcome is COMMIT or (has_failed_alone and has_room):
-            charged = [each.gas_used for each in executions]
+            charged = [execution.gas_used for execution in executions]
         else:
             # mutant: evm_abort_reverts_one_rollup
             for vm, savepoint in savepoints.items():
@@ -226,11 +237,14 @@ class EvmRunner:
             for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
                 self.vms[rollup].charge(transaction, spent[index])
                 self.vms[rollup].inputs.aborted[transaction.hash] = index < len(executions)
-            charged, growth = spent, _measure_growth(savepoints)
+            charged = spent
+            growth = _measure_growth(savepoints)
         record_growth(self.system, growth)
         if origin is Origin.DECRYPTED:  # It has paid the system's price, so it must not raise any other (H8).
             # Counting deletions would let the target of any rollup be spent on another state.
-            self.meters.add(SYSTEM_NAMESPACE, Resource.STATE, sum(max(0, each.total) for each in growth.values()))
+            self.meters.add(
+                SYSTEM_NAMESPACE, Resource.STATE, sum(max(0, increase.total) for increase in growth.values())
+            )
         else:
             self.meters.add_growth(growth, origin)
             for rollup, gas in zip(bundle.rollups, spent, strict=True):
@@ -248,7 +262,8 @@ class EvmRunner:
         `decide` gets their failure and whether the rollups have room for them, and returns whether the bundle commits.
         """
         wrapper = read_transparent_wrapper(bundle, self.vms)
-        legs, executions = [leg for leg in wrapper.legs if leg.rollup in self.vms], list[Execution]()
+        legs = [leg for leg in wrapper.legs if leg.rollup in self.vms]
+        executions = list[Execution]()
         savepoints = {self.vms[leg.rollup]: self.vms[leg.rollup].journal.savepoint() for leg in legs}
         failure = check_deadline(wrapper, self.vms, self.block)
         if failure is None and self.is_suspended:
@@ -298,12 +313,21 @@ class EvmRunner:
         self, source: int, leg: IncludedTransaction, execution: Execution
     ) -> Sliced[IncludedTransaction]:
         """Record a leg of the chain `source` on the other chains that it changed, and return it with links to those."""
-        sender, links = compute_alias(source, leg.sender), []
+        sender = compute_alias(source, leg.sender)
+        links = []
         for chain_id, logs in execution.remote_logs:
             system = SystemTransaction(chain_id, source, leg.hash)
             links.append((chain_id, system.hash))
             yield from self._chains[chain_id].include(
-                IncludedTransaction(system.raw, sender, leg.item_id, True, 0, logs, b"")
+                IncludedTransaction(
+                    raw=system.raw,
+                    sender=sender,
+                    item_id=leg.item_id,
+                    is_success=True,
+                    gas_used=0,
+                    logs=logs,
+                    revert_data=b"",
+                )
             )
         return structs.replace(leg, remote_transactions=tuple(links))
 
@@ -313,7 +337,8 @@ class EvmRunner:
     def _check_conditions(self, bundle: EvmBundle) -> LegFailure | None:
         for index, condition in enumerate(bundle.terms.conditions):
             vm = self._chains[condition.chain_id]
-            actual, value = self._read_condition(vm, condition), int.from_bytes(condition.value)
+            actual = self._read_condition(vm, condition)
+            value = int.from_bytes(condition.value)
             if condition.kind in (EvmConditionKind.MIN_BLOCK_NUMBER, EvmConditionKind.MIN_TIMESTAMP):
                 holds = actual >= value
             elif condition.kind in (EvmConditionKind.MAX_BLOCK_NUMBER, EvmConditionKind.MAX_TIMESTAMP):

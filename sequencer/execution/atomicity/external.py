@@ -130,7 +130,8 @@ class SecuredRollup(ExternalRollup[StepVM]):
             bonds.pop_signers(self.system, attestation)
 
     def _commit(self, participant: Participant, outputs: list[Outputs | None]) -> None:
-        step, yes = participant.make_step(), participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
+        step = participant.make_step()
+        yes = participant.certificates.get(participant.final_assumption or ZERO_DIGEST)
         segment = self.supervisor.add_step(self.id, step, bonds.pop_signers(self.system, yes) if yes else 0)
         if self.vm:
             previous_root = self.vm.journal.compute_state().root

@@ -27,8 +27,11 @@ BAD_DESTINATION = BundleOutcome(Status.ABORT, "BAD_DESTINATION")
 
 def read_inbox_position(read: ReadState) -> tuple[int, Digest]:
     """Return the number of executed entries and their hash."""
-    count, inbox_hash = read(inbox.INBOX_COUNT_KEY), read(inbox.INBOX_HASH_KEY)
-    return (count, inbox_hash) if isinstance(count, int) and isinstance(inbox_hash, bytes) else (0, ZERO_DIGEST)
+    count = read(inbox.INBOX_COUNT_KEY)
+    inbox_hash = read(inbox.INBOX_HASH_KEY)
+    if isinstance(count, int) and isinstance(inbox_hash, bytes):
+        return (count, inbox_hash)
+    return (0, ZERO_DIGEST)
 
 
 def admit_range(system: Journal, certified: CertifiedRange, committee: Committee) -> Rejection | None:
@@ -63,7 +66,8 @@ def _record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze) -> None:
 
 def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transfer:
     """Apply an entry other than a forced item, or return the transfer that a delivery must credit (B3, B5)."""
-    entry, system = listed.entry, block.system
+    entry = listed.entry
+    system = block.system
     if not isinstance(entry, Deposit):
         _record_notice(system, entry)
     elif entry.gwei and _takes_delivery(entry, block.config):
@@ -82,4 +86,6 @@ def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transf
 def _takes_delivery(deposit: Deposit, config: ExecutionConfig) -> bool:
     secured = config.security.rollups.get(deposit.rollup)
     is_secured_evm = secured is not None and secured.supports.evm_state
-    return deposit.evm_address is not None if is_secured_evm else deposit.rollup in config.destinations
+    if is_secured_evm:
+        return deposit.evm_address is not None
+    return deposit.rollup in config.destinations

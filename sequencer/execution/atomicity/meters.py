@@ -40,19 +40,20 @@ class MeterRules(NamedTuple):
 
 def make_meter_rules(genesis: Genesis) -> dict[RollupId, MeterRules]:
     """Return the rules of the system and of each rollup."""
-    own, quotas = genesis.parameters, genesis.state_quotas
-    prices = {each: make_price_rule(each, own, quotas[SYSTEM_NAMESPACE]) for each in _SYSTEM_RESOURCES}
+    own = genesis.parameters
+    quotas = genesis.state_quotas
+    prices = {resource: make_price_rule(resource, own, quotas[SYSTEM_NAMESPACE]) for resource in _SYSTEM_RESOURCES}
     congested = {SYSTEM_NAMESPACE, *(rollup.id for rollup in genesis.rollups)}
     writable = frozenset([SYSTEM_NAMESPACE])
     rules = {SYSTEM_NAMESPACE: MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, writable, congested)}
-    chains = [each for each in genesis.rollups if each.supports.evm_bundles]
+    chains = [rollup for rollup in genesis.rollups if rollup.supports.evm_bundles]
     for rollup in genesis.rollups:
         own = rollup.apply_gas_rate(genesis.parameters)
         quota = _find_priced_quota(genesis, rollup)
         prices = {resource: make_price_rule(resource, own, quota) for resource in _ROLLUP_RESOURCES}
         if rollup.id not in quotas:
             del prices[Resource.STATE]  # Validators cannot measure an external state.
-        writable = frozenset(each.id for each in chains if each.id == rollup.id or rollup.can_call(each))
+        writable = frozenset(chain.id for chain in chains if chain.id == rollup.id or rollup.can_call(chain))
         rules[rollup.id] = MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, writable, congested)
     return rules
 
@@ -100,7 +101,9 @@ class Meters:
     """All meters at the time of one block."""
 
     def __init__(self, rules: Mapping[RollupId, MeterRules], system: Journal, time_ms: int) -> None:
-        self.rules, self._system, self._time_ms = rules, system, time_ms
+        self.rules = rules
+        self._system = system
+        self._time_ms = time_ms
 
     def has(self, namespace: RollupId, resource: Resource) -> bool:
         """Return whether such a meter exists. A send can name any destination."""
@@ -110,7 +113,10 @@ class Meters:
         """Return the price in billionths of the lowest fee."""
         if resource is not Resource.GAS and namespace not in self.rules[namespace].congested:
             return MIN_PRICE
-        excess = self.get_gas_excess(namespace) if resource is Resource.GAS else self._read(namespace, resource)[1]
+        if resource is Resource.GAS:
+            excess = self.get_gas_excess(namespace)
+        else:
+            excess = self._read(namespace, resource)[1]
         return self.rules[namespace].prices[resource].compute_price(excess)
 
     def list_raised_prices(self) -> Iterator[tuple[RollupId, Resource, int]]:
@@ -119,13 +125,15 @@ class Meters:
             if namespace not in rules.congested and rules.writable.isdisjoint(rules.congested):
                 continue
             prices = ((namespace, resource, self.get_price(namespace, resource)) for resource in rules.prices)
-            yield from (each for each in prices if each[2] > MIN_PRICE)
+            yield from (price for price in prices if price[2] > MIN_PRICE)
 
     def get_gas_excess(self, namespace: RollupId) -> int:
         """Return the excess at which gas is as dear as the states that it can grow, or 0 at the lowest price (A42)."""
-        gas, excess = self.rules[namespace].prices[Resource.GAS], self._read(namespace, Resource.GAS)[1]
+        gas = self.rules[namespace].prices[Resource.GAS]
+        excess = self._read(namespace, Resource.GAS)[1]
         for other in self.rules[namespace].writable & self.rules[namespace].congested:
-            state, growth = self.rules[other].prices[Resource.STATE], self._read(other, Resource.STATE)[1]
+            state = self.rules[other].prices[Resource.STATE]
+            growth = self._read(other, Resource.STATE)[1]
             excess = max(excess, gas.tolerance + (growth - state.tolerance) * gas.adjustment // state.adjustment)
         return excess if excess > gas.tolerance else 0
 
@@ -142,7 +150,8 @@ class Meters:
         """Count a use. A forced item has paid the L1's price instead, so it spends gas but raises no price (B8)."""
         if resource is Resource.UPLOADS:
             amount = read_window_clock(self._system.get).count_upload(amount, self.get_price(namespace, resource))
-        priced, spent = 0 if origin is Origin.FORCED else amount, amount if resource is Resource.GAS else 0
+        priced = 0 if origin is Origin.FORCED else amount
+        spent = amount if resource is Resource.GAS else 0
         if priced or spent:
             _, excess, debt = self._read(namespace, resource)
             # mutant: excess_forgotten
@@ -153,9 +162,9 @@ class Meters:
 
     def add_growth(self, growth: Mapping[RollupId, Growth], origin: Origin) -> None:
         """Count the net bytes that an item has added to each namespace."""
-        for namespace, each in growth.items():
-            if each.total:
-                self.add(namespace, Resource.STATE, each.total, origin)
+        for namespace, increase in growth.items():
+            if increase.total:
+                self.add(namespace, Resource.STATE, increase.total, origin)
 
     def add_duration(self, namespace: RollupId, resource: Resource, count: int, duration_ms: int) -> None:
         """Count `count` units that were occupied until now, except for the time that is already counted."""
@@ -167,7 +176,8 @@ class Meters:
         if not isinstance(record, bytes):
             return self._time_ms, 0, 0
         time_ms, excess, debt = _RECORD.unpack(record)
-        rules, age_ms = self.rules[namespace], self._time_ms - time_ms
+        rules = self.rules[namespace]
+        age_ms = self._time_ms - time_ms
         if age_ms:
             excess = max(0, excess - rules.prices[resource].target * age_ms // 1_000)
             debt = max(0, debt - rules.gas_per_second * age_ms // 1_000)

@@ -106,8 +106,10 @@ def find_outcome(item: PendingItem, names: Mapping[RollupId, str]) -> BundleOutc
         return BundleOutcome(Status.ABORT, f"DEP:{failed_dep.hex()}")
     if item.needs_no_verdict:
         return COMMIT if item.is_ready else None
-    is_unanimous = all(each.verdict is Verdict.YES for each in item.participants.values())
-    return COMMIT if is_unanimous and item.get_pending_dep() is None else None
+    is_unanimous = all(participant.verdict is Verdict.YES for participant in item.participants.values())
+    if is_unanimous and item.get_pending_dep() is None:
+        return COMMIT
+    return None
 
 
 def find_immediate_outcome(failure: LegFailure | None, names: Mapping[RollupId, str]) -> BundleOutcome:
@@ -146,7 +148,11 @@ def list_rollups_to_suspend(item: PendingItem, tick: int, config: ExecutionConfi
 
 def _list_missing_verdicts(item: PendingItem) -> list[Participant]:
     """Leave out the embedded EVM rollups, which are never late because they are asked last."""
-    return [each for each in item.participants.values() if each.verdict is None and not each.runs_last]
+    return [
+        participant
+        for participant in item.participants.values()
+        if participant.verdict is None and not participant.runs_last
+    ]
 
 
 def make_verdicts(item: PendingItem) -> tuple[RollupVerdict, ...]:
@@ -175,7 +181,8 @@ def make_unanimous_verdicts(rollups: tuple[RollupId, ...]) -> tuple[RollupVerdic
 
 
 def _make_embedded_verdict(rollup: RollupId, evaluation: Evaluation) -> RollupVerdict:
-    verdict, failure = evaluation.get_verdict(rollup), evaluation.failures.get(rollup)
+    verdict = evaluation.get_verdict(rollup)
+    failure = evaluation.failures.get(rollup)
     if verdict is None:
         return RollupVerdict(rollup, None, "", None)
     return RollupVerdict(rollup, verdict, "" if failure is None else failure.reason, VerdictSource.EMBEDDED)

@@ -50,17 +50,22 @@ class Quote(Struct, gc=False):
 
 def quote_admission(meters: Meters, config: ExecutionConfig, bundle: Bundle, origin: Origin = Origin.BATCH) -> Quote:
     """Return what the bundle pays at admission."""
-    fee, usage = fees.compute_fee(bundle, config.parameters), fees.list_usage(bundle, config.security.settings)
+    fee = fees.compute_fee(bundle, config.parameters)
+    usage = fees.list_usage(bundle, config.security.settings)
     if origin is Origin.FORCED:
         return Quote(usage=usage)
-    for each in usage:
-        fee += fees.compute_step_fee(each, config.security.settings, config.parameters)
-    return _add_surcharges(meters, config, bundle, fee, usage) if usage else Quote(fee)
+    for use in usage:
+        fee += fees.compute_step_fee(use, config.security.settings, config.parameters)
+    if usage:
+        return _add_surcharges(meters, config, bundle, fee, usage)
+    return Quote(fee)
 
 
 def quote_growth(block: OpenBlock, bundle: Bundle, origin: Origin, growth: Mapping[RollupId, Growth]) -> Quote:
     """Return the state fee. Deletions earn no refund, because anyone may delete a `kv/` key."""
-    usage = [Usage(namespace, Resource.STATE, each.total) for namespace, each in growth.items() if each.total > 0]
+    usage = [
+        Usage(namespace, Resource.STATE, increase.total) for namespace, increase in growth.items() if increase.total > 0
+    ]
     if origin is Origin.FORCED or not usage:
         return Quote()
     fee = block.config.parameters.fee_per_state_byte * max(sum_growth(growth), 0)
@@ -71,7 +76,8 @@ def quote_waiting(block: OpenBlock, item: PendingItem, bundle: Bundle) -> tuple[
     """Return the surcharge for the slots of a bundle that starts to wait, and its deposit."""
     if item.origin is Origin.FORCED:
         return Quote(), 0
-    config, growth = block.config, dict[RollupId, Growth]()
+    config = block.config
+    growth = dict[RollupId, Growth]()
     usage = [_measure_slots(config, participant, bundle) for participant in item.participants.values()]
     slots = _add_surcharges(block.meters, config, bundle, 0, usage)
     for leg in bundle.legs:
@@ -108,7 +114,8 @@ def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None
     # mutant: no_refund
     system_state.hold(block.system, bundle.payer, -item.deposit)
     system_state.burn(block.system, bundle.payer, key_fee)
-    item.fee, item.deposit = item.fee + key_fee, 0
+    item.fee = item.fee + key_fee
+    item.deposit = 0
     for holder in item.participants.values() if key_fee and ticks else ():
         if holder.waits_elsewhere and holder.dependents:
             block.meters.add_duration(holder.rollup, Resource.KEYS, 1, ticks * block.config.parameters.idle_ms)
@@ -132,31 +139,39 @@ def _measure_slots(config: ExecutionConfig, participant: Participant, bundle: Bu
         sends=participant.send_count,
         is_embedded_evm=participant.runs_last,
     )
-    periods = 1 if participant.waits_elsewhere else max(1, bundle.decide_within // config.blocking_ticks)
+    if participant.waits_elsewhere:
+        periods = 1
+    else:
+        periods = max(1, bundle.decide_within // config.blocking_ticks)
     return Usage(participant.rollup, Resource.SLOTS, slots * periods)
 
 
 def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: int) -> Quote:
-    config, holders = block.config, [each for each in item.participants.values() if each.waits_elsewhere]
-    keys = sum(MAX_ACCESS_KEYS_PER_LEG if each.access is None else len(each.access) for each in holders)
+    config = block.config
+    holders = [participant for participant in item.participants.values() if participant.waits_elsewhere]
+    keys = sum(MAX_ACCESS_KEYS_PER_LEG if holder.access is None else len(holder.access) for holder in holders)
     first_keys = min(keys, FREE_KEYS) if item.can_time_out or item.has_deps else 0
     # A bundle that aborts behind an unresolved ancestor goes on holding its keys, so it pays for them in advance.
-    excess_ticks = config.blocking_ticks if any(each.unresolved_ancestors for each in holders) else ticks
+    if any(holder.unresolved_ancestors for holder in holders):
+        excess_ticks = config.blocking_ticks
+    else:
+        excess_ticks = ticks
     # mutant: held_keys_free
     amount = first_keys * ticks + max(keys - FREE_KEYS, 0) * excess_ticks
-    usage = [Usage(each.rollup, Resource.KEYS, amount) for each in holders if amount]
+    usage = [Usage(holder.rollup, Resource.KEYS, amount) for holder in holders if amount]
     return _add_surcharges(block.meters, config, bundle, config.parameters.fee_base * amount, usage)
 
 
 def _add_surcharges(meters: Meters, config: ExecutionConfig, bundle: Bundle, fee: int, usage: Sequence[Usage]) -> Quote:
-    limit, refusal = bundle.max_price * MIN_PRICE, None
-    for each in usage:
-        meter = each.namespace, each.resource
+    limit = bundle.max_price * MIN_PRICE
+    refusal = None
+    for use in usage:
+        meter = use.namespace, use.resource
         if meters.has(*meter) and (price := meters.get_price(*meter)) > MIN_PRICE:
-            fee += fees.compute_surcharge(each, min(price, limit), config.parameters)
+            fee += fees.compute_surcharge(use, min(price, limit), config.parameters)
             # mutant: price_limit_caps_fee
             if price > limit:
-                problem = f"the price of {each.resource} on {config.names[each.namespace]} is {round_price(price)}"
+                problem = f"the price of {use.resource} on {config.names[use.namespace]} is {round_price(price)}"
                 detail = f"is {bundle.max_price}, but {problem}; raise it, or wait for the price to fall"
                 refusal = Rejection(Reason.UNDERPRICED, "item.body.max_price", detail)
     return Quote(fee, refusal, usage)

@@ -131,7 +131,9 @@ class Participant:
             for participant in self.item.participants.values()
             if participant.is_external and participant is not self
         ]
-        return MULTIPLE_PARTNERS if len(others) > 1 else next(iter(others), None)
+        if len(others) > 1:
+            return MULTIPLE_PARTNERS
+        return next(iter(others), None)
 
     @property
     def waits_elsewhere(self) -> bool:
@@ -263,7 +265,11 @@ class PendingItem:
     @property
     def growth(self) -> dict[RollupId, Growth]:
         """The bytes that a commit adds to the embedded rollups, once all their verdicts are YES (A28)."""
-        return {rollup: each.growth for rollup, each in self.participants.items() if each.runs_operations}
+        return {
+            rollup: participant.growth
+            for rollup, participant in self.participants.items()
+            if participant.runs_operations
+        }
 
     def get_failed_dep(self) -> Digest | None:
         """Return the first dep that is aborted or unknown, if any."""
@@ -278,7 +284,9 @@ class PendingItem:
 
     def get_failures(self) -> tuple[LegFailure, ...]:
         """Return the locally observed failures, sorted by rollup."""
-        return tuple([each.failure for each in self.participants.values() if each.failure is not None])
+        return tuple(
+            [participant.failure for participant in self.participants.values() if participant.failure is not None]
+        )
 
     def invalidate_record(self) -> None:
         """Have the record rebuilt. Call this after changing any field that it contains."""
@@ -308,7 +316,9 @@ def compute_access(item: PendingItem, rollup: RollupId, tracer: VM | None) -> Ac
     """
     if item.bundle is not None:
         return _merge_access(item.bundle, rollup, tracer)
-    return {} if item.transfer is None else {make_balance_key(item.transfer.asset, item.transfer.to): AccessMode.WRITE}
+    if item.transfer is None:
+        return {}
+    return {make_balance_key(item.transfer.asset, item.transfer.to): AccessMode.WRITE}
 
 
 def _merge_access(bundle: Bundle, rollup: RollupId, tracer: VM | None) -> Access:

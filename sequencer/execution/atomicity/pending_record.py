@@ -75,7 +75,9 @@ class ParticipantRecord(WireStruct, frozen=True, dict=True):
     def certificates(self) -> tuple[VerdictAttestation, ...]:
         """The certified verdicts in log order. Each has a different assumption."""
         tagged = [(AttestationKind.VERDICT, *fields) for fields in self.certificate_fields]
-        return convert(tagged, tuple[VerdictAttestation, ...], "certificates") if tagged else ()
+        if tagged:
+            return convert(tagged, tuple[VerdictAttestation, ...], "certificates")
+        return ()
 
     def validate(self) -> None:
         # Rebuilding the fields validates them and replaces the decoder's lists with tuples.
@@ -151,12 +153,17 @@ class PendingLeaf(NamedTuple):
 def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
     """Compute the leaf of the next record in an untrusted snapshot, hashing its participants without decoding."""
     stream.enter_array(12)
-    bundle, transfer = stream.read(MAX_ITEM_BYTES), stream.read(MAX_ITEM_BYTES)
+    bundle = stream.read(MAX_ITEM_BYTES)
+    transfer = stream.read(MAX_ITEM_BYTES)
     if (bundle is None) == (transfer is None):
         raise DecodeError("pending.transfer", "must be present if and only if there is no bundle")
-    item = convert(transfer, Transfer, "transfer") if bundle is None else convert(bundle, Bundle, "bundle")
+    if bundle is None:
+        item = convert(transfer, Transfer, "transfer")
+    else:
+        item = convert(bundle, Bundle, "bundle")
     fields = [stream.read_raw(MAX_SCALAR_BYTES) for _ in range(9)]
-    deadline, status = decode(fields[4], U64, "pending.deadline"), decode(fields[5], Status, "pending.status")
+    deadline = decode(fields[4], U64, "pending.deadline")
+    status = decode(fields[5], Status, "pending.status")
     _check_status(status, "pending.status")
     body = encode(item.id if transfer is None else transfer)
     digest = hash_tagged(Tag.PENDING, _ARRAY_HEADER, body, *fields, stream.read_raw(U32_MAX))

@@ -206,16 +206,20 @@ class PendingTable:
     def get_undecided(self, item_id: Digest) -> PendingItem | None:
         """Return the item if it is in the table and undecided."""
         item = self.items.get(item_id)
-        return item if item is not None and item.status is Status.PENDING else None
+        if item is not None and item.status is Status.PENDING:
+            return item
+        return None
 
     def get_resolved_heights(self) -> dict[RollupId, Height]:
         """Return the height before the oldest undecided item of each rollup that has one (A11)."""
-        backlogs = {rollup: each.undecided.values() for rollup, each in self.rollups.created.items() if each.undecided}
+        backlogs = {
+            rollup: queue.undecided.values() for rollup, queue in self.rollups.created.items() if queue.undecided
+        }
         return {rollup: next(iter(items)).context.height - 1 for rollup, items in backlogs.items()}
 
     def drop_empty_backlogs(self) -> None:
         """Forget the rollups without items, so that later blocks do not visit them."""
-        self.rollups.created = {rollup: each for rollup, each in self.rollups.created.items() if each.item_count}
+        self.rollups.created = {rollup: queue for rollup, queue in self.rollups.created.items() if queue.item_count}
 
     def meter_slots(self, meters: Meters) -> None:
         """Count the slots that were occupied since the previous block, on the rollups that are a quarter full (A54)."""
@@ -401,7 +405,8 @@ class PendingTable:
 
     def add(self, item: PendingItem) -> None:
         """Add an item that is later in the log than all others. Only a restored item can already be decided."""
-        self.items[item.id], item.changes = item, self._changes
+        self.items[item.id] = item
+        item.changes = self._changes
         item.invalidate_record()
         is_pending = item.status is Status.PENDING
         for participant in item.participants.values():
@@ -453,12 +458,13 @@ class PendingTable:
 
         A freed item that has already aborted is resolved in turn. An item leaves the table with its last participant.
         """
-        ready, freed = [each for each in item.participants.values() if each.unresolved_ancestors == 0], []
+        ready = [participant for participant in item.participants.values() if participant.unresolved_ancestors == 0]
+        freed = []
         while ready:
             participant = ready.pop()
             self.rollups[participant.rollup].remove(participant)
             participant.is_resolved, outcome = True, participant.make_outcome()
-            if all(each.is_resolved for each in participant.item.participants.values()):
+            if all(other.is_resolved for other in participant.item.participants.values()):
                 del self.items[participant.item.id]
             for dependent in participant.dependents:
                 dependent.on_ancestor_resolved(outcome)
@@ -476,7 +482,10 @@ def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> 
     table = PendingTable(config)
     for record in records:
         item = PendingItem(record.body, BlockContext(record.height, record.time_ms), record.index, record.tick)
-        item.deadline, item.status, item.fee, item.deposit = record.deadline, record.status, record.fee, record.deposit
+        item.deadline = record.deadline
+        item.status = record.status
+        item.fee = record.fee
+        item.deposit = record.deposit
         item.origin = Origin.FORCED if record.is_forced else Origin.BATCH
         for stored in record.participants:
             _restore_participant(table, item, stored)
@@ -491,7 +500,8 @@ def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> 
 def _restore_participant(table: PendingTable, item: PendingItem, stored: ParticipantRecord) -> None:
     rollup = stored.rollup
     participant = item.participants[rollup] = table.make_participant(item, rollup)
-    participant.horizon, participant.known_tick = stored.horizon, stored.known_tick
+    participant.horizon = stored.horizon
+    participant.known_tick = stored.known_tick
     participant.certificates = {attestation.assumption: attestation for attestation in stored.certificates}
     for ancestor_id, status, assumption in stored.ancestors:
         if status is not None and assumption is not None:

@@ -75,7 +75,8 @@ def measure_growth(journal: Journal, savepoint: int, is_evm: bool = False) -> Gr
     writes = journal.get_writes_since(savepoint)
     prefix = _WITHDRAWAL_SLOT_PREFIX if is_evm else WITHDRAWN_PREFIX
     # Any transaction with a tip can be the one that creates the coinbase, even a withdrawal.
-    exits, small = {_COINBASE_KEY} if is_evm and _COINBASE_KEY in writes else set(), set[str]()
+    exits = {_COINBASE_KEY} if is_evm and _COINBASE_KEY in writes else set()
+    small = set[str]()
     for key, value in writes.items():
         if key.startswith(prefix):
             gwei = int.from_bytes(value) // WEI_PER_GWEI if isinstance(value, bytes) else value or 0
@@ -92,7 +93,8 @@ def find_full_namespace(system: Journal, growth: Mapping[RollupId, Growth], quot
     """Return the lowest namespace that has no room for its growth, if any."""
     for namespace, (total, exits, small_withdrawals) in sorted(growth.items()):
         if total > exits:
-            size, quota = system.get_amount(make_size_key(namespace)), quotas[namespace]
+            size = system.get_amount(make_size_key(namespace))
+            quota = quotas[namespace]
             is_far_exceeded = size + small_withdrawals > quota + quota // SMALL_WITHDRAWAL_DIVISOR
             if total - exits - (0 if is_far_exceeded else small_withdrawals) > max(quota - size, 0):
                 return namespace
@@ -101,9 +103,9 @@ def find_full_namespace(system: Journal, growth: Mapping[RollupId, Growth], quot
 
 def record_growth(system: Journal, growth: Mapping[RollupId, Growth]) -> None:
     """Add committed growth to the sizes of its namespaces."""
-    for namespace, each in growth.items():
-        if each.total:
-            system.add(make_size_key(namespace), each.total)
+    for namespace, increase in growth.items():
+        if increase.total:
+            system.add(make_size_key(namespace), increase.total)
 
 
 def is_system_exit(system: Journal, bundle: Bundle) -> bool:
@@ -113,7 +115,8 @@ def is_system_exit(system: Journal, bundle: Bundle) -> bool:
     An account can therefore use it once per epoch in which it wins a seat. Likewise `set_executor` is an exit once per
     epoch and seat.
     """
-    name, arguments = bundle.legs[0].operations[0].name, bundle.legs[0].operations[0].arguments
+    name = bundle.legs[0].operations[0].name
+    arguments = bundle.legs[0].operations[0].arguments
     if name == SET_EXECUTOR:
         return _is_first_change(system, arguments)
     if name != SET_KEYS:
@@ -127,8 +130,9 @@ def is_system_exit(system: Journal, bundle: Bundle) -> bool:
 def _is_first_change(system: Journal, arguments: tuple[Argument, ...]) -> bool:
     """Return whether the seat that `set_executor` names has had no new key in this epoch."""
     with suppress(DecodeError):  # Only a dry run can skip the stateless checks.
-        new = decode(b"".join(each for each in arguments if isinstance(each, bytes)), ExecutorKey, "key")
-        seat, epoch = system.get(make_seat_key(new.rollup, new.seat)), system.get_amount(ledger.EPOCH_KEY)
+        new = decode(b"".join(argument for argument in arguments if isinstance(argument, bytes)), ExecutorKey, "key")
+        seat = system.get(make_seat_key(new.rollup, new.seat))
+        epoch = system.get_amount(ledger.EPOCH_KEY)
         return not isinstance(seat, bytes) or SeatKeys.from_bytes(seat).first_epoch <= epoch
     return False
 

@@ -45,7 +45,9 @@ def record_last_verdicts(item: PendingItem, failure: LegFailure | None) -> None:
         if participant.runs_last and failure is None:
             participant.verdict = Verdict.YES
         elif failure is not None and failure.rollup == participant.rollup:
-            participant.verdict, participant.reason, participant.failure = Verdict.NO, failure.reason, failure
+            participant.verdict = Verdict.NO
+            participant.reason = failure.reason
+            participant.failure = failure
 
 
 def _should_run_embedded(item: PendingItem) -> bool:
@@ -58,7 +60,10 @@ def _should_run_embedded(item: PendingItem) -> bool:
 
 def _get_progress(item: PendingItem) -> tuple[int, int]:
     """Return the numbers of ready embedded rollups and of legs with known outputs. Both only increase."""
-    ready = sum(each.unresolved_ancestors == 0 and not each.is_external for each in item.participants.values())
+    ready = sum(
+        participant.unresolved_ancestors == 0 and not participant.is_external
+        for participant in item.participants.values()
+    )
     return ready, len(item.outputs)
 
 
@@ -91,7 +96,8 @@ def _accept_certified_verdict(item: PendingItem, bundle: Bundle, participant: Pa
     attestation = participant.certificates.get(participant.final_assumption)
     if attestation is None:
         return False
-    participant.verdict, participant.reason = attestation.verdict, attestation.reason
+    participant.verdict = attestation.verdict
+    participant.reason = attestation.reason
     if attestation.verdict is Verdict.YES and item.has_references:
         for index, leg in enumerate(bundle.legs):
             if leg.rollup == participant.rollup:

@@ -118,7 +118,9 @@ def verify_export(
     storage: StateStorage | None = None,
 ) -> VerifiedExport:
     """Raise `VerificationError` unless the export is certified under `genesis`, and its history includes `trust`."""
-    genesis, changes, commitment = genesis.original, join_chunks(export.epoch_changes), export.commitment
+    genesis = genesis.original
+    changes = join_chunks(export.epoch_changes)
+    commitment = export.commitment
     follower = CommitteeFollower(genesis, verifier, trust=trust)
     try:
         for change in changes:

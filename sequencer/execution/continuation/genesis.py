@@ -45,9 +45,11 @@ def make_predecessor(export: VerifiedExport, *, is_recovery: bool) -> Predecesso
 def continue_genesis(draft: Genesis, export: VerifiedExport, *, is_recovery: bool = True) -> Genesis:
     """Return the exported genesis with those choices of `draft` that a recovery, or else an upgrade, can change."""
     old = export.genesis
-    rollups, drafts = [], {each.id: each for each in draft.rollups}
+    rollups = []
+    drafts = {rollup.id: rollup for rollup in draft.rollups}
     for rollup in old.rollups:
-        new, plugin = drafts.get(rollup.id, rollup), rollup.plugin
+        new = drafts.get(rollup.id, rollup)
+        plugin = rollup.plugin
         # Another version could prove an honest assertion false.
         if plugin is not None and new.plugin is not None and not rollup.supports.steps:
             plugin = replace(plugin, version=new.plugin.version)
@@ -76,7 +78,7 @@ def count_liquid_units(export: VerifiedExport) -> int:
     """Return the fee units of an export that are neither staked nor burned."""
     prefixes = FEE_BALANCE_PREFIX, REWARDS_PREFIX
     balances = (int(value) for key, value in export.system.iterate_entries() if key.startswith(prefixes))
-    deposits = sum(each.deposit for each in export.snapshot.pending)
+    deposits = sum(item.deposit for item in export.snapshot.pending)
     return sum(balances) + deposits + ledger.read_amount(export.system.get, DEPOSITS_KEY)
 
 
@@ -116,7 +118,8 @@ def _reuses_key(founder: Validator, read: ReadState) -> bool:
 def _find_recovery_problems(genesis: Genesis, export: VerifiedExport) -> Iterator[tuple[str, str]]:
     read = export.system.get
     for validator in genesis.founders.validators:
-        name, account = validator.name, validator.account
+        name = validator.name
+        account = validator.account
         if _reuses_key(validator, read):
             yield "validators", f"{name} reuses a key of this network; generate new keys"
         if read(ledger.make_name_key(name)) not in (None, account):

@@ -35,7 +35,9 @@ Baseline: TypeAlias = tuple[BaselineState, ...]
 
 def has_own_claims(genesis: Genesis, rollup: Rollup) -> bool:
     """Return whether claims are derived from the rollup's state (S2)."""
-    return genesis.l1 is not None if rollup.supports.evm_bundles else rollup.supports.account_claims
+    if rollup.supports.evm_bundles:
+        return genesis.l1 is not None
+    return rollup.supports.account_claims
 
 
 def list_claim_sources(genesis: Genesis) -> list[RollupId]:
@@ -58,4 +60,6 @@ def compute_baseline_root(baseline: Baseline) -> Digest | None:
 
 def hash_baseline(roots: Sequence[object]) -> Digest | None:
     """Return that value, given the namespace, size and root of each state."""
-    return compute_root([encode(each) for each in roots]) if roots else None
+    if not roots:
+        return None
+    return compute_root([encode(root) for root in roots])

@@ -77,11 +77,12 @@ class BlockLeaves:
             if root.count < len(leaves):
                 root.extend(leaves[root.count :])
         receipts: defaultdict[RollupId, list[bytes]] = defaultdict(list)
-        for each in decided[len(self._outcomes) :]:
-            item_id, status = each.decision.item_id, each.decision.status
-            self._outcomes.append(OutcomeLeaf(item_id, status, each.decision.reason, each.decision.fee))
-            for index, leg in enumerate(each.bundle.legs if each.bundle is not None else ()):
-                receipts[leg.rollup].append(encode((item_id, index, status, sorted(each.get_outputs(index).items()))))
+        for item in decided[len(self._outcomes) :]:
+            item_id = item.decision.item_id
+            status = item.decision.status
+            self._outcomes.append(OutcomeLeaf(item_id, status, item.decision.reason, item.decision.fee))
+            for index, leg in enumerate(item.bundle.legs if item.bundle is not None else ()):
+                receipts[leg.rollup].append(encode((item_id, index, status, sorted(item.get_outputs(index).items()))))
         for rollup, leaves in receipts.items():
             self._receipts[rollup].extend(leaves)
 
@@ -107,7 +108,9 @@ class BlockLeaves:
 
     def compute_receipt_root(self, namespace: RollupId) -> Digest:
         """Return the root over [bundle id, leg index, status, outputs] of this rollup's decided legs."""
-        return self._receipts[namespace].compute_root() if namespace in self._receipts else EMPTY_ROOT
+        if namespace in self._receipts:
+            return self._receipts[namespace].compute_root()
+        return EMPTY_ROOT
 
     def compute_batch_root(self) -> Digest:
         """Return the root over each non-empty namespace's id, leaf count and root."""
@@ -127,12 +130,16 @@ def compute_namespace_entries(namespaces: Iterable[NamespaceList]) -> tuple[byte
 def compute_pending_root(pending: Iterable[PendingRecord | PendingLeaf]) -> Digest:
     """Return the root over the unresolved items, which may be given in any order."""
     leaves = sorted((record.id, record.leaf_deadline, record.digest) for record in pending)
-    return compute_root([encode_pending_leaf(*leaf) for leaf in leaves]) if leaves else EMPTY_ROOT
+    if leaves:
+        return compute_root([encode_pending_leaf(*leaf) for leaf in leaves])
+    return EMPTY_ROOT
 
 
 def compute_outcome_root(outcomes: Sequence[OutcomeLeaf]) -> Digest:
     """Return the root over outcomes that are already sorted by id."""
-    return compute_root([leaf.to_bytes() for leaf in outcomes]) if outcomes else EMPTY_ROOT
+    if outcomes:
+        return compute_root([leaf.to_bytes() for leaf in outcomes])
+    return EMPTY_ROOT
 
 
 def compute_exec_root(entries: Sequence[ExecutionEntry]) -> Digest:
@@ -143,7 +150,7 @@ def compute_exec_root(entries: Sequence[ExecutionEntry]) -> Digest:
 def matches_commitment(block: ExecutedBlock) -> bool:
     """Return whether a stored result hashes to its commitment, and its unhashed fields agree with the hashed ones."""
     commitment = block.commitment
-    decided = sorted((each.item_id, each.status, each.reason) for each in block.decisions)
+    decided = sorted((decision.item_id, decision.status, decision.reason) for decision in block.decisions)
     return (
         commitment.block_digest == block.header.digest
         and commitment.batch_root == compute_root(compute_namespace_entries(block.namespaces))
@@ -166,7 +173,7 @@ def _evm_blocks_match_entries(block: ExecutedBlock) -> bool:
     roots = {entry.namespace: entry.receipt_root for entry in block.exec_entries}
     decided = {leaf.bundle_id for leaf in block.outcomes} if block.evm_blocks else set()
     for sealed in reversed(block.evm_blocks):
-        is_decided = decided.issuperset(each.item_id for each in sealed.transactions)
+        is_decided = decided.issuperset(transaction.item_id for transaction in sealed.transactions)
         is_certified = sealed.is_external or roots.get(sealed.rollup) == sealed.hash
         if not is_certified or not sealed.matches_header() or not is_decided:
             return False
@@ -178,7 +185,11 @@ def _results_match_decisions(block: ExecutedBlock) -> bool:
     envelopes = block.namespaces[0].leaves if block.namespaces else ()
     if len(envelopes) != len(block.results):
         return False
-    decisions = {each.ordered_index: each for each in block.decisions if each.ordered_height == block.header.height}
+    decisions = {
+        decision_made.ordered_index: decision_made
+        for decision_made in block.decisions
+        if decision_made.ordered_height == block.header.height
+    }
     for index, (result, envelope) in enumerate(zip(block.results, envelopes, strict=True)):
         if (decision := decisions.get(index)) is None:
             has_outcome = get_envelope_kind(envelope) in KINDS_WITH_LEGS
@@ -229,4 +240,13 @@ def make_genesis_execution_entries(states: Mapping[RollupId, StateTree]) -> tupl
 def make_genesis_commitment(genesis: Genesis, header: BlockHeader, entries: Sequence[ExecutionEntry]) -> Commitment:
     """Return the commitment of height 0, whose parent is the zero digest."""
     committees = CommitteeCache(genesis, lambda _: None)
-    return make_commitment(genesis, header, ZERO_DIGEST, EMPTY_ROOT, EMPTY_ROOT, EMPTY_ROOT, entries, committees)
+    return make_commitment(
+        genesis=genesis,
+        header=header,
+        parent=ZERO_DIGEST,
+        batch_root=EMPTY_ROOT,
+        pending_root=EMPTY_ROOT,
+        outcome_root=EMPTY_ROOT,
+        entries=entries,
+        committees=committees,
+    )

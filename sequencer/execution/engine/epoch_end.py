@@ -49,9 +49,9 @@ def end_epoch(
 
 def record_ether_claims(genesis: Genesis, system: Journal, assets: tuple[AssetClaims, ...]) -> None:
     """Record the root of the ether tree in a network with an L1 (S5)."""
-    for each in assets:
-        if each.asset == ETHER and genesis.l1 is not None:
-            system.set(ETHER_CLAIMS_KEY, encode(SumNode(each.root, each.total)))
+    for asset in assets:
+        if asset.asset == ETHER and genesis.l1 is not None:
+            system.set(ETHER_CLAIMS_KEY, encode(SumNode(asset.root, asset.total)))
 
 
 def read_payable_epochs(genesis: Genesis, read: ReadState) -> range:

@@ -66,7 +66,8 @@ class EvmHistory:
 
     def append(self, state: StateTree, inputs: BlockInputs, height: Height) -> None:
         """Add the state after the next block, that block's inputs, and the height that sealed it."""
-        parent, run = self._latest[-1], self._runs[-1]
+        parent = self._latest[-1]
+        run = self._runs[-1]
         size = state.replaced_bytes - parent.replaced_bytes
         self._newest += 1
         self._latest.append(state)
@@ -133,10 +134,11 @@ class EvmHistory:
         if self._newest - number < len(self._latest):
             return self._latest[number - self._newest - 1]
         if self._derived is None or self._derived[0] != number:
-            run, writes = self._find_run(number), {}
-            for each in range(max(run.number, number - BLOCK_HASHES) + 1, number + 1):
-                writes[HEAD_KEY] = header = zlib.decompress(run.headers[each - run.number - 1])
-                writes[make_block_hash_key(each)] = keccak(header)
+            run = self._find_run(number)
+            writes = {}
+            for earlier in range(max(run.number, number - BLOCK_HASHES) + 1, number + 1):
+                writes[HEAD_KEY] = header = zlib.decompress(run.headers[earlier - run.number - 1])
+                writes[make_block_hash_key(earlier)] = keccak(header)
             self._derived = number, run.state.update(writes)
         return self._derived[1]
 

@@ -117,8 +117,8 @@ class ExecutedState:
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:
         """Publish the next height."""
-        for each in decided:
-            self._explanations.add(each)
+        for item in decided:
+            self._explanations.add(item)
         self._history.append(version)
         self._latest, self._system, self._admission_runner = version, Journal(version.system), None
         self._prices = None
@@ -147,13 +147,15 @@ class ExecutedState:
     def capture_states(self) -> ExecutedStates:
         """Return the states that every node holds after the latest block, without copying them."""
         latest = self._latest
-        entries = tuple(each for each in latest.entries if not self._config.is_external.get(each.namespace))
-        states = {each.namespace: latest.states[each.namespace] for each in entries}
+        entries = tuple(entry for entry in latest.entries if not self._config.is_external.get(entry.namespace))
+        states = {entry.namespace: latest.states[entry.namespace] for entry in entries}
         histories = self.evm_histories
-        inputs = {rollup: each.get_inputs(each.numbers[-1]) for rollup, each in histories.items() if rollup in states}
+        inputs = {
+            rollup: history.get_inputs(history.numbers[-1]) for rollup, history in histories.items() if rollup in states
+        }
         external: dict[RollupId, Sequence[tuple[StateTree, BlockInputs | None]]] = {}
         for rollup in (histories.keys() & latest.states.keys()) - states.keys():
-            sealed = [(each.state, each.inputs) for each in self._external_blocks if each.block.rollup == rollup]
+            sealed = [(block.state, block.inputs) for block in self._external_blocks if block.block.rollup == rollup]
             external[rollup] = sealed or [(latest.states[rollup], None)]
         return ExecutedStates(latest.commitment, entries, states, inputs, external, self.genesis.hash)
 
@@ -208,7 +210,8 @@ class ExecutedState:
 
     def find_final_state(self, rollup: RollupId) -> StateTree | None:
         """Return a validity rollup's state after its last final step, or None if this executor lacks later steps."""
-        final, log = read_progress(self.get_system_value, rollup).final, self.get_step_log(rollup)
+        final = read_progress(self.get_system_value, rollup).final
+        log = self.get_step_log(rollup)
         oldest = read_segment(self.get_system_value, rollup, final)
         if oldest is not None and len(log.segments.get(final, ())) < len(oldest.steps):
             return None
@@ -228,7 +231,7 @@ class ExecutedState:
         if (secured := self._config.security.rollups.get(rollup)) is None:
             return False
         accounts = secured.seat_accounts[seat : seat + 1]
-        return not any(is_bonded(self.get_system_value, each, self._config.parameters) for each in accounts)
+        return not any(is_bonded(self.get_system_value, account, self._config.parameters) for account in accounts)
 
     def get_state(self, rollup: RollupId) -> StateTree:
         """Return a rollup's latest state, which excludes the effects of pending items."""
@@ -237,7 +240,9 @@ class ExecutedState:
     def find_state(self, rollup: RollupId, height: Height) -> StateTree | None:
         """Return a rollup's state after a height, or None if this node does not hold it."""
         try:
-            return self._history.get(height).states.get(rollup) if height <= self.height else None
+            if height <= self.height:
+                return self._history.get(height).states.get(rollup)
+            return None
         except HeightNotRetainedError:
             return None
 
@@ -292,12 +297,16 @@ class ExecutedState:
     def get_pending(self, item_id: Digest) -> PendingRecord | None:
         """Return the item's record if it is undecided."""
         record = self._latest.pending_by_id.get(item_id)
-        return record if record is not None and record.status is Status.PENDING else None
+        if record is not None and record.status is Status.PENDING:
+            return record
+        return None
 
     def get_deadline(self, item_id: Digest) -> Height | None:
         """Return the earliest height at which an undecided item can be due (A55), or None for any other item."""
         record = self.get_pending(item_id)
-        return None if record is None else record.deadline + count_delay(self.get_system_value(CLOCK_DELAY_KEY))
+        if record is None:
+            return None
+        return record.deadline + count_delay(self.get_system_value(CLOCK_DELAY_KEY))
 
     def is_waiting_on(self, bundle_id: Digest, rollup: RollupId) -> bool:
         """Return whether an undecided bundle has a leg on the rollup."""
@@ -353,7 +362,12 @@ class ExecutedState:
         quote = quote_admission(self.meters, self._config, bundle)
         fee = 0 if quote.refusal else pending_fees + bundle.value + quote.fee
         rejection = system_state.check_admission(
-            bundle, height, self.time_ms, expected_sequence, self.get_fee_balance(bundle.payer), fee
+            bundle=bundle,
+            height=height,
+            time_ms=self.time_ms,
+            expected_sequence=expected_sequence,
+            balance=self.get_fee_balance(bundle.payer),
+            fee=fee,
         )
         refusal = quote.refusal or self._config.check_gas_budgets(bundle.rollups)
         return (
@@ -367,7 +381,12 @@ class ExecutedState:
         expected = max(header.sequence, self.get_sequence(header.payer, header.nonce_key))
         fee = pending_fees + fees.compute_min_fee(header, size, self._config.parameters)
         return system_state.check_admission(
-            header, self.height + 1, self.time_ms, expected, self.get_fee_balance(header.payer), fee
+            bundle=header,
+            height=self.height + 1,
+            time_ms=self.time_ms,
+            expected_sequence=expected,
+            balance=self.get_fee_balance(header.payer),
+            fee=fee,
         )
 
     def create_vms(self) -> LazyMap[RollupId, VM]:
@@ -394,7 +413,9 @@ class ExecutedState:
 
     def _get_evm_state(self, rollup: RollupId) -> State:
         is_forked = rollup in self.genesis.pins
-        return self._get_admission_runner().vms[rollup].state if is_forked else self._latest.states[rollup]
+        if is_forked:
+            return self._get_admission_runner().vms[rollup].state
+        return self._latest.states[rollup]
 
     def _get_admission_runner(self) -> EvmRunner:
         if self._admission_runner is None:  # Checks write nothing, so one runner serves them all until the next block.
@@ -428,7 +449,8 @@ class ExecutedState:
 
     def get_base_fee(self, budget: BudgetId) -> int:
         """Return the base fee of an embedded EVM rollup's next block in wei."""
-        state, config = self._latest.states[budget], self._config
+        state = self._latest.states[budget]
+        config = self._config
         return read_chain_settings(state, config.is_development).compute_base_fee(read_head(state), config.parameters)
 
     def is_delegated(self, account: bytes) -> bool:

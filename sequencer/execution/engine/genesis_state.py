@@ -28,7 +28,7 @@ from sequencer.vm.evm.vm import seal_genesis
 def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
     """Return the initial state of every namespace, or raise `LocalError` if it is invalid."""
     verify_genesis_assets(genesis)
-    entries = {each.id: dict(each.state) for each in genesis.rollups}
+    entries = {rollup.id: dict(rollup.state) for rollup in genesis.rollups}
     entries[SYSTEM_NAMESPACE] = {make_fee_balance_key(key): amount for key, amount in genesis.fee_balances if amount}
     system = entries[SYSTEM_NAMESPACE]
     if (supply := count_genesis_supply(genesis)) > U64_MAX:
@@ -51,7 +51,9 @@ def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
 def make_initial_state(genesis: Genesis, rollup: Rollup, entries: Mapping[str, StateValue]) -> StateTree:
     """Return the state with which a rollup starts, at height 0 or once it has registered (A53)."""
     state = build_tree(entries.items())
-    return seal_genesis(state, rollup, genesis) if rollup.supports.evm_state else state
+    if rollup.supports.evm_state:
+        return seal_genesis(state, rollup, genesis)
+    return state
 
 
 def make_initial_records(genesis: Genesis, rollup: Rollup, state: StateTree) -> dict[str, StateValue]:
@@ -64,7 +66,8 @@ def make_initial_records(genesis: Genesis, rollup: Rollup, state: StateTree) -> 
     root = state.root
     if rollup.supports.validity_proofs:
         record = ValidityRecord.from_genesis(genesis.network_id, rollup.id, rollup.state)
-        records[make_proven_key(rollup.id)], root = encode(record), record.proven.root
+        records[make_proven_key(rollup.id)] = encode(record)
+        root = record.proven.root
     if rollup.supports.steps:
         records[make_progress_key(rollup.id)] = encode(Progress(root, root))
     return records

@@ -59,7 +59,9 @@ class StateVersion:
     @cached_property
     def pending(self) -> tuple[PendingRecord, ...]:
         """The unresolved items in log order."""
-        return tuple(sorted(self.pending_by_id.values(), key=attrgetter("position"))) if self.pending_by_id else ()
+        if self.pending_by_id:
+            return tuple(sorted(self.pending_by_id.values(), key=attrgetter("position")))
+        return ()
 
     def get_resolved_height(self, namespace: RollupId) -> Height:
         """Return the greatest height up to which all items of the rollup are decided (A11)."""
@@ -132,12 +134,14 @@ class VersionHistory:
             self._versions.popleft()
 
     def _get_retained_bytes(self) -> int:
-        oldest, latest = self._versions[0].states, self.latest.states
+        oldest = self._versions[0].states
+        latest = self.latest.states
         before = sum([state.replaced_bytes for namespace, state in oldest.items() if namespace in latest])
         return sum([state.replaced_bytes for state in latest.values()]) - before
 
     def get(self, height: Height) -> StateVersion:
-        oldest, newest = self._versions[0].header.height, self.latest.header.height
+        oldest = self._versions[0].header.height
+        newest = self.latest.header.height
         if not oldest <= height <= newest:
             raise HeightNotRetainedError(f"height {height} is outside the retained range {oldest}..{newest}")
         return self._versions[height - oldest]

@@ -149,7 +149,8 @@ class EngineSnapshot:
     def with_head(self, head: EvmBlock | None) -> EngineSnapshot:
         """Return the snapshot with this latest block of an external EVM rollup, if one is given."""
         states = (
-            replace(each, head=head) if head and head.rollup == each.rollup else each for each in self.external_states
+            replace(state, head=head) if head and head.rollup == state.rollup else state
+            for state in self.external_states
         )
         return replace(self, external_states=tuple(states))
 
@@ -161,7 +162,9 @@ class EngineSnapshot:
         return [(key, state) for key, size, state in self.baseline if size > max_inline_bytes]
 
     def _find_large_current(self, max_inline_bytes: int) -> dict[RollupId, StateTree]:
-        states = {each.entry.namespace: each.state for each in self.namespaces if each.state is not None}
+        states = {
+            namespace.entry.namespace: namespace.state for namespace in self.namespaces if namespace.state is not None
+        }
         return {
             key: state for key, state in states.items() if _is_large(states[SYSTEM_NAMESPACE], key, max_inline_bytes)
         }
@@ -169,17 +172,17 @@ class EngineSnapshot:
     def estimate_entry_count(self) -> int:
         """Return the approximate number of outcomes, and of entries in the small states that every node holds."""
         large = self._find_large_current(MAX_INLINE_STATE_BYTES)
-        states = [each.state for each in self.namespaces if each.entry.namespace not in large]
-        states += [each.state for each in self.baseline if each.size <= MAX_INLINE_STATE_BYTES]
+        states = [namespace.state for namespace in self.namespaces if namespace.entry.namespace not in large]
+        states += [saved.state for saved in self.baseline if saved.size <= MAX_INLINE_STATE_BYTES]
         entries = sum(state.estimate_entry_count() for state in states if state is not None)
-        return entries + sum(len(each.outcomes) for each in self.decided)
+        return entries + sum(len(block.outcomes) for block in self.decided)
 
     def split(self, max_inline_bytes: int) -> SplitSnapshot:
         """Return the encoding that has only the roots of large states, and those states."""
         large = self._find_large_current(max_inline_bytes)
-        for each in self.external_states:
-            if each.state is not None and each.state.is_larger_than(max_inline_bytes):
-                large[each.rollup] = each.state
+        for state in self.external_states:
+            if state.state is not None and state.state.is_larger_than(max_inline_bytes):
+                large[state.rollup] = state.state
         states = [*self._find_large_baseline(max_inline_bytes), *large.items()]
         return SplitSnapshot(self._encode(large, max_inline_bytes), states)
 
@@ -193,15 +196,15 @@ class EngineSnapshot:
         One call to the encoder would hold the GIL throughout and stall other threads. The snapshot is therefore encoded
         in small parts, and `bytes.join` releases the GIL while it copies them.
         """
-        decided = (_dump_array([encode(each.commitment)], _dump_chunks(each.outcomes)) for each in self.decided)
+        decided = (_dump_array([encode(block.commitment)], _dump_chunks(block.outcomes)) for block in self.decided)
         parts = _dump_array(
             [encode(SNAPSHOT_FORMAT)],
             [encode(self.decided[-1].commitment.digest)],
             _dump_array(*decided),
-            _dump_array(*(_dump_namespace(each, omitted) for each in self.namespaces)),
+            _dump_array(*(_dump_namespace(namespace, omitted) for namespace in self.namespaces)),
             _dump_chunks(self.pending),
             _dump_baseline(self.baseline, self.namespaces[0].state, max_inline_bytes),
-            _dump_array(*(_dump_external(each, omitted) for each in self.external_states)),
+            _dump_array(*(_dump_external(state, omitted) for state in self.external_states)),
         )
         return b"".join(parts)
 
@@ -216,8 +219,8 @@ class EngineSnapshot:
             tuple(_load_namespace(entry, f"snapshot.namespaces[{i}]") for i, entry in enumerate(wire.namespaces)),
             join_chunks(wire.pending),
             tuple(
-                _load_external(each, f"snapshot.external_states[{i}]", storage)
-                for i, each in enumerate(wire.external_states)
+                _load_external(state, f"snapshot.external_states[{i}]", storage)
+                for i, state in enumerate(wire.external_states)
             ),
             tuple(_load_baseline(wire.baseline, storage)),
         )
@@ -233,7 +236,10 @@ def read_snapshot(
         raise StoreError(f"snapshot of height {header.height}: {error}") from None
     if storage is not None:
         large = {key: storage.open(key, root) for key, root in _find_omitted(snapshot.namespaces, genesis, storage)}
-        opened = (replace(each, state=large.get(each.entry.namespace, each.state)) for each in snapshot.namespaces)
+        opened = (
+            replace(namespace, state=large.get(namespace.entry.namespace, namespace.state))
+            for namespace in snapshot.namespaces
+        )
         snapshot = replace(snapshot, namespaces=tuple(opened))
     problem = _find_problem(snapshot, header, genesis)
     if problem is not None:
@@ -248,8 +254,10 @@ def iterate_omitted_states(verified: bytes, genesis: Genesis, storage: StateStor
     """
     fields = msgpack.decode(verified, type=list[Raw])
     wires = decode(bytes(fields[3]), _WireNamespaces, "snapshot.namespaces")
-    needed = (each for each in wires if each.namespace == SYSTEM_NAMESPACE or isinstance(each.state, bytes))
-    yield from _find_omitted([_load_namespace(each, "snapshot.namespaces") for each in needed], genesis, storage)
+    needed = (wire for wire in wires if wire.namespace == SYSTEM_NAMESPACE or isinstance(wire.state, bytes))
+    yield from _find_omitted(
+        [_load_namespace(wire_namespace, "snapshot.namespaces") for wire_namespace in needed], genesis, storage
+    )
     for namespace, size, state in decode(bytes(fields[5]), _WireBaseline, "snapshot.baseline").states:
         if isinstance(state, bytes) and size > storage.max_inline_bytes:
             yield namespace, state
@@ -258,7 +266,9 @@ def iterate_omitted_states(verified: bytes, genesis: Genesis, storage: StateStor
 def _find_omitted(
     namespaces: Sequence[NamespaceSnapshot], genesis: Genesis, storage: StateStorage
 ) -> Iterator[StateRoot]:
-    roots = {each.entry.namespace: each.entry.state_root for each in namespaces if each.state is None}
+    roots = {
+        namespace.entry.namespace: namespace.entry.state_root for namespace in namespaces if namespace.state is None
+    }
     if (system := namespaces[0].state) is None:
         yield SYSTEM_NAMESPACE, namespaces[0].entry.state_root
         system = storage.open(SYSTEM_NAMESPACE, namespaces[0].entry.state_root)
@@ -279,7 +289,7 @@ def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStor
     """Return the data on a rollup from an executor's own snapshot."""
     path = "snapshot.external_states"
     wires = decode(bytes(msgpack.decode(snapshot, type=list[Raw])[-1]), _WireExternals, path)
-    return next((_load_external(each, path, storage) for each in wires if each.rollup == rollup), None)
+    return next((_load_external(wire, path, storage) for wire in wires if wire.rollup == rollup), None)
 
 
 def remove_external_states(snapshot: bytes) -> bytes:
@@ -337,23 +347,31 @@ def _dump_array(*elements: list[bytes]) -> list[bytes]:
 
 
 def _dump_chunks(values: Iterable[object]) -> list[bytes]:
-    remaining, chunks = iter(values), []
+    remaining = iter(values)
+    chunks = []
     while chunk := tuple(islice(remaining, CHUNK_LENGTH)):
         chunks.append([encode(chunk)])
     return _dump_array(*chunks)
 
 
 def _dump_namespace(namespace: NamespaceSnapshot, omitted: Container[RollupId]) -> list[bytes]:
-    entry, tree = namespace.entry, None if namespace.entry.namespace in omitted else namespace.state
+    entry = namespace.entry
+    tree = None if namespace.entry.namespace in omitted else namespace.state
     fields = (entry.namespace, entry.resolved_height, entry.receipt_root)
-    state = [encode(entry.state_root)] if tree is None else _dump_chunks(tree.iterate_encoded_entries())
+    if tree is None:
+        state = [encode(entry.state_root)]
+    else:
+        state = _dump_chunks(tree.iterate_encoded_entries())
     return _dump_array(*([encode(field)] for field in fields), state)
 
 
 def _dump_baseline(baseline: Baseline, system: StateTree | None, max_inline_bytes: int) -> list[bytes]:
     states = []
     for namespace, size, tree in baseline:
-        state = [encode(tree.root)] if size > max_inline_bytes else _dump_chunks(tree.iterate_encoded_entries())
+        if size > max_inline_bytes:
+            state = [encode(tree.root)]
+        else:
+            state = _dump_chunks(tree.iterate_encoded_entries())
         states.append(_dump_array([encode(namespace)], [encode(size)], state))
     return _dump_array([encode(prove(system, BASELINE_KEY) if system and baseline else None)], _dump_array(*states))
 
@@ -397,7 +415,8 @@ def read_namespace(value: object, path: str) -> NamespaceSnapshot:
 
 def _load_namespace(wire: _WireNamespace, path: str) -> NamespaceSnapshot:
     if isinstance(wire.state, bytes):
-        state, root = None, wire.state
+        state = None
+        root = wire.state
     else:
         state = _load_state(wire.state, f"{path}.state")
         root = state.root

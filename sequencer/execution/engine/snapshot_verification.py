@@ -66,7 +66,9 @@ def _find_problem(stream: ValueStream, certified: Commitment) -> str | None:
         return "pending: the items do not match pending_root"
     if not _is_baseline_of(stream, entries[0].state_root):
         return "baseline: the states do not match the system state"
-    return None if stream.remaining == encode(()) else "external_states: must be empty in a canonical snapshot"
+    if stream.remaining == encode(()):
+        return None
+    return "external_states: must be empty in a canonical snapshot"
 
 
 def _iterate_chunked(stream: ValueStream) -> Iterator[None]:
@@ -100,19 +102,22 @@ def _read_namespace_entry(stream: ValueStream) -> ExecutionEntry:
 def _is_baseline_of(stream: ValueStream, system_root: Digest) -> bool:
     """An empty baseline needs no proof here. `read_snapshot` compares it with the system state."""
     stream.enter_array(2)
-    untyped, roots = stream.read(MAX_PROOF_BYTES), []
+    untyped = stream.read(MAX_PROOF_BYTES)
+    roots = []
     for _ in range(stream.enter_array(MAX_BASELINE_STATES)):
         stream.enter_array(3)
         roots.append((stream.read(MAX_SCALAR_BYTES), stream.read(MAX_SCALAR_BYTES), _read_state_root(stream)))
     if untyped is None:
         return not roots
     proof = convert(untyped, TreeProof, "baseline.proof")
-    typed = [convert(each, _BaselineRoot, "baseline.states") for each in roots]
+    typed = [convert(root, _BaselineRoot, "baseline.states") for root in roots]
     return proof.compute_root(BASELINE_KEY) == system_root and proof.get_value(BASELINE_KEY) == hash_baseline(typed)
 
 
 def _read_state_root(stream: ValueStream) -> object:
-    return _compute_state_root(stream) if stream.is_at_array else stream.read(MAX_SCALAR_BYTES)
+    if stream.is_at_array:
+        return _compute_state_root(stream)
+    return stream.read(MAX_SCALAR_BYTES)
 
 
 def _compute_state_root(stream: ValueStream) -> Digest:

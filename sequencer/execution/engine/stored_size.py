@@ -31,7 +31,9 @@ def read_stored_size(read: ReadState, namespace: RollupId) -> int:
 def read_weighted_size(read: ReadState, namespace: RollupId) -> int:
     """Return the size that is compared with the limit on the states that a snapshot contains."""
     size = read_stored_size(read, namespace)
-    return size * DORMANT_WEIGHT if size and read(make_dormant_key(namespace)) else size
+    if size and read(make_dormant_key(namespace)):
+        return size * DORMANT_WEIGHT
+    return size
 
 
 def measure_state(state: StateTree) -> int:

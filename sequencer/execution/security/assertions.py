@@ -28,7 +28,8 @@ MAX_EXCLUSIVE_MS = 60_000
 
 def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection | None:
     """Return a rejection unless the assertion is on the next segment and continues its predecessor."""
-    progress, path = context.progress, "item.body.attestation"
+    progress = context.progress
+    path = "item.body.attestation"
     if not context.rollup.supports.fraud_proofs:
         return Rejection(Reason.STALE, f"{path}.rollup", "is not an optimistic rollup")
     if not assertion.segment == progress.asserted < progress.closed:
@@ -43,12 +44,16 @@ def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection |
 def get_liable_account(rollup: Rollup, uploader: Address) -> Address:
     """Return the account whose bond backs an uploaded assertion. The key of a seat acts for the seat's account."""
     keys = rollup.executor_set.public_keys
-    return rollup.seat_accounts[keys.index(uploader)] if uploader in keys else uploader
+    if uploader in keys:
+        return rollup.seat_accounts[keys.index(uploader)]
+    return uploader
 
 
 def may_assert(context: RollupContext, uploader: Address) -> bool:
     """Return whether an account may assert the next segment, which must be closed, without the executors."""
-    read, rollup, parameters = context.system.get, context.rollup, context.parameters
+    read = context.system.get
+    rollup = context.rollup
+    parameters = context.parameters
     age_ms = context.block.time_ms - context.get_segment(context.progress.asserted).opened_ms
     is_overdue = age_ms >= min(parameters.challenge_ms, MAX_EXCLUSIVE_MS)
     has_executors = bonds.has_bonded_threshold(read, rollup, range(len(rollup.executors)), parameters)
@@ -57,7 +62,9 @@ def may_assert(context: RollupContext, uploader: Address) -> bool:
 
 def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequence[Address]) -> None:
     """Start the window of an assertion that has passed `check_assertion`, for which `accounts` are liable."""
-    system, rollup, progress = context.system, context.rollup.id, context.progress
+    system = context.system
+    rollup = context.rollup.id
+    progress = context.progress
     end_root = assertion.get_root(len(assertion.results))
     for step, result in zip(context.get_segment(assertion.segment).steps, assertion.results, strict=True):
         if _has_effect(result):
@@ -72,7 +79,9 @@ def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequ
 
 def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
     """Remove a false assertion and all later ones. Their segments remain, and are asserted again."""
-    system, rollup, progress = context.system, context.rollup.id, context.progress
+    system = context.system
+    rollup = context.rollup.id
+    progress = context.progress
     # mutant: later_assertions_kept
     for number in range(false.segment, progress.asserted):
         system.set(make_assertion_key(rollup, number), None)

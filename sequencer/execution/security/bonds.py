@@ -67,7 +67,15 @@ def slash(context: RollupContext, accounts: Iterable[Address], rule: str, accuse
     """Take the stake of each account that still has one. Without an accuser, all of it is burned."""
     for account in accounts:
         if not read_stake(context.system.get, account).is_slashed:
-            take_stake(context.system, account, rule, None, accuser, context.block, context.parameters.stake_unit)
+            take_stake(
+                system=context.system,
+                account=account,
+                rule=rule,
+                epoch=None,
+                accuser=accuser,
+                block=context.block,
+                stake_unit=context.parameters.stake_unit,
+            )
 
 
 def _make_signers_key(verdict: VerdictAttestation) -> str:

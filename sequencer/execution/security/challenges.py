@@ -25,7 +25,9 @@ def find_target(context: RollupContext, challenge: Challenge) -> AssertionRecord
 
 def decide_challenge(context: RollupContext, challenge: Challenge, challenger: Address, vm: StepVM) -> Sliced[bool]:
     """Return whether a challenge that has a target proves fraud. If so, slash the signers and drop the assertion."""
-    assertion, digests, index = challenge.assertion, challenge.step_digests, challenge.index
+    assertion = challenge.assertion
+    digests = challenge.step_digests
+    index = challenge.index
     is_segment = reduce(extend_chain, digests, ZERO_DIGEST) == context.get_segment(assertion.segment).chain
     # mutant: challenged_step_unchecked
     if not is_segment or digests[index : index + 1] != (challenge.step.digest,):

@@ -25,7 +25,9 @@ VOID_SLOTS = 16_384
 
 def finalize_segment(context: RollupContext, root: Digest, accounts: Sequence[Address]) -> None:
     """Make the oldest segment final with this state root, and pay `accounts`. Its effects are taken to be true."""
-    system, rollup, progress = context.system, context.rollup, context.progress
+    system = context.system
+    rollup = context.rollup
+    progress = context.progress
     segment = context.get_segment(progress.final)
     for step in segment.steps:
         if sender := system.get(key := make_sender_key(rollup.id, step)):
@@ -53,7 +55,8 @@ def _release(context: RollupContext, transfer: Transfer, sender: StateValue | No
     A false transfer gets here only if nobody has challenged it. It must still not create assets, repeat an id or avoid
     a price, so it has to match `sender`, which names the step's bundle and the destination that it has paid for.
     """
-    system, reserve_key = context.system, reserves.make_reserve_key(transfer.source, transfer.asset)
+    system = context.system
+    reserve_key = reserves.make_reserve_key(transfer.source, transfer.asset)
     if transfer.source != context.rollup.id or transfer.destination not in context.destinations:
         return
     if transfer.amount > system.get_amount(reserve_key):
@@ -68,7 +71,8 @@ def _release(context: RollupContext, transfer: Transfer, sender: StateValue | No
 
 
 def _mark_void(context: RollupContext, progress: Progress, item_id: Digest, height: Height) -> Progress:
-    system, rollup = context.system, context.rollup.id
+    system = context.system
+    rollup = context.rollup.id
     slot = f"voids/{rollup}/{progress.voids % VOID_SLOTS}"
     if isinstance(oldest := system.get(slot), bytes):
         system.set(make_void_key(rollup, oldest[:32]), None)

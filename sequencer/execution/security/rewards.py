@@ -24,7 +24,9 @@ def collect(system: Journal, rollup: RollupId, fee: int) -> None:
 
 def pay(context: RollupContext, oldest: Segment, accounts: Sequence[Address]) -> None:
     """Divide the share of the segment that becomes final among the accounts that have asserted or proven it."""
-    system, progress, key = context.system, context.progress, f"{REWARDS_PREFIX}{context.rollup.id}"
+    system = context.system
+    progress = context.progress
+    key = f"{REWARDS_PREFIX}{context.rollup.id}"
     latest = read_segment(system.get, context.rollup.id, progress.closed)
     open_steps = (latest.steps.stop if latest else progress.closed_steps) - oldest.first_step
     share = system.get_amount(key) * len(oldest.steps) // (open_steps * len(accounts))

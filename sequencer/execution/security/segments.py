@@ -29,11 +29,17 @@ def check_room(context: RollupContext, bundle: Bundle) -> Rejection | None:
     """Return a rejection if the rollup has no room for a bundle that has a leg on it or sends to it."""
     if context.rollup.supports.validity_proofs:
         record = read_validity(context.system.get, context.rollup.id)
-        count, limit, name = record.steps - record.proven_steps, MAX_UNPROVEN_STEPS, "steps"
+        count = record.steps - record.proven_steps
+        limit = MAX_UNPROVEN_STEPS
+        name = "steps"
         if is_escape(bundle, (context.rollup.id,)):
-            count, limit, name = context.progress.escapes, MAX_UNPROVEN_ESCAPES, "escapes"
+            count = context.progress.escapes
+            limit = MAX_UNPROVEN_ESCAPES
+            name = "escapes"
         detail = f"rollup {context.rollup.name} has {limit} {name} without a proof; run `sequencer prove`"
-        return None if count < limit else Rejection(Reason.PENDING_FULL, "item.body", detail)
+        if count < limit:
+            return None
+        return Rejection(Reason.PENDING_FULL, "item.body", detail)
     progress = context.progress
     if progress.closed - progress.asserted < MAX_UNASSERTED_SEGMENTS:
         return None
@@ -54,7 +60,8 @@ def has_room_for_release(context: RollupContext, waiting_deliveries: int) -> boo
 
 def add_step(context: RollupContext, step: Step, signers: int) -> int:
     """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
-    progress, (height, time_ms) = context.progress, context.block
+    progress = context.progress
+    height, time_ms = context.block
     segment = read_segment(context.system.get, context.rollup.id, progress.closed)
     segment = segment or Segment(progress.closed_steps, height, time_ms, height, ZERO_DIGEST, b"")
     segment = replace(

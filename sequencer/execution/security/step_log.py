@@ -64,7 +64,7 @@ class StepLog:
         steps = self.segments.get(segment, [])
         if len(steps) != step_count:
             return None
-        return Assertion(rollup, height, segment, steps[0].previous_root, tuple(each.result for each in steps))
+        return Assertion(rollup, height, segment, steps[0].previous_root, tuple(step.result for step in steps))
 
     def on_asserted(self, assertion: Assertion) -> None:
         """Check an admitted assertion. One that follows a false one is dropped with it, and so needs no check."""
@@ -94,13 +94,13 @@ class StepLog:
 
     def rewind(self, state: StateTree, segment: int, index: int = 0) -> StateTree:
         """Return the state before a step of a segment, given a later one. The log must have all steps in between."""
-        steps = [each for number, logged in self.segments.items() if number >= segment for each in logged][index:]
-        return state.update({key: value for each in reversed(steps) for key, value in each.undo})
+        steps = [step for number, logged in self.segments.items() if number >= segment for step in logged][index:]
+        return state.update({key: value for step in reversed(steps) for key, value in step.undo})
 
     def make_challenge(self, vm: StepVM, state: StateTree) -> Challenge:
         """Return the challenge of the first false result in `fraud`. `state` is that after the last logged step."""
         assert self.fraud is not None
         steps = self.segments[self.fraud.segment]
-        index = next(i for i, each in enumerate(steps) if each.result != self.fraud.results[i])
+        index = next(i for i, step in enumerate(steps) if step.result != self.fraud.results[i])
         witness = make_witness(vm, self.rewind(state, self.fraud.segment, index), steps[index].step)
-        return Challenge(self.fraud, tuple(each.step.digest for each in steps), index, steps[index].step, witness)
+        return Challenge(self.fraud, tuple(step.step.digest for step in steps), index, steps[index].step, witness)

@@ -67,7 +67,8 @@ class Supervisor:
         """`logs` are those of the rollups that this node executes."""
         self.contexts = LazyMap(config.rollups, lambda rollup: config.make_context(rollup, system, block))
         self._uploads = Uploads(system, block, config.parameters.upload_deposit)
-        self._vm_factories, self._logs = vm_factories, logs
+        self._vm_factories = vm_factories
+        self._logs = logs
         self._system = system
         self._parameters = config.parameters
 
@@ -86,7 +87,8 @@ class Supervisor:
 
     def admit_certificate(self, certificate: ExecutorCertificate) -> Rejection | None:
         """Hold the signers of an otherwise admissible certificate to account, or reject it if they lack the bond."""
-        attestation, seats = certificate.attestation, certificate.signers
+        attestation = certificate.attestation
+        seats = certificate.signers
         if (context := self.contexts.get(attestation.rollup)) is None:
             return None
         if rejection := bonds.check_signers(context, certificate):
@@ -114,11 +116,13 @@ class Supervisor:
 
         The last part also aborts if the upload ends at once without an effect.
         """
-        account, (size, offset, part) = bundle.payer, read_part(bundle)
+        account = bundle.payer
+        size, offset, part = read_part(bundle)
         reason = self._uploads.add_part(account, size, offset, part)
         if reason is not None or offset + len(part) < size:
             return reason
-        content, place = self._decode(account), self._uploads.take_place(account)
+        content = self._decode(account)
+        place = self._uploads.take_place(account)
         if content is None:
             self._uploads.settle(account, is_refunded=False)
             return "UPLOAD_MALFORMED"

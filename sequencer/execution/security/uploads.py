@@ -40,8 +40,11 @@ class Uploads:
     """The uploads in the system state of one block."""
 
     def __init__(self, system: Journal, block: BlockContext, deposit: int) -> None:
-        self._system, self._block, self._deposit = system, block, deposit
-        self._started, self._completed = StateQueue(system, "started"), StateQueue(system, "completed")
+        self._system = system
+        self._block = block
+        self._deposit = deposit
+        self._started = StateQueue(system, "started")
+        self._completed = StateQueue(system, "completed")
 
     @property
     def _now(self) -> BlockContext:
@@ -52,7 +55,8 @@ class Uploads:
 
         A part at offset 0 replaces the account's incomplete upload, whose deposit it takes over.
         """
-        system, upload = self._system, read_upload(self._system.get, account)
+        system = self._system
+        upload = read_upload(self._system.get, account)
         if upload is not None and upload.is_complete:
             return "UPLOAD_QUEUED"
         if offset == 0:

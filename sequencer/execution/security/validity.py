@@ -47,7 +47,8 @@ from sequencer.vm.steps.payments import find_movement
 
 def record_payment(context: RollupContext, step: Step, make_vm: VMFactory) -> None:
     """Extend the rollup's step chain by a step that commits, and hold its transfer."""
-    system, rollup = context.system, context.rollup.id
+    system = context.system
+    rollup = context.rollup.id
     record = read_validity(system.get, rollup)
     payment, result = _make_payment(record.steps, step, rollup, make_vm)
     chain = extend_step_chain(record.step_chain, payment)
@@ -81,13 +82,13 @@ def _set_effect(context: RollupContext, step: int, result: StepResult) -> None:
 
 def is_current(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof) -> bool:
     """Return whether a proof starts from states that validators know, and advances each of its rollups."""
-    for each in proof.rollups:
-        if (context := contexts.get(each.rollup)) is None or not context.rollup.supports.validity_proofs:
+    for rollup in proof.rollups:
+        if (context := contexts.get(rollup.rollup)) is None or not context.rollup.supports.validity_proofs:
             return False
         progress = context.progress
-        if not progress.final < each.end_segment <= progress.closed:
+        if not progress.final < rollup.end_segment <= progress.closed:
             return False
-        if each.first_segment not in (0, progress.final) and _read_earlier_state(context, each) is None:
+        if rollup.first_segment not in (0, progress.final) and _read_earlier_state(context, rollup) is None:
             return False
     return True
 
@@ -98,14 +99,15 @@ def _read_earlier_state(context: RollupContext, proven: ProvenSegments) -> Diges
 
 def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof, prover: Address) -> Sliced[bool]:
     """Return whether a proof that `is_current` is valid. If so, make the segments that it covers final."""
-    records, transitions = [], []
-    for each in proof.rollups:
-        before = read_validity(contexts[each.rollup].system.get, each.rollup)
-        if (after := _advance(contexts[each.rollup], before, each)) is None:
+    records = []
+    transitions = []
+    for rollup in proof.rollups:
+        before = read_validity(contexts[rollup.rollup].system.get, rollup.rollup)
+        if (after := _advance(contexts[rollup.rollup], before, rollup)) is None:
             return False
-        proven = _read_earlier_state(contexts[each.rollup], each) or before.proven.compute_digest(before.domain)
+        proven = _read_earlier_state(contexts[rollup.rollup], rollup) or before.proven.compute_digest(before.domain)
         # mutant: fold_from_genesis_refused
-        first = before.genesis_digest if each.first_segment == 0 else proven
+        first = before.genesis_digest if rollup.first_segment == 0 else proven
         records.append(after)
         transitions.append(Transition(first, after.proven.compute_digest(before.domain)))
         yield None
@@ -113,8 +115,8 @@ def decide_proof(contexts: Mapping[RollupId, RollupContext], proof: ValidityProo
         verify_transitions(proof.proof, transitions)
     except VerificationError:
         return False
-    for each, record in zip(proof.rollups, records, strict=True):
-        yield from _finalize(contexts[each.rollup], each, record, prover)
+    for rollup, record in zip(proof.rollups, records, strict=True):
+        yield from _finalize(contexts[rollup.rollup], rollup, record, prover)
     return True
 
 
@@ -130,7 +132,9 @@ def _advance(context: RollupContext, record: ValidityRecord, proven: ProvenSegme
 
 
 def _finalize(context: RollupContext, proven: ProvenSegments, record: ValidityRecord, prover: Address) -> Sliced[None]:
-    system, rollup, void_steps = context.system, context.rollup.id, frozenset(proven.void_steps)
+    system = context.system
+    rollup = context.rollup.id
+    void_steps = frozenset(proven.void_steps)
     if final := context.progress.final:  # Other provers may be working on longer folds from the replaced state.
         replaced = read_validity(system.get, rollup).proven.compute_digest(record.domain)
         system.set(make_earlier_state_key(rollup, final), final.to_bytes(8) + replaced)

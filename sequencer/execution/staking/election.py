@@ -31,7 +31,7 @@ PROVEN_PER_UNPROVEN = 4
 
 def elect(system: Journal, genesis: Genesis, closing: BlockHeader) -> tuple[Validator, ...]:
     """Return the validators of the epoch after the next one in order of id, and record their service."""
-    ended, sitting = (read_committee(system.get, genesis, closing.epoch + each) for each in (0, 1))
+    ended, sitting = (read_committee(system.get, genesis, closing.epoch + offset) for offset in (0, 1))
     validators = _Election(system, genesis, ended, sitting).run(closing)
     _record_service(system, validators, ended, closing)
     system.set(ledger.EPOCH_KEY, closing.epoch + 1)
@@ -40,7 +40,8 @@ def elect(system: Journal, genesis: Genesis, closing: BlockHeader) -> tuple[Vali
 
 def scale_to_powers(counted: Mapping[Address, int], stake_unit: int) -> dict[Address, int]:
     """Return powers in the exact proportion of the stakes, unless the largest would then exceed 32 bits."""
-    divisor, largest = gcd(stake_unit, *counted.values()), max(counted.values(), default=0)
+    divisor = gcd(stake_unit, *counted.values())
+    largest = max(counted.values(), default=0)
     if largest // divisor > U32_MAX:
         divisor = -(-largest // U32_MAX)
     return {account: max(1, stake // divisor) for account, stake in counted.items()}
@@ -51,19 +52,24 @@ class _Election:
 
     def __init__(self, system: Journal, genesis: Genesis, ended: Committee, sitting: Committee) -> None:
         parameters = genesis.parameters
-        self._system, self._ended, self._sitting = system, ended, sitting
-        self._unit, self._min_views = parameters.stake_unit, parameters.jail_min_views
+        self._system = system
+        self._ended = ended
+        self._sitting = sitting
+        self._unit = parameters.stake_unit
+        self._min_views = parameters.jail_min_views
         self._allowed = genesis.allowed_accounts
         self._min_size = min(MIN_COMMITTEE_SIZE, genesis.founders.size)
         self._max_size = parameters.max_committee_size
-        self._incumbents = {each.account: each for each in sitting.validators}
+        self._incumbents = {validator.account: validator for validator in sitting.validators}
         self._stakes = {account: ledger.read_stake(system.get, account) for account in self._incumbents}
         # Incumbents compete even if short-lived bonds have pushed them out of the table.
         self._bonded = read_candidates(system.get) | {account: stake.bonded for account, stake in self._stakes.items()}
-        ended_keys = {each.account: each.public_key for each in ended.validators}
+        ended_keys = {validator.account: validator.public_key for validator in ended.validators}
         self._services = {account: read_service(system.get, account) for account in (*ended_keys, *self._bonded)}
         self._observed = {
-            each.account for each in sitting.validators if ended_keys.get(each.account) == each.public_key
+            validator.account
+            for validator in sitting.validators
+            if ended_keys.get(validator.account) == validator.public_key
         }
         """The incumbents whose key has served in the epoch that ends."""
 
@@ -83,7 +89,7 @@ class _Election:
             replace(members.get(account) or self._read_registration(account), power=power)
             for account, power in scale_to_powers(counted, self._unit).items()
         ]
-        return tuple(sorted(elected, key=lambda each: each.id)) or self._sitting.validators
+        return tuple(sorted(elected, key=lambda validator: validator.id)) or self._sitting.validators
 
     def _read_registration(self, account: Address) -> Validator:
         validator = ledger.read_validator(self._system.get, account)
@@ -92,7 +98,8 @@ class _Election:
 
     def _assess_members(self, closing: BlockHeader) -> list[Address]:
         """Update the records of the committee that ends, and return the incumbents that can be jailed."""
-        views, offline = count_leaders(self._ended, range(1, closing.view + 1)), []
+        views = count_leaders(self._ended, range(1, closing.view + 1))
+        offline = []
         for index, member in enumerate(self._ended.validators):
             account = member.account
             service = assess(self._services[account], views[index])
@@ -105,11 +112,14 @@ class _Election:
         return offline
 
     def _list_full_members(self) -> list[Address]:
-        services = ((account, self._services[account]) for account, each in self._stakes.items() if not each.is_slashed)
+        services = (
+            (account, self._services[account]) for account, stake in self._stakes.items() if not stake.is_slashed
+        )
         return [account for account, service in services if service.proven >= self._unit and not service.is_jailed]
 
     def _jail(self, offline: Collection[Address]) -> None:
-        full, room = set(self._list_full_members()), self._sitting.fault_power
+        full = set(self._list_full_members())
+        room = self._sitting.fault_power
         for account in offline:
             power = self._incumbents[account].power
             if power <= room and (account not in full or len(full) > self._min_size):
@@ -141,9 +151,12 @@ class _Election:
         members = {account: self._read_registration(account) for account in proven}
         # The chain does not depend on an offline validator, so its new key cannot make things worse.
         at_risk = {account: 0 if self._services[account].is_offline else stake for account, stake in proven.items()}
-        total, untried = sum(proven.values()), sum(at_risk[each] for each in proven if each not in self._observed)
+        total = sum(proven.values())
+        untried = sum(at_risk[account] for account in proven if account not in self._observed)
         changing = [
-            each for each in self._sitting.validators if members.get(each.account, each).public_key != each.public_key
+            validator
+            for validator in self._sitting.validators
+            if members.get(validator.account, validator).public_key != validator.public_key
         ]
         for old in sorted(changing, key=self._read_first_epoch):
             stake = at_risk[old.account]
@@ -167,21 +180,32 @@ class _Election:
             if not self._services[account].is_offline
             and members[account].public_key == self._incumbents[account].public_key
         }
-        total, reliable = sum(proven.values()), sum(proven[account] for account in signing)
-        budget = (
-            max(0, min(total // PROVEN_PER_UNPROVEN, (total - 1) // 3 - (total - reliable))) if total else self._unit
-        )
-        smallest_seat, counted = max(1, min(self._unit, budget)), dict(proven)
-        ranked = sorted(filter(self._is_eligible, self._bonded), key=lambda each: (-self._bonded[each], each))
+        total = sum(proven.values())
+        reliable = sum(proven[account] for account in signing)
+        if total:
+            budget = max(0, min(total // PROVEN_PER_UNPROVEN, (total - 1) // 3 - (total - reliable)))
+        else:
+            budget = self._unit
+        smallest_seat = max(1, min(self._unit, budget))
+        counted = dict(proven)
+        ranked = sorted(filter(self._is_eligible, self._bonded), key=lambda account: (-self._bonded[account], account))
         # Stake that already counts comes first, so that it keeps its place for long enough to be proven.
-        requests = [(each, min(self._bonded[each], self._services[each].next)) for each in ranked if each in proven]
-        requests += [(each, self._bonded[each]) for each in ranked if each in signing or each not in proven]
+        requests = [
+            (account, min(self._bonded[account], self._services[account].next))
+            for account in ranked
+            if account in proven
+        ]
+        requests += [
+            (account, self._bonded[account]) for account in ranked if account in signing or account not in proven
+        ]
         for account, requested in requests:
             granted = min(requested - counted.get(account, 0), budget)
             if granted >= (1 if account in proven else smallest_seat):
                 counted[account] = counted.get(account, 0) + granted
                 budget -= granted
-        largest = sorted(filter(counted.get, counted), key=lambda each: (-counted[each], each not in proven, each))
+        largest = sorted(
+            filter(counted.get, counted), key=lambda account: (-counted[account], account not in proven, account)
+        )
         return {account: counted[account] for account in largest[: self._max_size]}
 
 

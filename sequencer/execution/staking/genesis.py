@@ -17,7 +17,9 @@ from sequencer.protocol.state.journal import Journal
 
 def map_genesis_stakes(genesis: Genesis) -> dict[Address, int]:
     """Return the bonded stake of each genesis validator's account."""
-    return {each.account: each.power * genesis.parameters.stake_unit for each in genesis.founders.validators}
+    return {
+        validator.account: validator.power * genesis.parameters.stake_unit for validator in genesis.founders.validators
+    }
 
 
 def map_genesis_bonds(genesis: Genesis) -> dict[Address, int]:
@@ -43,7 +45,9 @@ def raise_stakes(system: Journal, stakes: Mapping[Address, int]) -> None:
 
 def register_validators(system: Journal, genesis: Genesis) -> None:
     """Make the genesis validators the only candidates, with at least their stakes in the genesis."""
-    validators, stakes, epoch = genesis.founders.validators, map_genesis_stakes(genesis), genesis.first_epoch
+    validators = genesis.founders.validators
+    stakes = map_genesis_stakes(genesis)
+    epoch = genesis.first_epoch
     raise_stakes(system, stakes)
     system.add(ledger.VALIDATOR_IDS_KEY, len(validators))
     for validator in validators:
@@ -60,7 +64,7 @@ def register_validators(system: Journal, genesis: Genesis) -> None:
 
 def retire_validators(system: Journal, validators: Sequence[Validator], epoch: Epoch, time_ms: int) -> None:
     """End the service of a predecessor's validators and candidates before `epoch`. Their stakes stay bonded (U4)."""
-    for account in (*read_candidates(system.get), *(each.account for each in validators)):
+    for account in (*read_candidates(system.get), *(validator.account for validator in validators)):
         system.set(ledger.make_validator_key(account), None)
         system.set(make_service_key(account), None)
     for key, record in ledger.read_signing_keys(system.get, validators):

@@ -103,24 +103,32 @@ def read_amount(read: ReadState, key: str) -> int:
 def read_stake(read: ReadState, account: Address) -> Stake:
     """Return an account's stake, which is empty if it has never bonded."""
     value = read(make_stake_key(account))
-    return Stake(*_STAKE.unpack(value)) if isinstance(value, bytes) else Stake()
+    if isinstance(value, bytes):
+        return Stake(*_STAKE.unpack(value))
+    return Stake()
 
 
 def read_validator(read: ReadState, account: Address) -> Validator | None:
     """Return an account's latest registration, if it has one."""
     value = read(make_validator_key(account))
-    return decode(value, Validator, "validator") if isinstance(value, bytes) else None
+    if not isinstance(value, bytes):
+        return None
+    return decode(value, Validator, "validator")
 
 
 def read_key_record(read: ReadState, record_key: str) -> KeyRecord | None:
     """Return the record under a result of `make_record_key`, or None if that key was never registered."""
     value = read(record_key)
-    return KeyRecord(*_KEY_RECORD.unpack(value)) if isinstance(value, bytes) else None
+    if not isinstance(value, bytes):
+        return None
+    return KeyRecord(*_KEY_RECORD.unpack(value))
 
 
 def read_signing_keys(read: ReadState, validators: Iterable[Validator]) -> list[tuple[str, KeyRecord]]:
     """Return the state key and the record of each consensus key and L1 key of some validators."""
-    keys = [key for each in validators for role, key in map_record_keys(each).items() if role in SIGNING_ROLES]
+    keys = [
+        key for validator in validators for role, key in map_record_keys(validator).items() if role in SIGNING_ROLES
+    ]
     return [(key, record) for key in keys if (record := read_key_record(read, key)) is not None]
 
 

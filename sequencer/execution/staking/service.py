@@ -52,7 +52,9 @@ def make_service_key(account: Address) -> str:
 def read_service(read: ReadState, account: Address) -> Service:
     """Return an account's record, which is empty if it was never elected."""
     value = read(make_service_key(account))
-    return Service(*_SERVICE.unpack(value)) if isinstance(value, bytes) else Service()
+    if isinstance(value, bytes):
+        return Service(*_SERVICE.unpack(value))
+    return Service()
 
 
 def count_leaders(committee: Committee, views: range) -> Counter[ValidatorIndex]:

@@ -62,7 +62,15 @@ def slash(system: Journal, accusation: Accusation, block: BlockContext, rules: S
     account = find_offender(system.get, offence, block.time_ms, rules)
     if isinstance(account, Rejection):
         return account
-    take_stake(system, account, offence.rule, offence.epoch, accusation.accuser, block, rules.stake_unit)
+    take_stake(
+        system=system,
+        account=account,
+        rule=offence.rule,
+        epoch=offence.epoch,
+        accuser=accusation.accuser,
+        block=block,
+        stake_unit=rules.stake_unit,
+    )
     return None
 
 

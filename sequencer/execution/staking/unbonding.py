@@ -30,7 +30,8 @@ from sequencer.vm.interface import BlockContext
 UNBONDING_EPOCHS = 3
 """Stake is held for this many epochs after its last service, so that a halt cannot use up the period."""
 MAX_VISITS_PER_EPOCH = 256
-_HEAD_KEY, _TAIL_KEY = "unbonding_head", "unbonding_tail"
+_HEAD_KEY = "unbonding_head"
+_TAIL_KEY = "unbonding_tail"
 
 
 class StakingRules(NamedTuple):
@@ -50,12 +51,12 @@ def get_staking_rules(genesis: Genesis) -> StakingRules:
     parameters = genesis.parameters
     secured = tuple(genesis.item_rules.securities)
     return StakingRules(
-        parameters.stake_unit,
-        parameters.unbonding_ms,
-        genesis.l1 is not None,
-        genesis.allowed_accounts,
-        secured,
-        parameters.executor_bond,
+        stake_unit=parameters.stake_unit,
+        unbonding_ms=parameters.unbonding_ms,
+        has_l1=genesis.l1 is not None,
+        allowed_accounts=genesis.allowed_accounts,
+        secured_rollups=secured,
+        executor_bond=parameters.executor_bond,
     )
 
 
@@ -97,7 +98,9 @@ def release_stakes(
 
     `liabilities` caches the rollup that holds an account's stake, which an abandoned rollup does for ever.
     """
-    head, epoch, releases = system.get_amount(_HEAD_KEY), system.get_amount(EPOCH_KEY), []
+    head = system.get_amount(_HEAD_KEY)
+    epoch = system.get_amount(EPOCH_KEY)
+    releases = []
     end = min(system.get_amount(_TAIL_KEY), head + MAX_VISITS_PER_EPOCH)
     for key in map(_make_queue_key, range(head, end)):
         account = system.get(key)

@@ -36,7 +36,8 @@ class _Stopwatch:
     def read(self, is_waiting: bool, progress: int = 0) -> float:
         now = trio.current_time()
         if not is_waiting or progress != self._progress:
-            self._progress, self._since = progress if is_waiting else None, now
+            self._progress = progress if is_waiting else None
+            self._since = now
         return now - self._since
 
 
@@ -58,7 +59,9 @@ class BridgeMonitor:
         self._observe = observe
         self._reader = reader
         self._relayer = relayer
-        self._reading, self._executing, self._anchoring = _Stopwatch(), _Stopwatch(), _Stopwatch()
+        self._reading = _Stopwatch()
+        self._executing = _Stopwatch()
+        self._anchoring = _Stopwatch()
 
     def check(self) -> Iterator[tuple[Problem, str]]:
         """Yield the current problems with their causes."""
@@ -80,13 +83,17 @@ class BridgeMonitor:
             yield Problem.FREEZE_NEAR, f"anyone can freeze the L1 contract {when}, unless a checkpoint prevents it"
 
     def _check_inbox(self) -> str | None:
-        reader, limit, executed = self._reader, self._settings.max_inbox_delay_seconds, self._inbox.executed_count
+        reader = self._reader
+        limit = self._settings.max_inbox_delay_seconds
+        executed = self._inbox.executed_count
         state = None if reader is None else reader.finalized
         waiting = 0 if state is None else state.inbox_count - executed
         is_overdue = self._executing.read(waiting > 0, executed) >= limit
         is_unreadable = self._reading.read(reader is None or reader.error is not None) >= limit
         if reader is None:
-            return "l1.url is not set, so this validator signs no deposits or forced items" if is_unreadable else None
+            if not is_unreadable:
+                return None
+            return "l1.url is not set, so this validator signs no deposits or forced items"
         has_ranges = self._inbox.position.entry_count > executed
         if reader.error is not None and (is_unreadable or (is_overdue and not has_ranges)):
             return f"cannot read the L1: {reader.error}"
@@ -104,13 +111,12 @@ class BridgeMonitor:
         return None
 
     def _check_checkpoints(self, anchoring: Anchoring) -> str | None:
-        reader, limit = self._reader, self._settings.max_checkpoint_delay_seconds
+        reader = self._reader
+        limit = self._settings.max_checkpoint_delay_seconds
         anchored = anchoring.anchored_epochs
         if reader is not None and reader.finalized is not None:
-            anchored, limit = (
-                max(anchored, reader.finalized.anchored_epochs),
-                min(limit, (reader.freeze_delay or 0) / 3),
-            )
+            anchored = max(anchored, reader.finalized.anchored_epochs)
+            limit = min(limit, (reader.freeze_delay or 0) / 3)
         if (waited := self._anchoring.read(anchored < anchoring.epoch, anchored)) < limit or not waited:
             return None
         if self._relayer is not None:
@@ -123,4 +129,6 @@ class BridgeMonitor:
 
 
 def _format_duration(seconds: float) -> str:
-    return f"{seconds / 3_600:.1f} h" if seconds >= 3_600 else f"{seconds:.0f} s"
+    if seconds >= 3_600:
+        return f"{seconds / 3_600:.1f} h"
+    return f"{seconds:.0f} s"

@@ -79,7 +79,8 @@ class L1Reader(Collector):
 
     def get_status(self) -> L1ReaderStatus:
         """Return the state of the connection."""
-        state, is_halted = self.finalized, self._inbox.halt_reason is not None
+        state = self.finalized
+        is_halted = self._inbox.halt_reason is not None
         return L1ReaderStatus(
             "halted" if is_halted else "connected" if self.error is None else "unavailable",
             None if state is None else state.block.number,
@@ -125,7 +126,9 @@ class L1Reader(Collector):
         except FinalityViolationError as violation:
             deliver(L1FinalityViolated(str(violation)))
         except SequencerError as error:
-            now, previous, self.error = trio.current_time(), self.error, str(error)
+            now = trio.current_time()
+            previous = self.error
+            self.error = str(error)
             if self._logged_at is None or (self.error != previous and now - self._logged_at >= LOG_INTERVAL_SECONDS):
                 self._log.warning("l1_unavailable", reason=self.error)
                 self._logged_at = now
@@ -133,7 +136,8 @@ class L1Reader(Collector):
             return False
         if self.error is not None:
             self._log.info("l1_connected", finalized_count=self.get_status().finalized_count)
-        self.error, self._logged_at = None, None
+        self.error = None
+        self._logged_at = None
         return True
 
     async def _poll_and_confirm(self, deliver: Deliver) -> None:
@@ -151,7 +155,9 @@ class L1Reader(Collector):
             await contract.check_code()
             self.freeze_delay = await contract.read("freezeDelay()(uint64)")
             self._deployment_block = int(await contract.read("deploymentBlock()(uint64)"))
-        head, known, now = await contract.l1.get_block("finalized"), self.finalized, trio.current_time()
+        head = await contract.l1.get_block("finalized")
+        known = self.finalized
+        now = trio.current_time()
         if known is not None and head.number <= known.block.number:
             if now - max(known.seen_at, self._switched_at) >= SWITCH_AFTER_SECONDS:
                 self._switched_at = now
@@ -166,7 +172,8 @@ class L1Reader(Collector):
         await self._read_entries(state, deliver)
 
     async def _read_state(self, block: L1Block, is_deployed: bool) -> FinalizedState:
-        read, now = self._contract.read, trio.current_time()
+        read = self._contract.read
+        now = trio.current_time()
         if not is_deployed or not (count := await read("inboxCount()(uint64)", block=block.number)):
             return FinalizedState(block, now, 0, 0, None)
         if self.finalized is not None and self.finalized.inbox_count == count:  # Each change appends an entry.
@@ -177,7 +184,9 @@ class L1Reader(Collector):
         return FinalizedState(block, now, count, epochs, deadline if has_deadline else None)
 
     async def _read_entries(self, state: FinalizedState, deliver: Deliver) -> None:
-        position, room, block = self._inbox.position, self._inbox.room, state.block.number
+        position = self._inbox.position
+        room = self._inbox.room
+        block = state.block.number
         if 0 < position.entry_count <= state.inbox_count and position != self._confirmed:
             found, _ = await self._contract.read("inboxAt(uint64)(bytes32,uint64)", position.entry_count, block=block)
             if found != position.inbox_hash:

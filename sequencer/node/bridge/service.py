@@ -33,8 +33,12 @@ class BridgeService:
         self, home: Home, replica: Replica, store: NodeStore, registry: CollectorRegistry, log: FilteringBoundLogger
     ) -> None:
         """Raise `ConfigError` if the URLs or the relayer's key cannot be read."""
-        genesis, settings = home.genesis, home.config.l1
-        self._settings, self._replica, self._store, self._log = settings, replica, store, log
+        genesis = home.genesis
+        settings = home.config.l1
+        self._settings = settings
+        self._replica = replica
+        self._store = store
+        self._log = log
         self._l1: L1Client | None = None
         self.reader: L1Reader | None = None
         self._relayer: Relayer | None = None
@@ -61,7 +65,12 @@ class BridgeService:
         if settings.url or home.keys.is_validator:
             epoch_seconds = genesis.parameters.epoch_ms / 1000
             self._monitor = BridgeMonitor(
-                settings, epoch_seconds, replica.inbox, self._observe, self.reader, self._relayer
+                settings=settings,
+                epoch_seconds=epoch_seconds,
+                inbox=replica.inbox,
+                observe=self._observe,
+                reader=self.reader,
+                relayer=self._relayer,
             )
 
     def _make_relayer(self, home: Home, contract: SettlementContract) -> Relayer:

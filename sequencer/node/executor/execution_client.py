@@ -45,7 +45,8 @@ from sequencer.sdk.errors import ResponseError, UnreachableError
 
 PROBE_SECONDS = 1.0
 """An idle client is checked this often, so that it is rebuilt before the next bundle needs it."""
-MIN_RETRY_SECONDS, MAX_RETRY_SECONDS = 0.05, 2.0
+MIN_RETRY_SECONDS = 0.05
+MAX_RETRY_SECONDS = 2.0
 MAX_MESSAGE_CHARACTERS = 512
 ACCOUNTS_PER_BATCH = 300
 """Each takes three of the 1,000 calls that geth allows in a batch."""
@@ -72,8 +73,12 @@ class ExecutionClient:
         log: FilteringBoundLogger,
     ) -> None:
         """`process` is None if the operator runs geth, in which case `geth` must be connected."""
-        self._geth, self._chain_id, self._store, self._log = geth, chain_id, store, log
-        self._process, self._download = process, download
+        self._geth = geth
+        self._chain_id = chain_id
+        self._store = store
+        self._log = log
+        self._process = process
+        self._download = download
         # The replica sends one call at a time.
         self._sender, self._calls = trio.open_memory_channel[ExecutionCall](math.inf)
 
@@ -83,7 +88,8 @@ class ExecutionClient:
 
     async def run(self, respond: Callable[[ExecutionClientResponded], None]) -> None:
         """Run until cancelled. Raise `StoreError` if a block cannot be stored."""
-        delay, reported = 0.0, ""
+        delay = 0.0
+        reported = ""
         probe_seconds = math.inf  # The first call opens geth, and comes only once the rollup has started.
         while True:
             call: ExecutionCall | None = None
@@ -99,7 +105,8 @@ class ExecutionClient:
                     self._log.warning("execution_client_failed", reason=result.message)
                 reported = result.message
             elif not isinstance(call, OpenGeth | ReadAccounts):  # These succeed between the attempts at a block.
-                delay, reported = 0.0, ""
+                delay = 0.0
+                reported = ""
             if result is not None:
                 respond(ExecutionClientResponded(call, result))
 
@@ -134,7 +141,8 @@ class ExecutionClient:
             return ExecutionCallError(f"geth sent an unexpected response: {error!r}"[:MAX_MESSAGE_CHARACTERS])
 
     async def _check_identity(self) -> None:
-        geth, identity = self._geth, {"code": "SS", "name": "sequencer", "version": "", "commit": "0x00000000"}
+        geth = self._geth
+        identity = {"code": "SS", "name": "sequencer", "version": "", "commit": "0x00000000"}
         try:
             (client,) = await geth.engine.call("engine_getClientVersionV1", [identity])
         except UnreachableError as error:
@@ -177,7 +185,8 @@ class ExecutionClient:
 
     async def _restore(self) -> GethHead:
         """Import the stored blocks that geth lacks. After a crash, only its latest block tells which those are."""
-        latest, last = await self._geth.rpc.call("eth_getHeaderByNumber", ["latest"]), self._store.last_number
+        latest = await self._geth.rpc.call("eth_getHeaderByNumber", ["latest"])
+        last = self._store.last_number
         number = int(latest["number"], 16)
         if await trio.to_thread.run_sync(self._store.list_hashes, number, number) != [read_hex(latest["hash"], "hash")]:
             raise LocalError(f"geth's block {number} is not one that this executor has stored; {_INITIALIZE}")
@@ -194,8 +203,11 @@ class ExecutionClient:
         header = await self._geth.rpc.call("eth_getHeaderByNumber", ["latest"])
         if header["hash"] != to_hex(hashes[-1]):
             raise LocalError("geth lacks a block that it has imported; give rpc_url and engine_url of the same geth")
-        found = await self._geth.rpc.call("eth_getBlockReceipts", [hashes[-1]]) if needs_receipts else []
-        receipts = tuple(read_result(read_hex(each["transactionHash"], "hash"), each) for each in found)
+        if needs_receipts:
+            found = await self._geth.rpc.call("eth_getBlockReceipts", [hashes[-1]])
+        else:
+            found = []
+        receipts = tuple(read_result(read_hex(receipt["transactionHash"], "hash"), receipt) for receipt in found)
         base_fee, used, limit = (int(header[name], 16) for name in ("baseFeePerGas", "gasUsed", "gasLimit"))
         return GethHead(int(header["number"], 16), tuple(hashes), adjust_base_fee(base_fee, used, limit), receipts)
 
@@ -211,7 +223,10 @@ class ExecutionClient:
     async def _simulate(self, head: Digest, timestamp: int, transactions: Sequence[Transaction]) -> SimulatedBlock:
         """geth's gas cap silently lowers gas limits, so a further block of each request shows that there is none."""
         overrides = {"time": hex(timestamp), "feeRecipient": ZERO_ADDRESS, "prevRandao": ZERO_HASH}
-        block = {"blockOverrides": overrides, "calls": [format_call(each, is_exact=True) for each in transactions]}
+        block = {
+            "blockOverrides": overrides,
+            "calls": [format_call(transaction, is_exact=True) for transaction in transactions],
+        }
         gas = self._geth.gas_limit
         probe = {
             "blockOverrides": {"baseFeePerGas": "0x0"},
@@ -243,7 +258,8 @@ class ExecutionClient:
             if error.code != -32601:
                 raise
             raise LocalError("geth does not serve testing_; restart it with --http.api eth,testing") from None
-        payload, gas_limit = Payload.from_json(built), self._geth.gas_limit
+        payload = Payload.from_json(built)
+        gas_limit = self._geth.gas_limit
         if payload.gas_limit != gas_limit:
             raise LocalError(f"geth builds blocks with another gas limit; restart it with --miner.gaslimit {gas_limit}")
         found = payload.parent_hash, payload.timestamp, payload.extra_data, payload.transactions, built["blockHash"]

@@ -21,7 +21,8 @@ GETH_VERSION = "1.17.10"
 BLOCK_TIMEOUT_SECONDS = 120
 RESPONSE_BYTES_PER_GAS = 10
 """A simulated transaction can return two bytes per unit of gas, which take twice as much as hex."""
-ZERO_HASH, ZERO_ADDRESS = to_hex(bytes(32)), to_hex(bytes(20))
+ZERO_HASH = to_hex(bytes(32))
+ZERO_ADDRESS = to_hex(bytes(20))
 
 
 def make_install_command(version: str = GETH_VERSION) -> str:
@@ -66,7 +67,8 @@ class Geth(RpcCaller):
         self._read_secret = read_secret
         self.reload_secret()
         await self.aclose()
-        limit, seconds = RESPONSE_BYTES_PER_GAS * self.gas_limit, BLOCK_TIMEOUT_SECONDS
+        limit = RESPONSE_BYTES_PER_GAS * self.gas_limit
+        seconds = BLOCK_TIMEOUT_SECONDS
         self._endpoints = (
             Endpoint(rpc_url, name="geth"),
             Endpoint(rpc_url, limit, name="geth", timeout_seconds=seconds),
@@ -81,7 +83,8 @@ class Geth(RpcCaller):
         return _sign_token(self._secret)
 
     async def aclose(self) -> None:
-        endpoints, self._endpoints = self._endpoints, ()
+        endpoints = self._endpoints
+        self._endpoints = ()
         for endpoint in endpoints:
             await endpoint.aclose()
 
@@ -109,7 +112,7 @@ class Geth(RpcCaller):
         `read_result` decodes a result. The mailbox lets such a transaction send any message, and one can take a message
         if `courier.make_delivery` precedes it. `timestamp` must be above that of the latest block.
         """
-        calls = [format_call(each, is_exact=False) for each in transactions]
+        calls = [format_call(transaction, is_exact=False) for transaction in transactions]
         block = {"calls": calls, "blockOverrides": {} if timestamp is None else {"time": hex(timestamp)}}
         results: list[dict[str, Any]]
         results = (await self.call("eth_simulateV1", [{"blockStateCalls": [block]}, "latest"]))[0]["calls"]
@@ -135,7 +138,8 @@ def read_result(transaction_hash: bytes, result: dict[str, Any]) -> GethReceipt:
     if result["status"] not in ("0x0", "0x1"):
         raise ValueError(f"unknown status {result['status']}")
     error = result.get("error") or {}
-    message, revert_data = error.get("message", ""), None
+    message = error.get("message", "")
+    revert_data = None
     if message.startswith("execution reverted"):
         revert_data = bytes.fromhex(error.get("data", "0x")[2 : 2 + 2 * MAX_REVERT_DATA_BYTES])
     logs = tuple(_read_logs(result["logs"] or ()))
@@ -146,5 +150,5 @@ def _read_logs(logs: Iterable[dict[str, Any]]) -> Iterable[Log]:
     mailbox = to_hex(MAILBOX_ADDRESS)
     for log in logs:
         if log["address"] == mailbox:
-            topics = tuple(bytes.fromhex(each[2:]) for each in log["topics"])
+            topics = tuple(bytes.fromhex(topic[2:]) for topic in log["topics"])
             yield Log(MAILBOX_ADDRESS, topics, bytes.fromhex(log["data"][2:]))

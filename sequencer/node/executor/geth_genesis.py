@@ -58,7 +58,7 @@ def _make_account(nonce: int, balance: int, code: bytes) -> dict[str, Any]:
 
 def compute_first_block_hash(geth_genesis: dict[str, Any]) -> bytes:
     """Return the hash of block 0 for a result of `make_geth_genesis`."""
-    accounts = ((_hash_hex(address), _encode_account(each)) for address, each in geth_genesis["alloc"].items())
+    accounts = ((_hash_hex(address), _encode_account(account)) for address, account in geth_genesis["alloc"].items())
     header = Header(
         state_root=compute_trie_root(accounts),
         gas_limit=int(geth_genesis["gasLimit"], 16),
@@ -76,7 +76,8 @@ def compute_cancun_hash(header: Header) -> bytes:
 def _encode_account(account: dict[str, Any]) -> bytes:
     values = {_hash_hex(slot): int(value, 16) for slot, value in account["storage"].items()}
     storage_root = compute_trie_root((slot, rlp.encode(value)) for slot, value in values.items() if value)
-    nonce, balance = int(account["nonce"], 16), int(account["balance"], 16)
+    nonce = int(account["nonce"], 16)
+    balance = int(account["balance"], 16)
     return rlp.encode((nonce, balance, storage_root, _hash_hex(account["code"])))
 
 

@@ -43,7 +43,10 @@ class GethProcess:
 
     def __init__(self, nursery: trio.Nursery, directory: Path, genesis: dict[str, Any], geth: Geth) -> None:
         """The process runs in `nursery`. `geth` is connected to it whenever it starts."""
-        self._nursery, self._directory, self._genesis, self._geth = nursery, directory, genesis, geth
+        self._nursery = nursery
+        self._directory = directory
+        self._genesis = genesis
+        self._geth = geth
         self._is_running = False
         self._scope = trio.CancelScope()
 
@@ -81,7 +84,8 @@ class GethProcess:
         try:
             (directory / PID_FILE).write_text(str(child.process.pid))
             async with trio.lowlevel.FdStream(os.dup(child.process.stdout.fileno())) as stdout:
-                output, urls = b"", dict[bytes, str]()
+                output = b""
+                urls = dict[bytes, str]()
                 while len(urls) < 2:
                     if not (chunk := await stdout.receive_some()):
                         raise LocalError(self._describe_failure(output))
@@ -89,7 +93,8 @@ class GethProcess:
                     urls |= {has_auth: f"http://{address.decode()}" for address, has_auth in _LISTENING.findall(output)}
                 secret = bytes.fromhex((directory / "jwt.hex").read_text())
                 await self._geth.connect(urls[b"false"], urls[b"true"], lambda: secret)
-                self._is_running, self._scope = True, trio.CancelScope()
+                self._is_running = True
+                self._scope = trio.CancelScope()
                 task_status.started()
                 with self._scope:
                     while await stdout.receive_some():  # It would block on a full pipe.

@@ -74,7 +74,8 @@ async def _request_page(url: str, gas_limit: int, first: int, last: int) -> Sequ
 @asynccontextmanager
 async def run_geth(home: Home, rollup: Rollup, driver: Driver, log: FilteringBoundLogger) -> AsyncIterator[RunningGeth]:
     """Perform the driver's calls to the geth of a rollup that `check_geth` has returned."""
-    genesis, settings = make_geth_genesis(home.genesis, rollup), home.config.executor
+    genesis = make_geth_genesis(home.genesis, rollup)
+    settings = home.config.executor
     version = settings.geth_version or GETH_VERSION
     with closing(PayloadStore(home.path / PAYLOADS_FILE, compute_first_block_hash(genesis))) as store:
         async with Geth(get_block_gas_limit(rollup), version) as geth, trio.open_nursery() as nursery:

@@ -30,7 +30,9 @@ async def download_payloads(
     Raises:
         LocalError: No source has the blocks, or they do not continue the stored ones.
     """
-    last, first, problems = number, store.last_number + 1, []
+    last = number
+    first = store.last_number + 1
+    problems = []
     for name, source in random.sample(list(sources.items()), len(sources)):
         try:
             while number >= first:
@@ -38,7 +40,8 @@ async def download_payloads(
                     page = (await source(first, number))[: min(MAX_PAGE_PAYLOADS, number + 1 - first)]
                 blocks = await trio.to_thread.run_sync(_verify, page, block_hash)
                 await trio.to_thread.run_sync(store.stage, blocks)
-                number, block_hash = number - len(blocks), blocks[-1][0].parent_hash
+                number = number - len(blocks)
+                block_hash = blocks[-1][0].parent_hash
         except (ClientError, DecodeError, trio.TooSlowError) as error:
             problems.append(f"; {name}: {str(error)[:100] or 'timed out'}")
     if number >= first:

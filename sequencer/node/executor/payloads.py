@@ -25,7 +25,8 @@ from sequencer.protocol.ethereum.trie import compute_list_root
 from sequencer.protocol.primitives import Digest
 
 PAYLOADS_FILE = "payloads.sqlite"
-MAX_PAGE_BYTES, MAX_PAGE_PAYLOADS = 1 << 20, 256
+MAX_PAGE_BYTES = 1 << 20
+MAX_PAGE_PAYLOADS = 256
 _COLUMNS = "(number INTEGER PRIMARY KEY, hash BLOB NOT NULL, payload BLOB NOT NULL)"
 _SCHEMA = f"CREATE TABLE IF NOT EXISTS payloads {_COLUMNS}; CREATE TABLE IF NOT EXISTS staged {_COLUMNS};"
 SCHEMA_VERSION = 1
@@ -62,8 +63,9 @@ class Payload(WireStruct, frozen=True):
         number, gas_limit, gas_used, timestamp, base_fee = (
             int(value[name], 16) for name in ("blockNumber", "gasLimit", "gasUsed", "timestamp", "baseFeePerGas")
         )
-        raws = tuple(bytes.fromhex(each[2:]) for each in value["transactions"])
-        roots, amounts = (parent_hash, state_root, receipts_root), (number, gas_limit, gas_used, timestamp)
+        raws = tuple(bytes.fromhex(transaction[2:]) for transaction in value["transactions"])
+        roots = (parent_hash, state_root, receipts_root)
+        amounts = (number, gas_limit, gas_used, timestamp)
         return Payload(*roots, logs_bloom, *amounts, extra_data, base_fee.to_bytes(32), raws)
 
     def to_json(self) -> dict[str, Any]:
@@ -113,7 +115,9 @@ class PayloadStore:
     """
 
     def __init__(self, path: Path, first_hash: Digest) -> None:
-        self._path, self._first_hash, self._lock = path, first_hash, threading.Lock()
+        self._path = path
+        self._first_hash = first_hash
+        self._lock = threading.Lock()
         self._connection = sqlite3.connect(path, check_same_thread=False)
         with self._transaction() as database:
             database.execute("PRAGMA journal_mode = WAL")
@@ -149,7 +153,9 @@ class PayloadStore:
         """Return the hashes of the blocks in an inclusive range, as far as they exist. It may start at the genesis."""
         with self._transaction() as database:
             query = "SELECT hash FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number"
-            return [self._first_hash] * (first <= 0) + [each for (each,) in database.execute(query, (first, last))]
+            return [self._first_hash] * (first <= 0) + [
+                block_hash for (block_hash,) in database.execute(query, (first, last))
+            ]
 
     def stage(self, blocks: Sequence[tuple[Payload, Digest]]) -> None:
         """Keep verified blocks, each with its hash, until their ancestors have arrived."""
@@ -178,7 +184,8 @@ def read_page(path: Path, first: int, last: int) -> list[bytes]:
 
     This has a connection of its own, so requests of other executors never delay a block.
     """
-    page, size = list[bytes](), 0
+    page = list[bytes]()
+    size = 0
     if not path.exists() or not first <= last < 2**63:
         return page
     query = "SELECT number, payload FROM payloads WHERE number BETWEEN ? AND ? ORDER BY number DESC LIMIT ?"

@@ -50,7 +50,9 @@ class StateServer:
     """Offers the rollup's state from this executor's memory or snapshots. Its methods block."""
 
     def __init__(self, genesis_hash: Digest, identity: ExecutorIdentity, store: NodeStore) -> None:
-        self._genesis_hash, self._identity, self._store = genesis_hash, identity, store
+        self._genesis_hash = genesis_hash
+        self._identity = identity
+        self._store = store
         self._load = lru_cache(RETAINED_SNAPSHOTS)(store.load_external_state)
         self._latest: tuple[StateOffer, StateTree] | None = None
         """The last state that was offered. Its download may take longer than the engine or the store retains it."""
@@ -65,7 +67,8 @@ class StateServer:
         if (found := self._find(height, retained)) is None:
             return None
         self._latest = offer, state = found
-        preimages, size = [], 0
+        preimages = []
+        size = 0
         for node in map(state.get_node, paths):
             if node is EMPTY or (size := size + len(preimage := encode_node(node))) > MAX_STATE_NODES_BYTES:
                 break
@@ -75,7 +78,7 @@ class StateServer:
 
     def _find_head(self, height: Height, state: StateTree, heads: Sequence[EvmBlock]) -> EvmBlock | None:
         digest = keccak(read_bytes(state, HEAD_KEY))
-        head = next((each for each in heads if each.hash == digest), None)
+        head = next((head for head in heads if head.hash == digest), None)
         head = head or self._store.reader.find_evm_block(self._identity.rollup, digest)
         if head is None and (saved := self._load_near(height)) is not None:
             head = saved[1].head
@@ -91,15 +94,20 @@ class StateServer:
         if retained is not None:
             return self._offer(height, retained)
         saved = self._load_near(height)
-        return None if saved is None or saved[1].state is None else self._offer(saved[0], saved[1].state)
+        if saved is None or saved[1].state is None:
+            return None
+        return self._offer(saved[0], saved[1].state)
 
     def _load_near(self, height: Height) -> tuple[Height, ExternalSnapshot] | None:
         if not (heights := self._store.snapshot_heights):
             return None
-        return self._load(max((each for each in heights if each <= height), default=heights[0]), self._identity.rollup)
+        return self._load(
+            max((candidate for candidate in heights if candidate <= height), default=heights[0]), self._identity.rollup
+        )
 
     def _offer(self, height: Height, state: StateTree) -> tuple[StateOffer, StateTree]:
-        rollup, signer = self._identity.rollup, self._identity.signer
+        rollup = self._identity.rollup
+        signer = self._identity.signer
         return StateOffer.sign(self._genesis_hash, rollup, height, state.root, signer), state
 
 
@@ -107,7 +115,9 @@ class StateFetcher:
     """Downloads the rollup's state from the executors in `executor.peers`."""
 
     def __init__(self, config: ExecutionConfig, storage: StateStore, log: FilteringBoundLogger) -> None:
-        self._config, self._storage, self._log = config, storage, log
+        self._config = config
+        self._storage = storage
+        self._log = log
 
     async def fetch(self, requirement: StateRequirement) -> RollupStateFetched:
         """Return a state that meets the requirement, or else a sentence with the problem and its remedy."""
@@ -170,7 +180,8 @@ def select_head(candidates: Sequence[bytes], rollup: RollupId, state: StateTree)
     """Return the first untrusted, encoded block that matches the header in a verified state, or None."""
     for data in candidates:
         with suppress(DecodeError, InvalidTransactionError):
-            block, header = decode(data, EvmBlock, "head"), read_bytes(state, HEAD_KEY)
+            block = decode(data, EvmBlock, "head")
+            header = read_bytes(state, HEAD_KEY)
             is_head = block == EvmBlock(rollup, header, block.transactions, True) and is_well_formed(HEAD_KEY, header)
             if is_head and block.matches_header() and all(map(_has_valid_annotations, block.transactions)):
                 return block

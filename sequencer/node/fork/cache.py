@@ -57,7 +57,8 @@ class UpstreamCache:
         if not path.is_file():
             raise LocalError(f"the fork's cache {path} is missing; restore it, or start a new devnet in another --home")
         self._remembered: dict[str, bytes] = {}
-        self._read_lock, self._write_lock = threading.Lock(), threading.Lock()
+        self._read_lock = threading.Lock()
+        self._write_lock = threading.Lock()
         with _wrap_errors(path), ExitStack() as opened:
             self._reader, self._writer = (
                 opened.enter_context(closing(sqlite3.connect(path, timeout=LOCK_SECONDS, check_same_thread=False)))

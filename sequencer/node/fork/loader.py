@@ -29,7 +29,8 @@ class RemoteUpstream(Upstream):
     def __init__(self, rollup: Rollup, pin: Pin, cache: UpstreamCache, provider: Provider | None) -> None:
         super().__init__(rollup, cache.get)
         self.pin = pin
-        self._cache, self._provider = cache, provider
+        self._cache = cache
+        self._provider = provider
         self._locks: WeakValueDictionary[str, trio.Lock] = WeakValueDictionary()
 
     @property
@@ -49,10 +50,13 @@ class RemoteUpstream(Upstream):
 @asynccontextmanager
 async def open_upstreams(home: Home) -> AsyncIterator[dict[RollupId, RemoteUpstream]]:
     """Open the upstream of each forked rollup without any request. Raise `LocalError` if a cache is missing."""
-    settings, is_synced, upstreams = home.config.fork, home.config.storage.durability == "fsync", {}
+    settings = home.config.fork
+    is_synced = home.config.storage.durability == "fsync"
+    upstreams = {}
     async with AsyncExitStack() as stack:
         for rollup_id, pin in home.genesis.pins.items():
-            rollup, provider = home.genesis.get_rollup(rollup_id), None
+            rollup = home.genesis.get_rollup(rollup_id)
+            provider = None
             cache = stack.enter_context(closing(UpstreamCache(home.path / settings.cache_directory, pin, is_synced)))
             if urls := settings.urls.get(rollup.name):
                 provider = Provider(rollup.name, resolve_urls(urls, home.path), pin.chain_id)

@@ -195,7 +195,8 @@ class Provider:
         return number
 
     def _explain(self, error: SequencerError, is_forwarded: bool = False) -> ProviderError:
-        problem, code = self._origin.sub("the provider", str(error)), ErrorCode.SERVER_ERROR
+        problem = self._origin.sub("the provider", str(error))
+        code = ErrorCode.SERVER_ERROR
         if classify_failure(error) is Failure.RATE_LIMIT:
             remedy = "wait for its rate limit, or pass a provider with a higher one to --fork"
         elif _PRUNED.search(problem):

@@ -65,7 +65,9 @@ def _find_problem(account: Account, code: bytes, storage: Mapping[int, int]) -> 
         return "code: only an EIP-7702 delegation may start with 0xef"
     if any(storage.values()) and not account.to_bytes():
         return "storage: an empty account cannot have any; give it code, a nonce or a balance"
-    return f"nonce: expected at most {MAX_NONCE}" if account.nonce > MAX_NONCE else None
+    if account.nonce > MAX_NONCE:
+        return f"nonce: expected at most {MAX_NONCE}"
+    return None
 
 
 def add_accounts(state: Mapping[str, StateValue], accounts: Mapping[bytes, DumpedAccount]) -> dict[str, StateValue]:
@@ -77,7 +79,7 @@ def add_accounts(state: Mapping[str, StateValue], accounts: Mapping[bytes, Dumpe
     for address in SYSTEM_CONTRACTS:
         if address in accounts and accounts[address].account.code_hash != read_account(state, address).code_hash:
             raise LocalError(f"--genesis-state: 0x{address.hex()} is a system contract; remove that account")
-    if sum(each.account.balance for each in accounts.values()) > MAX_TOTAL_BALANCE:
+    if sum(account.account.balance for account in accounts.values()) > MAX_TOTAL_BALANCE:
         raise LocalError("--genesis-state: the balances sum to more than 2^255 wei; lower the largest")
     return {**state, **{key: value for entry in accounts.items() for key, value in _list_entries(*entry)}}
 

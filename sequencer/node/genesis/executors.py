@@ -70,12 +70,12 @@ def generate_executors(configs: Sequence[ExecutorConfig], derive: Callable[[str]
 
 def list_genesis_executors(members: Sequence[Member], rollup: str) -> tuple[GenesisExecutor, ...]:
     """Return the entries of one rollup's executors in the order of the genesis."""
-    own = (each for each in members if isinstance(each, ExecutorMember) and each.rollup == rollup)
-    return tuple(each.to_genesis() for each in sorted(own, key=lambda each: each.name))
+    own = (member for member in members if isinstance(member, ExecutorMember) and member.rollup == rollup)
+    return tuple(executor.to_genesis() for executor in sorted(own, key=lambda executor: executor.name))
 
 
 def check_executor_rollups(members: Sequence[Member], rollups: Collection[str]) -> None:
     """Raise `LocalError` if an executor names none of these rollups."""
-    for each in members:
-        if isinstance(each, ExecutorMember) and each.rollup not in rollups:
-            raise LocalError(f"--executors: unknown rollup {each.rollup!r} for {each.name}; add it to --rollups")
+    for member in members:
+        if isinstance(member, ExecutorMember) and member.rollup not in rollups:
+            raise LocalError(f"--executors: unknown rollup {member.rollup!r} for {member.name}; add it to --rollups")

@@ -45,7 +45,9 @@ def choose_listen_address(advertised: HostPort) -> HostPort:
 
 def get_public_addresses(configs: Sequence[NodeConfig]) -> dict[str, HostPort]:
     """Return the addresses at which full nodes and executors reach the validators among `configs`."""
-    return {each.name: get_validator_hosts(each.p2p.advertise)["open"] for each in configs if each.p2p.advertise}
+    return {
+        config.name: get_validator_hosts(config.p2p.advertise)["open"] for config in configs if config.p2p.advertise
+    }
 
 
 def write_homes(
@@ -85,7 +87,7 @@ def write_network(
     write_homes(network, directory, configs, is_devnet, passphrase)
     write_public_files(directory, network, configs)
     (directory / ACCOUNTS_DIRECTORY).mkdir(mode=0o700)
-    for account in (*network.accounts, *network.stake_accounts, *(each.owner for each in network.executors)):
+    for account in (*network.accounts, *network.stake_accounts, *(executor.owner for executor in network.executors)):
         write_key(directory / ACCOUNTS_DIRECTORY / f"{account.name}.pem", account.seed, passphrase)
 
 

@@ -90,15 +90,15 @@ def create_network(
         raise LocalError(f"--validators: expected 1..{MAX_LOCAL_VALIDATORS}, got {len(names)}")
     derive = partial(derive_secret, root := _make_root(seed))
     keys = tuple(make_validator_keys(root, name) for name in names)
-    accounts, owners = make_accounts(services, derive), make_stake_accounts(names, derive)
+    accounts = make_accounts(services, derive)
+    owners = make_stake_accounts(names, derive)
     if executor_configs is None:
         executor_configs = [entry for rollup in config.rollups for entry in make_default_executors(rollup)]
     executors = generate_executors(executor_configs, derive)
     validators = [
-        describe_validator(name, None, each, owner.address)
-        for name, each, owner in zip(names, keys, owners, strict=True)
+        describe_validator(name, None, key, owner.address) for name, key, owner in zip(names, keys, owners, strict=True)
     ]
-    genesis = make_genesis(config, [*validators, *(each.member for each in executors)], accounts)
+    genesis = make_genesis(config, [*validators, *(executor.member for executor in executors)], accounts)
     return NetworkSpec(genesis, keys, accounts, executors, owners)
 
 
@@ -106,13 +106,15 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
     """Assemble a genesis from public keys. Raise `LocalError` if it is invalid."""
     kinds = {rollup.name: rollup.supports for rollup in config.rollups}
     check_executor_rollups(members, kinds)
-    validators = [each for each in members if isinstance(each, ValidatorMember)]
-    executors = [each for each in members if isinstance(each, ExecutorMember)]
-    payers = [each.account for each in executors if kinds[each.rollup].gateway]
-    payers += [each.public_key for each in executors if kinds[each.rollup].fraud_proofs]
-    owners = [each.account for each in validators] + [each.stake_account for each in executors if each.stake_account]
+    validators = [member for member in members if isinstance(member, ValidatorMember)]
+    executors = [member for member in members if isinstance(member, ExecutorMember)]
+    payers = [executor.account for executor in executors if kinds[executor.rollup].gateway]
+    payers += [executor.public_key for executor in executors if kinds[executor.rollup].fraud_proofs]
+    owners = [validator.account for validator in validators] + [
+        executor.stake_account for executor in executors if executor.stake_account
+    ]
     # Encrypted bundles have a budget besides those of the rollups (A34).
-    budgets = 1 + sum(each.evm_bundles for each in kinds.values())
+    budgets = 1 + sum(kind.evm_bundles for kind in kinds.values())
     parameters = Parameters(evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets, system_state_quota=DEFAULT_STATE_QUOTA)
     parameters = override_parameters(parameters, config.parameters)
     genesis = Genesis(
@@ -120,7 +122,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
         name=config.name,
         time_ms=time.time_ns() // 1_000_000,
         scheme=SCHEME,
-        validators=tuple(each.to_genesis() for each in validators),
+        validators=tuple(validator.to_genesis() for validator in validators),
         rollups=tuple(_make_rollups(config, accounts, members)),
         fee_balances=make_fee_balances(accounts, [*config.payers, *payers], owners),
         parameters=parameters,
@@ -161,7 +163,9 @@ def draw_chain_ids() -> Iterator[int]:
 
 
 def _make_root(seed: int | None) -> bytes:
-    return secrets.token_bytes(32) if seed is None else derive_secret(b"", f"seed {seed}")
+    if seed is None:
+        return secrets.token_bytes(32)
+    return derive_secret(b"", f"seed {seed}")
 
 
 def derive_secret(root: bytes, label: str) -> bytes:

@@ -39,23 +39,26 @@ def assemble_recovery(
         stake: The stake of each validator. It defaults to the largest one in the predecessor's genesis.
     """
     old = export.genesis
-    if executors := [each.name for each in members if not isinstance(each, ValidatorMember)]:
+    if executors := [member.name for member in members if not isinstance(member, ValidatorMember)]:
         raise LocalError(f"--member: {executors[0]} is an executor; it keeps its seat with `sequencer node upgrade`")
-    if taken := {each.name for each in members} & {each.name for rollup in old.rollups for each in rollup.executors}:
+    if taken := {member.name for member in members} & {
+        executor.name for rollup in old.rollups for executor in rollup.executors
+    }:
         raise LocalError(f"validator {min(taken)}: an executor has this name; choose another")
     draft = replace(
         old,
         time_ms=max(time.time_ns() // 1_000_000, export.commitment.time_ms),
-        validators=tuple(each.to_genesis() for each in members if isinstance(each, ValidatorMember)),
+        validators=tuple(member.to_genesis() for member in members if isinstance(member, ValidatorMember)),
         rollups=tuple(_update_plugin(rollup) for rollup in old.rollups),
         parameters=override_parameters(old.parameters, parameters),
     )
     rented_gas = read_amount(export.system.get, BUDGETS_KEY) * draft.parameters.evm_gas_per_second
     if rented_gas > old.registration.gas_per_second:
         draft = replace(draft, registration=replace(old.registration, gas_per_second=rented_gas))
-    stake, read = stake or max(map_genesis_stakes(old).values()), export.system.get
+    stake = stake or max(map_genesis_stakes(old).values())
+    read = export.system.get
     # The stakes of the validators that leave can be bonded again, like fee balances.
-    seated = sum(read_stake(read, each.account).bonded for each in draft.founders.validators)
+    seated = sum(read_stake(read, validator.account).bonded for validator in draft.founders.validators)
     liquid = count_liquid_units(export) + read_amount(read, STAKED_KEY) - seated
     genesis = set_stakes(continue_genesis(draft, export), allowed, stake, keeps_unit=True, liquid=liquid)
     verify_continuation(genesis, export)

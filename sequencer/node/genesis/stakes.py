@@ -48,7 +48,10 @@ def set_stakes(
         stake = UNITS_PER_VALIDATOR
         while count * stake < BONDED_PER_LIQUID * liquid and 10 * stake <= largest:
             stake *= 10
-    unit = genesis.parameters.stake_unit if keeps_unit else min(max(stake // UNITS_PER_VALIDATOR, 1), MAX_STAKE_UNIT)
+    if keeps_unit:
+        unit = genesis.parameters.stake_unit
+    else:
+        unit = min(max(stake // UNITS_PER_VALIDATOR, 1), MAX_STAKE_UNIT)
     if stake > largest:
         raise LocalError(f"--stake {stake}: the supply of fee units would exceed 64 bits; stake at most {largest}")
     if stake % unit or not 1 <= stake // unit <= U32_MAX:
@@ -64,7 +67,7 @@ def set_stakes(
         )
     changed = replace(
         genesis,
-        validators=tuple(replace(each, power=stake // unit) for each in genesis.validators),
+        validators=tuple(replace(validator, power=stake // unit) for validator in genesis.validators),
         parameters=replace(genesis.parameters, stake_unit=unit),
         allowed_validators=None if allowed is None else tuple(sorted(set(allowed))),
     )

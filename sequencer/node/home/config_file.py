@@ -95,7 +95,8 @@ def _parse_toml(data: bytes) -> dict[str, object]:
 
 
 def _parse_section(section: Any, table: Mapping[str, object], prefix: str, role: Role) -> Any:
-    settings, values = _get_settings(section), {}
+    settings = _get_settings(section)
+    values = {}
     for name, value in table.items():
         if name not in settings:
             raise ConfigError(prefix + name, f"unknown setting; {_suggest(name, prefix, list(settings))}")
@@ -115,9 +116,11 @@ def _parse_section(section: Any, table: Mapping[str, object], prefix: str, role:
 
 def _suggest(name: str, prefix: str, siblings: list[str]) -> str:
     """Find the intended setting, which may be misspelled or in another table."""
-    paths = {path.rpartition(".")[2]: path for path, _ in _walk()} | {each: prefix + each for each in siblings}
+    paths = {path.rpartition(".")[2]: path for path, _ in _walk()} | {sibling: prefix + sibling for sibling in siblings}
     matches = difflib.get_close_matches(name.lower(), paths, n=1)
-    return f"did you mean {paths[matches[0]]}?" if matches else f"expected one of {', '.join(siblings)}"
+    if matches:
+        return f"did you mean {paths[matches[0]]}?"
+    return f"expected one of {', '.join(siblings)}"
 
 
 def _parse_setting(setting: _Setting, value: object, path: str, role: Role) -> object:
@@ -149,7 +152,8 @@ def render_config(config: NodeConfig, role: Role | None = None) -> str:
 
 
 def _render_section(section: Any, prefix: str, role: Role | None) -> Iterator[str]:
-    settings, docstrings = _get_settings(section.__class__), _get_docstrings(section.__class__)
+    settings = _get_settings(section.__class__)
+    docstrings = _get_docstrings(section.__class__)
     # In TOML, a table's own values must precede its subtables.
     for name, setting in sorted(settings.items(), key=lambda entry: entry[1].is_table):
         if role is not None and setting.role not in (None, role):
@@ -181,7 +185,9 @@ def _describe_values(kind: Any) -> str:
     if get_origin(kind) is Literal:
         return f"One of {', '.join(map(_format_value, get_args(kind)))}."
     if get_origin(kind) is Annotated and (bounds := get_args(kind)[1]).ge is not None:
-        return f"At least {bounds.ge}." if bounds.le is None else f"From {bounds.ge} to {bounds.le}."
+        if bounds.le is None:
+            return f"At least {bounds.ge}."
+        return f"From {bounds.ge} to {bounds.le}."
     return ""
 
 

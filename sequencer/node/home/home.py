@@ -263,7 +263,9 @@ def get_role(home: Path) -> Role:
         raise HomeError(home / KEY_DIRECTORY, "the directory is missing; restore the node's keys", "no_keys")
     if list_key_sets(home / KEY_DIRECTORY) or get_key_path(home, "votes").exists():
         return "validator"
-    return "executor" if get_key_path(home, "executor").exists() else "full node"
+    if get_key_path(home, "executor").exists():
+        return "executor"
+    return "full node"
 
 
 def check_storage(home: Path) -> None:
@@ -300,7 +302,9 @@ def compute_peer_ids(keys: NodeKeys) -> dict[str, str]:
 def get_p2p_addresses(home: Home) -> dict[str, HostPort]:
     """Return the listen address of each of the node's libp2p hosts, by role."""
     listen = home.config.p2p.listen
-    return get_validator_hosts(listen) if home.keys.is_validator else {"open": listen}
+    if home.keys.is_validator:
+        return get_validator_hosts(listen)
+    return {"open": listen}
 
 
 def get_validator_hosts(first: HostPort) -> dict[str, HostPort]:
@@ -330,7 +334,10 @@ def _read_config_file(home: Path) -> bytes:
         if (home / KEY_DIRECTORY).is_dir() and (home / MEMBER_FILE).exists():
             raise HomeError(home, "the home has only keys; add the genesis with `sequencer init --genesis`", "no_home")
         inner = min((path.parent for path in home.glob(f"*/{CONFIG_FILE}")), default=None)
-        remedy = "create one with `sequencer init`" if inner is None else f"choose a home inside it, such as {inner}"
+        if inner is None:
+            remedy = "create one with `sequencer init`"
+        else:
+            remedy = f"choose a home inside it, such as {inner}"
         raise HomeError(home, f"not a node home: {CONFIG_FILE} is missing; {remedy}", "no_home")
     return _read(_get_config_path(home))
 
@@ -338,7 +345,9 @@ def _read_config_file(home: Path) -> bytes:
 def _get_config_path(home: Path) -> Path:
     """Return the path of the settings. A recovery that was interrupted has them beside its genesis."""
     staged = home / UPGRADE_DIRECTORY / CONFIG_FILE
-    return staged if is_switching(home) and staged.exists() else home / CONFIG_FILE
+    if is_switching(home) and staged.exists():
+        return staged
+    return home / CONFIG_FILE
 
 
 def write_genesis(home: Path, genesis: Genesis, disk: Disk) -> None:
@@ -412,7 +421,8 @@ def _check_names(config: NodeConfig, role: Role, validators: Sequence[str]) -> N
 
 
 def _check_addresses(config: NodeConfig, port_count: int) -> None:
-    p2p, rpc = config.p2p.listen, config.rpc.listen
+    p2p = config.p2p.listen
+    rpc = config.rpc.listen
     peers = {f"p2p.peers.{name}": address for name, address in config.p2p.peers.items()}
     for setting, address in {"p2p.listen": p2p, "p2p.advertise": config.p2p.advertise, **peers}.items():
         try:

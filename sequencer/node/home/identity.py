@@ -29,7 +29,8 @@ def check_validator_keys(home: Home) -> None:
 
     A home with none of them belongs to a candidate. One with several key sets may have rotated its signing keys.
     """
-    own_ids, key_sets = compute_peer_ids(home.keys), home.keys.key_sets
+    own_ids = compute_peer_ids(home.keys)
+    key_sets = home.keys.key_sets
     for validator in home.genesis.founders.validators:
         has_key = any(keys.public_key == validator.public_key for keys in key_sets)
         peer_ids = get_peer_ids(validator)
@@ -63,7 +64,8 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
     if home.keys.is_validator:
         raise _key_error(home, "executor", "a validator cannot also be an executor; run a separate node")
     rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup)
-    signer, is_watching = Ed25519Signer(seed), not home.config.executor.behaviour
+    signer = Ed25519Signer(seed)
+    is_watching = not home.config.executor.behaviour
     if (seat := read_seat_file(home.path)) is not None and seat.rollup == rollup.id:
         return ExecutorIdentity(rollup.id, seat.index, signer, is_watching)
     for index, executor in enumerate(rollup.executors):
@@ -77,7 +79,8 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
 
 def make_network_config(home: Home, validators: Sequence[Validator] | None = None) -> NetworkConfig:
     """Return the network configuration for a membership, which defaults to the genesis validators."""
-    genesis, config = home.genesis, home.config
+    genesis = home.genesis
+    config = home.config
     hosts = {
         role: LocalHost(getattr(home.keys, role), address.multiaddress)
         for role, address in get_p2p_addresses(home).items()

@@ -61,7 +61,9 @@ class KeySet:
 def list_key_sets(directory: Path) -> list[Path]:
     """Return the directories of the key sets, oldest first."""
     later = sorted((path for path in directory.iterdir() if path.name.isdecimal()), key=lambda path: int(path.name))
-    return [directory, *later] if any((directory / name).exists() for name in KEY_SET_FILES) else later
+    if any((directory / name).exists() for name in KEY_SET_FILES):
+        return [directory, *later]
+    return later
 
 
 def read_key_set(directory: Path, passphrase: bytes | None) -> KeySet:

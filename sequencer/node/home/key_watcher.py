@@ -18,7 +18,8 @@ POLL_SECONDS = 0.5
 
 async def watch_key_sets(home: Home, deliver: Callable[[KeysAdded], None], log: FilteringBoundLogger) -> None:
     """Deliver each new key set once, until cancelled. An unusable one is logged once and tried again."""
-    directory, known = home.path / KEY_DIRECTORY, set(home.keys.key_sets)
+    directory = home.path / KEY_DIRECTORY
+    known = set(home.keys.key_sets)
     loaded: set[Path] = {directory}
     reported: set[str] = set()
 

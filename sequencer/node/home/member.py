@@ -109,7 +109,10 @@ def read_members(paths: Sequence[Path]) -> list[Member]:
     owners: dict[object, str] = {}
     for path in paths:
         for member in _read_file(path):
-            keys = (member.l1_address, member.encryption_key) if isinstance(member, ValidatorMember) else ()
+            if isinstance(member, ValidatorMember):
+                keys = (member.l1_address, member.encryption_key)
+            else:
+                keys = ()
             for value in (member.name, member.account, member.public_key, *keys, *member.hosts):
                 if value in owners:
                     problem = f"{member.name} repeats the name, the account or a key of {owners[value]}"

@@ -25,7 +25,7 @@ class PeerDirectory:
 
     def __init__(self, home: Home) -> None:
         self._config = home.config.p2p
-        self._genesis_names = {each.id: each.name for each in home.genesis.founders.validators}
+        self._genesis_names = {validator.id: validator.name for validator in home.genesis.founders.validators}
         self._own_ids = compute_peer_ids(home.keys)
         self._is_validator = home.keys.is_validator
 
@@ -39,11 +39,12 @@ class PeerDirectory:
         peers: dict[ValidatorId, RemotePeer] = {}
         used = set(self._own_ids.values())
         for validator in validators:
-            peer_ids, addresses = get_peer_ids(validator), self.locate(validator)
+            peer_ids = get_peer_ids(validator)
+            addresses = self.locate(validator)
             # A connection must identify one peer, and libp2p cannot dial a malformed id.
             if not used.isdisjoint(peer_ids.values()) or not all(map(is_peer_id, peer_ids.values())):
                 continue
-            votes, data, public = (RemoteHost(each, addresses.get(each, "")) for each in peer_ids.values())
+            votes, data, public = (RemoteHost(peer_id, addresses.get(peer_id, "")) for peer_id in peer_ids.values())
             if is_in_mesh or public.address:
                 name = self._get_name(validator)
                 mesh = (votes, data) if is_in_mesh else (None, None)
@@ -63,9 +64,13 @@ class PeerDirectory:
     def _get_configured_hosts(self, validator: Validator) -> dict[str, HostPort]:
         config = self._config
         if validator.open == self._own_ids["open"]:
-            return get_validator_hosts(config.advertise) if config.advertise else {}
+            if config.advertise:
+                return get_validator_hosts(config.advertise)
+            return {}
         if address := config.peers.get(self._get_name(validator)):
-            return get_validator_hosts(address) if self._is_validator else {"open": address}
+            if self._is_validator:
+                return get_validator_hosts(address)
+            return {"open": address}
         if public := config.seeds.get(validator.open):
             return _parse_hosts(str(HostPort(public.host, max(0, public.port - 2)))) | {"open": public}
         return {}

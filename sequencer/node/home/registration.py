@@ -43,7 +43,8 @@ def make_home_registration(home: Home, account: Address) -> Registration:
     """
     _require_validator(home)
     hosts = [Ed25519Signer(getattr(home.keys, role)) for role in VALIDATOR_HOSTS]
-    keys, address = home.keys.key_sets[-1].to_private_keys(), str(home.config.p2p.advertise or "")
+    keys = home.keys.key_sets[-1].to_private_keys()
+    address = str(home.config.p2p.advertise or "")
     return make_registration(home.genesis.network_id, account, home.config.name, keys, hosts, address)
 
 

@@ -19,7 +19,10 @@ def open_store(home: Home, sync_file: SyncFile | None = None, *, read_only: bool
     Raises:
         LocalError: A node is running there, or the store is of another format.
     """
-    rollup = None if home.keys.executor is None else home.genesis.get_rollup_by_name(home.config.executor.rollup).id
+    if home.keys.executor is None:
+        rollup = None
+    else:
+        rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup).id
     export = HomeExport(get_upgrade_directory(home.path, home.genesis) / EXPORT_FILE, rollup)
     if read_only:
         return ScratchCopy(home.path, is_validator=home.keys.is_validator, genesis=home.genesis, export=export)

@@ -115,7 +115,8 @@ class HttpConnection:
         if message["type"] == "http.response.start":
             self._unsent = self._encode_head(HTTPStatus(message["status"]), message["headers"])
             return
-        data, self._unsent = self._unsent, b""
+        data = self._unsent
+        self._unsent = b""
         if message.get("body") and not self._is_head:
             data += self._http.send(h11.Data(message["body"]))
         if not message.get("more_body"):
@@ -130,7 +131,8 @@ class HttpConnection:
 
     def finish_request(self) -> bool:
         """Prepare for the next request, and return whether there can be one."""
-        self.is_idle, self.active_at = True, trio.current_time()
+        self.is_idle = True
+        self.active_at = trio.current_time()
         if self._http.states != {h11.CLIENT: h11.DONE, h11.SERVER: h11.DONE}:
             return False
         self._http.start_next_cycle()
@@ -190,7 +192,10 @@ class ConnectionManager:
 
     def _evict(self) -> None:
         counts = Counter(connection.client for connection in self._connections)
-        victim = max(self._connections, key=lambda each: (counts[each.client], each.is_idle, -each.active_at))
+        victim = max(
+            self._connections,
+            key=lambda connection: (counts[connection.client], connection.is_idle, -connection.active_at),
+        )
         self._connections.remove(victim)
         self._metrics.connections_dropped.inc()
         victim.abort()
@@ -218,7 +223,8 @@ def _make_scope(request: h11.Request, connection: HttpConnection, root: str) -> 
     headers = list(request.headers)
     if path.lower().startswith((b"http://", b"https://")):  # The absolute form overrides Host (RFC 9112, 3.2.2).
         host, _, rest = path.partition(b"://")[2].partition(b"/")
-        path, headers = b"/" + rest, [(b"host", host), *(header for header in headers if header[0] != b"host")]
+        path = b"/" + rest
+        headers = [(b"host", host), *(header for header in headers if header[0] != b"host")]
     return {
         "type": "http",
         "asgi": {"version": "3.0", "spec_version": "2.4"},

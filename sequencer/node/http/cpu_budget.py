@@ -51,7 +51,8 @@ class Stopwatch:
     """
 
     def __init__(self) -> None:
-        self._wall, self._cpu = time.perf_counter(), time.thread_time()
+        self._wall = time.perf_counter()
+        self._cpu = time.thread_time()
 
     def read(self) -> float:
         return min(MAX_SLOWDOWN * (time.thread_time() - self._cpu), time.perf_counter() - self._wall)
@@ -79,7 +80,9 @@ class _Ledger:
         self._max_debtors = max_debtors
 
     def get_account(self, client: str) -> str:
-        return client if client in self.debts or len(self.debts) < self._max_debtors else _SHARED_ACCOUNT
+        if client in self.debts or len(self.debts) < self._max_debtors:
+            return client
+        return _SHARED_ACCOUNT
 
     def repay(self, credit: float) -> None:
         debts = self.debts

@@ -114,7 +114,10 @@ class RequestGuard:
             raise self._forbid("Host", match[1], "rpc.allowed_hosts", """--set 'rpc.allowed_hosts=["NAME"]'""")
 
     def _forbid(self, header: str, value: str, setting: str, devnet_option: str) -> HttpError:
-        remedy = f"by starting the devnet with {devnet_option}" if self._is_devnet else "in the node's config.toml"
+        if self._is_devnet:
+            remedy = f"by starting the devnet with {devnet_option}"
+        else:
+            remedy = "in the node's config.toml"
         message = f"{header}: {value[:100]!r} is not allowed; add it to {setting} {remedy}"
         return HttpError(403, message, data={"setting": setting})
 

@@ -65,7 +65,9 @@ class JsonRpcServer:
         with trio.fail_after(self._config.limits.max_idle_seconds):
             body = await read_body(request, MAX_BODY_BYTES)
         reply = await JsonRpc(self._config.limits, self._metrics).respond(body, invoke)
-        return Response(status_code=204) if reply is None else Response(reply, media_type="application/json")
+        if reply is None:
+            return Response(status_code=204)
+        return Response(reply, media_type="application/json")
 
 
 async def read_body(request: Request, max_bytes: int) -> bytes:

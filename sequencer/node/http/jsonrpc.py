@@ -52,7 +52,9 @@ async def encode_result(result: object) -> str:
         return result.text
     if isinstance(result, list) and all(isinstance(element, EncodedObject) for element in result):
         return f"[{','.join(element.text for element in result)}]"
-    return await run_metered_thread(partial(encode_json, result)) if _is_large(result) else encode_json(result)
+    if _is_large(result):
+        return await run_metered_thread(partial(encode_json, result))
+    return encode_json(result)
 
 
 class _Request(StrictStruct, frozen=True):

@@ -313,7 +313,8 @@ class FollowerServer:
 
     def _send_evidence(self, peer_id: str) -> None:
         """Send the next few pieces of evidence that the follower has not received, skipping oversized ones (X1-X7)."""
-        held, start = self._get_evidence(), 0
+        held = self._get_evidence()
+        start = 0
         if peer_id in self._evidence_sent:
             index, last = self._evidence_sent[peer_id]
             start = index + 1 if last in held[index : index + 1] else 0  # Indices shift when evidence expires.
@@ -367,7 +368,9 @@ class FollowerServer:
         if cached is not None and cached[0] == (request.from_height, request.count, self._height):
             return cached[1]
         loaded = self._recent.load(request)
-        return None if loaded is None else self._encode(request, make_response(loaded), self._height)
+        if loaded is None:
+            return None
+        return self._encode(request, make_response(loaded), self._height)
 
     async def _read_from_store(self, pending: _QueuedRequest) -> _Response | None:
         """Return the response, or None if the request should keep waiting for its block."""

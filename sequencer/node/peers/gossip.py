@@ -117,13 +117,15 @@ class GossipBatcher:
 
     def _pop_entries(self) -> tuple[bytes, ...]:
         """Remove and return as many of the oldest entries as fit into one message."""
-        size, count = 0, 0
+        size = 0
+        count = 0
         for item in self._waiting[: MAX_GOSSIP_ENTRIES - 1]:
             if size + len(item) + ITEM_OVERHEAD_BYTES > MAX_ENTRIES_BYTES:
                 break
             size += len(item) + ITEM_OVERHEAD_BYTES
             count += 1
-        items, self._waiting = tuple(self._waiting[:count]), self._waiting[count:]
+        items = tuple(self._waiting[:count])
+        self._waiting = self._waiting[count:]
         self._waiting_bytes -= size
         return items
 

@@ -75,7 +75,8 @@ class PeerLimiter:
     def __init__(self, counters: Counter[str], peers: int = 1) -> None:
         """Create the limiter for one of `peers` validators. Dropped messages are counted in `counters`."""
         share = min(1.0, FULL_RATE_PEERS / max(1, peers))
-        self._headers, self._bulk = _make_bucket(share * HEADERS_SHARE), _make_bucket(share)
+        self._headers = _make_bucket(share * HEADERS_SHARE)
+        self._bulk = _make_bucket(share)
         self._counters = counters
         self._outstanding: Counter[type] = Counter()
         self._rates: dict[type | None, tuple[TokenBucket, str]] = {
@@ -116,7 +117,9 @@ class PeerLimiter:
         return True
 
     def _get_bucket(self, kind: type) -> TokenBucket:
-        return self._headers if kind in (GetBlockHeaders, BlockHeaders) else self._bulk
+        if kind in (GetBlockHeaders, BlockHeaders):
+            return self._headers
+        return self._bulk
 
 
 def _make_bucket(share: float) -> TokenBucket:

@@ -166,7 +166,8 @@ class MessageRouter:
             return
         if state.route is not None:
             self._event_queue.put_nowait(PeerDisconnected(state.id))
-        state.route, state.limiter = route, None
+        state.route = route
+        state.limiter = None
         if route is None:
             self._log.warning("peer_disconnected", peer=name)
         else:
@@ -294,7 +295,9 @@ class MessageRouter:
         except OtherDirectoryError:
             self.counters["gossip_messages_of_other_directory"] += 1
             return ValidationResult.IGNORE
-        return ValidationResult.ACCEPT if is_useful else ValidationResult.IGNORE
+        if is_useful:
+            return ValidationResult.ACCEPT
+        return ValidationResult.IGNORE
 
     async def _receive_items(self, data: bytes) -> bool:
         """Queue a message's items, and return whether the message deserves forwarding.
@@ -317,7 +320,9 @@ class MessageRouter:
         if checked:
             self.counters["gossip_items_received"] += len(checked)
             self._event_queue.put_nowait(ItemsGossiped(tuple(checked), checked))
-        return self._is_worth_gossiping(checked.values()) if checked else bool(overdue)
+        if checked:
+            return self._is_worth_gossiping(checked.values())
+        return bool(overdue)
 
     async def _receive_votes(self, event: GossipArrived) -> ValidationResult:
         """Queue a message's executor votes, and return who should get it next (A14)."""
@@ -345,7 +350,9 @@ class MessageRouter:
 
     def _dispatch(self, event: MessageArrived) -> None:
         """Filter a message by its type, then decode and deliver it. Raises `PeerError` if it is malformed."""
-        state, kind, is_open = self._peers.get(event.name), peek_message_type(event.payload), event.stream == "open"
+        state = self._peers.get(event.name)
+        kind = peek_message_type(event.payload)
+        is_open = event.stream == "open"
         if is_open and self._followers.is_request(kind):
             self._followers.receive(event.name, self._decode(event))
             # A validator or seed peer that needs this node's blocks may have no other path for its gossip either.

@@ -76,7 +76,8 @@ def fold_backlog(
         first_segment = saved.first_segment if saved else backlog.first_segment
         on_batch(saved := SavedFold(first_segment, steps[-1].number + 1, fold))
     assert saved is not None
-    state, void_steps = ledger.state, tuple(ledger.void_steps)
+    state = ledger.state
+    void_steps = tuple(ledger.void_steps)
     segments = ProvenSegments(rollup.id, saved.first_segment, backlog.end_segment, state.root, state.size, void_steps)
     return Folded(segments, saved)
 
@@ -91,7 +92,10 @@ def _resume(backlog: Backlog, ledger: Ledger, saved: SavedFold | None) -> SavedF
     ahead = ledger.copy() if count else ledger
     for step in backlog.payments[:count]:
         ahead.run(step)
-    first = record.genesis_digest if saved.first_segment == 0 else record.proven.compute_digest(record.domain)
+    if saved.first_segment == 0:
+        first = record.genesis_digest
+    else:
+        first = record.proven.compute_digest(record.domain)
     try:
         verify_transitions(saved.fold, [Transition(first, ahead.state.compute_digest(record.domain))])
     except VerificationError:

@@ -91,7 +91,7 @@ class ProverProgram:
         assert self.process.stdin is not None
         assert self.process.stdout is not None
         with suppress(BrokenPipeError):
-            self.process.stdin.write(" ".join(each if isinstance(each, str) else each.hex() for each in words) + "\n")
+            self.process.stdin.write(" ".join(word if isinstance(word, str) else word.hex() for word in words) + "\n")
             self.process.stdin.flush()
         match self.process.stdout.readline().split():
             case ["ok", *answer]:

@@ -75,9 +75,13 @@ class ProverService:
         directory: Path,
         report: Report,
     ) -> None:
-        self._client, self._executors, self._payer = client, executors, payer
+        self._client = client
+        self._executors = executors
+        self._payer = payer
         self._rollups = sorted(rollups, key=lambda rollup: rollup.id)
-        self._circuits, self._directory, self._report = circuits, directory, report
+        self._circuits = circuits
+        self._directory = directory
+        self._report = report
         directory.mkdir(parents=True, exist_ok=True)
         self._ledgers: dict[RollupId, tuple[Ledger, ...]] = {}
         """The states before and after the latest fold. One of them is proven unless another prover was faster."""
@@ -103,14 +107,17 @@ class ProverService:
             if all(count >= target for count, target in zip(proven, targets, strict=True)):
                 return {rollup.name: count for rollup, count in zip(self._rollups, proven, strict=True)}
             # Waiting for the open segments saves a second proof.
-            if all(each.is_full or each.end_step >= target for each, target in zip(backlogs, targets, strict=True)):
+            if all(
+                backlog.is_full or backlog.end_step >= target for backlog, target in zip(backlogs, targets, strict=True)
+            ):
                 await self._prove_round()
             else:
                 await trio.sleep(POLL_SECONDS)
 
     async def _prove_round(self) -> bool:
         """Prove the current backlog of each rollup, and return whether there was any."""
-        folds, failure = [], None
+        folds = []
+        failure = None
         for rollup in self._rollups:
             try:
                 if (folded := await self._fold(rollup)) is not None:
@@ -121,13 +128,13 @@ class ProverService:
             group = folds[start : start + AGGREGATE_SLOTS]
             if len(group) > 1:
                 self._report(f"Aggregating the folds of {len(group)} rollups.", {"event": "aggregating"})
-                proofs = [each.saved.fold for each in group]
+                proofs = [job.saved.fold for job in group]
                 proof = await run_in_thread(partial(self._circuits.aggregate, proofs))
-                await self._upload(ValidityProof(tuple(each.segments for each in group), proof))
+                await self._upload(ValidityProof(tuple(job.segments for job in group), proof))
             # An aggregate is stale once another prover is faster on one of its rollups. The other folds are not.
-            for each in group:
-                if await self._count_final(each.segments) < each.segments.end_segment:
-                    await self._upload(ValidityProof((each.segments,), each.saved.fold))
+            for job in group:
+                if await self._count_final(job.segments) < job.segments.end_segment:
+                    await self._upload(ValidityProof((job.segments,), job.saved.fold))
         if failure is not None:
             raise failure
         return bool(folds)
@@ -146,12 +153,15 @@ class ProverService:
         backlog = await self._fetch_backlog(rollup)
         if not backlog.payments:
             return None
-        proven = next((each for each in self._ledgers.get(rollup.id, ()) if each.state == backlog.record.proven), None)
+        proven = next(
+            (ledger for ledger in self._ledgers.get(rollup.id, ()) if ledger.state == backlog.record.proven), None
+        )
         if proven is None and (proven := await self._fetch_ledger(rollup, backlog)) is None:
             return None
         ledger = await run_in_thread(proven.copy)
         self._ledgers[rollup.id] = proven, ledger
-        path, saved = self._directory / f"{rollup.name}.fold", None
+        path = self._directory / f"{rollup.name}.fold"
+        saved = None
         with suppress(FileNotFoundError, DecodeError):
             saved = decode(path.read_bytes(), SavedFold, "saved")
 
@@ -185,10 +195,8 @@ class ProverService:
 
     async def _wait_for_price(self, size: int) -> int:
         """Return a `max_price` once an upload of `size` bytes is affordable, so that a spike cannot drain the payer."""
-        lowest_fee, has_reported = (
-            max(1, self._client.genesis.parameters.fee_per_byte * (size + VERIFICATION_BYTES)),
-            False,
-        )
+        lowest_fee = max(1, self._client.genesis.parameters.fee_per_byte * (size + VERIFICATION_BYTES))
+        has_reported = False
         while True:
             account = await self._client.get_account(self._payer.address)
             price = account.prices.get(SYSTEM_NAME, {}).get(Resource.UPLOADS, 1)
@@ -204,7 +212,8 @@ class ProverService:
 
     async def _upload(self, proof: ValidityProof) -> None:
         """Return once validators have accepted the proof, or one that makes it unnecessary."""
-        client, payer = self._client, self._payer
+        client = self._client
+        payer = self._payer
         for leg in make_announced_legs(proof, payer.address):
             builder = BundleBuilder(client.genesis).add_legs([leg])
             receipt = await client.transact(builder, payer, max_price=await self._wait_for_price(len(proof.proof)))
@@ -217,10 +226,10 @@ class ProverService:
                 raise LocalError(f"the upload aborted with {receipt.reason}; {remedy}", check="prover.upload")
         while await _has_upload(client, payer):  # noqa: ASYNC110
             await trio.sleep(POLL_SECONDS)
-        remaining = [each.end_segment - await self._count_final(each) for each in proof.rollups]
+        remaining = [rollup.end_segment - await self._count_final(rollup) for rollup in proof.rollups]
         if not any(remaining):
-            names = [client.genesis.get_rollup(each.rollup).name for each in proof.rollups]
-            starts = [each.first_segment for each in proof.rollups]
+            names = [client.genesis.get_rollup(rollup.rollup).name for rollup in proof.rollups]
+            starts = [rollup.first_segment for rollup in proof.rollups]
             fields = {"event": "accepted", "rollups": names, "first_segments": starts, "bytes": len(proof.proof)}
             self._report(f"Validators accepted one proof of {len(proof.proof):,} bytes for {', '.join(names)}.", fields)
         elif min(remaining) > 0:
@@ -248,12 +257,13 @@ async def _has_upload(client: Client, payer: Account) -> bool:
 async def _fetch_balances(executor: Endpoint, rollup: Rollup, backlog: Backlog) -> list[tuple[str, int]]:
     balances: list[tuple[str, int]] = []
     # The list can name each key twice, and the limit stops a node that never sends a last page.
-    start, limit = 0, 2 * backlog.record.proven.size
+    start = 0
+    limit = 2 * backlog.record.proven.size
     while len(balances) <= limit:
         page = await executor.request(methods.GET_PROVEN_BALANCES, ProvenBalancesParams(rollup.name, start))
         if page.proven_steps != backlog.record.proven_steps:
             raise ClientError(f"it has {page.proven_steps} final steps instead of {backlog.record.proven_steps}")
-        balances += [(each.key, each.amount) for each in page.balances]
+        balances += [(balance.key, balance.amount) for balance in page.balances]
         if page.next is None or not page.balances:
             break
         start = page.next

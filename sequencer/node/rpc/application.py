@@ -114,11 +114,12 @@ class RpcApplication:
             await error.to_response()(scope, receive, send)
 
     async def _route(self, scope: Scope, receive: Receive, send: Send) -> None:
-        request, path = Request(scope, receive), scope["path"]
+        request = Request(scope, receive)
+        path = scope["path"]
         handlers = {} if path == "*" else self._find_route(path)
         if handlers is None:
             routes = [route for route in self._routes if not route.startswith((f"{DASHBOARD_PATH}/", EVM_PATH_PREFIX))]
-            routes += [EVM_PATH_PREFIX + each.name for each in self._ethereum.rollups] if self._ethereum else []
+            routes += [EVM_PATH_PREFIX + rollup.name for rollup in self._ethereum.rollups] if self._ethereum else []
             raise HttpError(404, f"unknown route; use one of {', '.join(routes)}")
         allow = {"allow": ", ".join([*handlers, "OPTIONS"])}
         if request.method == "OPTIONS":
@@ -142,7 +143,9 @@ class RpcApplication:
         finally:
             self._bodies.release(connection)
             self._requests.release(connection)
-        return Response(status_code=204) if response is None else Response(response, media_type="application/json")
+        if response is None:
+            return Response(status_code=204)
+        return Response(response, media_type="application/json")
 
     def _charge(self, client: str, units: int) -> None:
         """Apply the rate limit. Within a call, the error fails only that call."""
@@ -154,7 +157,8 @@ class RpcApplication:
     async def _read_body(self, request: Request) -> bytes:
         """Read the body, or raise `HttpError` if it exceeds the size, memory or time limit."""
         self._check_body_size(int(request.headers.get("content-length", 0)))
-        body, connection = bytearray(), request["connection"]
+        body = bytearray()
+        connection = request["connection"]
         with trio.move_on_after(self._limits.max_request_seconds):
             while (message := await request.receive())["more_body"]:
                 body += message["body"]

@@ -70,7 +70,10 @@ class BlockFeed:
 
     async def _check_retained(self, height: Height, *, is_missing: bool) -> None:
         status = await self._backend.get_status()
-        oldest = skip_missing(self._backend.genesis, status, height) if is_missing else status.oldest_height
+        if is_missing:
+            oldest = skip_missing(self._backend.genesis, status, height)
+        else:
+            oldest = status.oldest_height
         if height < oldest:
             message = f"from: height {height} is pruned; start at {oldest} or use another node"
             data = {"reason": "pruned", "oldest_height": oldest, "height": status.height}
@@ -95,13 +98,18 @@ class BlockFeed:
         for ordered in sorted({decision.ordered_height for decision in decisions}):
             items = await self._backend.get_items(ordered)
             if items is None:
-                height, status = block.header.height, await self._backend.get_status()
+                height = block.header.height
+                status = await self._backend.get_status()
                 message = f"from: height {height} needs the data of height {ordered}, which is pruned; use another node"
                 oldest = max(height + 1, status.oldest_height)
                 data = {"reason": "pruned", "oldest_height": oldest, "height": status.height}
                 raise RpcError(ErrorCode.NOT_FOUND, message, data)
             throttle.charge(MESSAGE_UNITS + sum(map(len, items)) // 1024)
-            bundles |= {each.item_id: items[each.ordered_index] for each in decisions if each.ordered_height == ordered}
+            bundles |= {
+                decision.item_id: items[decision.ordered_index]
+                for decision in decisions
+                if decision.ordered_height == ordered
+            }
         # Decoding a block's worth of bundles on the event loop would delay votes.
         return await run_metered_thread(partial(build_data_proof, block, rollup, bundles))
 

@@ -98,7 +98,8 @@ def _make_retry_response(request: SubmitRequest) -> SubmitResponse:
 
 
 def _make_response(request: SubmitRequest, results: Sequence[SubmissionResult]) -> SubmitResponse:
-    codes, rejections = bytearray(), []
+    codes = bytearray()
+    rejections = []
     for position, result in enumerate(results):
         rejection = result.rejection
         if rejection is None:

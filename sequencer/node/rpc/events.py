@@ -75,7 +75,9 @@ async def generate_events(backend: RpcBackend, throttle: Throttle, start: Height
 
 
 async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) -> AsyncGenerator[str, None]:
-    height, certified, seen = max(start, 1), 0, 0
+    height = max(start, 1)
+    certified = 0
+    seen = 0
     while True:
         await throttle.wait()
         records = await backend.get_blocks(height, height + BLOCKS_PER_READ)

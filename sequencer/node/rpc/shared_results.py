@@ -55,7 +55,9 @@ class SharedResults:
         error or a result of None is never kept.
         """
         result = await self._find(key)
-        return await self._run(key, work, measure) if result is None else cast(_T, result.value)
+        if result is None:
+            return await self._run(key, work, measure)
+        return cast(_T, result.value)
 
     async def _find(self, key: Hashable) -> _Result | None:
         while (computation := self._running.get(key)) is not None:

@@ -54,15 +54,27 @@ def read_bundle_trace(
     row = reader.get_transaction(bundle_id)
     if row is None:
         return None
-    bundle_id, block = row.result.item_id, reader.get_block(row.height)
+    bundle_id = row.result.item_id
+    block = reader.get_block(row.height)
     encoded = None if block is None else reader.list_items(block)[row.result.index]
-    item = None if encoded is None else _check_item(encoded, _find_rules(genesis, predecessors, row.height))
+    if encoded is None:
+        item = None
+    else:
+        item = _check_item(encoded, _find_rules(genesis, predecessors, row.height))
     bundle = item.bundle if isinstance(item, SignedBundle) else None
     evm_bundle = item if isinstance(item, EvmBundle) else None
     decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
     ordered = decided if row.decided_height == row.height else reader.get_executed(row.height)
-    touched = bundle.rollups if bundle else evm_bundle.rollups if evm_bundle else ()
-    roots = () if decided is None else tuple(entry for entry in decided.exec_entries if entry.namespace in touched)
+    if bundle:
+        touched = bundle.rollups
+    elif evm_bundle:
+        touched = evm_bundle.rollups
+    else:
+        touched = ()
+    if decided is None:
+        roots = ()
+    else:
+        roots = tuple(entry for entry in decided.exec_entries if entry.namespace in touched)
     trace = BundleTrace(
         bundle_id,
         bundle,
@@ -80,10 +92,10 @@ def read_bundle_trace(
     if evm_bundle is None or decided is None or trace.decision is None:
         return trace
     included = {
-        each.raw: (sealed.header.number, each)
+        transaction.raw: (sealed.header.number, transaction)
         for sealed in decided.evm_blocks
-        for each in sealed.transactions
-        if each.item_id == bundle_id
+        for transaction in sealed.transactions
+        if transaction.item_id == bundle_id
     }
     receipts = tuple(included[transaction.raw] for transaction in evm_bundle.transactions)
     failure = recover_failure(trace.decision, [receipt for _, receipt in receipts])

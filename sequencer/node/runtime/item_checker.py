@@ -141,8 +141,11 @@ class ItemChecker:
 
     def _start_chunk(self, queue: deque[_Check]) -> None:
         """Decode the next items of the queue's first check. A chunk gets a whole slice, or many would be small."""
-        check, deferred = queue[0], DeferredChecks(self._get_rules(), self._verify_batch)
-        items, stopwatch, times = check.effect.items, Stopwatch(), [time.perf_counter()]
+        check = queue[0]
+        deferred = DeferredChecks(self._get_rules(), self._verify_batch)
+        items = check.effect.items
+        stopwatch = Stopwatch()
+        times = [time.perf_counter()]
         for item in items[check.decoded :]:
             deferred.add(item)
             times.append(time.perf_counter())
@@ -160,10 +163,13 @@ class ItemChecker:
 
     def _finish_chunk(self, chunk: _Chunk, results: Iterator[CheckedItem], deadline: float) -> None:
         """Collect results of the oldest chunk until `deadline`, and report its check once that is complete."""
-        check, stopwatch, now = chunk.check, Stopwatch(), time.perf_counter()
+        check = chunk.check
+        stopwatch = Stopwatch()
+        now = time.perf_counter()
         for result in results:
             check.results.append(result)
-            start, now = now, time.perf_counter()
+            start = now
+            now = time.perf_counter()
             chunk.costs[chunk.collected] += now - start
             chunk.collected += 1
             if now >= deadline:

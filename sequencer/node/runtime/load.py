@@ -28,7 +28,8 @@ def read_busy_seconds() -> float:
 
 async def report_load(deliver: Callable[[LoadMeasured], None]) -> None:
     """Deliver the load of the event loop at regular intervals, until cancelled."""
-    busy, now = read_busy_seconds(), time.perf_counter()
+    busy = read_busy_seconds()
+    now = time.perf_counter()
     while True:
         await trio.sleep(INTERVAL_SECONDS)
         (busy, now), (previous_busy, previous_now) = (read_busy_seconds(), time.perf_counter()), (busy, now)

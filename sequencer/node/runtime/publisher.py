@@ -100,7 +100,8 @@ class Publisher:
         self.recent_chain.on_executed(block)
         if block.header.height <= self.height:
             return  # This block was replayed during recovery.
-        self.height, self.commitment = block.header.height, block.commitment.digest
+        self.height = block.header.height
+        self.commitment = block.commitment.digest
         self.recent.add_block(block)
         self._notify()
         self._block_latency.observe(max(0.0, time.time() - block.header.time_ms / 1000))
@@ -133,8 +134,10 @@ class Publisher:
         )
 
     def on_installed(self, commitment: Commitment) -> None:
-        self.height, self.commitment = commitment.height, commitment.digest
-        self.recent, self._closed_at = RecentBlocks(), None
+        self.height = commitment.height
+        self.commitment = commitment.digest
+        self.recent = RecentBlocks()
+        self._closed_at = None
         self.recent_chain.clear()
         self._notify()
         self._log.info("snapshot_installed", height=commitment.height, commitment=commitment.digest.hex())

@@ -85,7 +85,9 @@ class RecentBlocks:
         """Return the lowest certificate at or above the height of a block in the cache, within its epoch."""
         found = next((found for found in self._certificates.values() if found.height >= height), None)
         block = self._blocks.get(height)
-        return None if found is not None and block is not None and found.epoch != block.header.epoch else found
+        if found is not None and block is not None and found.epoch != block.header.epoch:
+            return None
+        return found
 
 
 def _count_leaves(block: ExecutedBlock) -> int:

@@ -44,7 +44,10 @@ class TransactionJournal:
 
         `resubmit` passes transactions to their pool, and returns those that should be retried later.
         """
-        self._path, self._disk, self._resubmit, self._list_waiting = path, disk, resubmit, list_waiting
+        self._path = path
+        self._disk = disk
+        self._resubmit = resubmit
+        self._list_waiting = list_waiting
         with wrap_os_errors("read", self._path):
             data = (try_read(self._path.read_bytes) if self._path.exists() else None) or b""
         frames = scan_frames(data[: 3 * MAX_BYTES])
@@ -99,7 +102,8 @@ class TransactionJournal:
     def _replace(self, items: list[bytes]) -> None:
         if items != self._written:
             self._disk.replace(self._path, _encode(items))
-            self._written, self._appended_bytes = items, 0
+            self._written = items
+            self._appended_bytes = 0
 
     def _append(self, items: Collection[bytes]) -> None:
         self._written = None
@@ -122,7 +126,9 @@ class MempoolJournal(TransactionJournal):
         if self.prefetch is not None:
             await self.prefetch(items)
         results = await self._driver.submit(items)
-        if held := [item for item, each in zip(items, results, strict=True) if each.status is SubmissionStatus.HELD]:
+        if held := [
+            item for item, result in zip(items, results, strict=True) if result.status is SubmissionStatus.HELD
+        ]:
             await self.record(held)
         return results
 
@@ -131,7 +137,7 @@ class MempoolJournal(TransactionJournal):
             results = zip(items, await self._driver.submit(items), strict=True)
         except TooManyRequests:
             return items
-        return [item for item, each in results if each.rejection and each.rejection.reason is Reason.QUEUE_FULL]
+        return [item for item, result in results if result.rejection and result.rejection.reason is Reason.QUEUE_FULL]
 
 
 def _encode(items: Collection[bytes]) -> bytes:

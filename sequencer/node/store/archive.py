@@ -69,7 +69,8 @@ _REMEDY = (
     f"stop the node and delete {ARCHIVE_FILE}* to rebuild it from the blocks; "
     "states from before an upgrade cannot be rebuilt, so to keep those, copy the file of a stopped archive node instead"
 )
-_encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(int | bytes).decode
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(int | bytes).decode
 
 
 @contextmanager
@@ -96,7 +97,10 @@ class ArchivedState(StateTree):
 
     def __init__(self, archive: Archive, namespace: RollupId, heights: range, resolved_height: Height) -> None:
         """`heights` runs from the start of a period to the state's own height."""
-        self._archive, self._namespace, self._first, self.height = archive, namespace, heights[0], heights[-1]
+        self._archive = archive
+        self._namespace = namespace
+        self._first = heights[0]
+        self.height = heights[-1]
         self.resolved_height = resolved_height
         """The greatest height up to which all items of the namespace were decided at that point (A11)."""
         self.overlay: dict[str, bytes] = {}
@@ -125,7 +129,8 @@ class Archive:
 
     def __init__(self, home: Path, durability: Durability) -> None:
         self._path = (home / ARCHIVE_FILE).absolute()
-        self._write_lock, self._read_lock = threading.Lock(), threading.Lock()
+        self._write_lock = threading.Lock()
+        self._read_lock = threading.Lock()
         self._backlog: deque[ExecutedStates] = deque()
         self._previous: ExecutedStates | None = None
         """The states at the last archived height, once the node has reached them in this run."""
@@ -156,7 +161,9 @@ class Archive:
         Raises:
             StoreError: The archive belongs to another chain, or the backlog could not be written.
         """
-        commitment, earlier, self._added = states.commitment, self._added, states
+        commitment = states.commitment
+        earlier = self._added
+        self._added = states
         is_last = commitment.height == self.heights.stop - 1
         if self._genesis_hash not in (None, states.genesis_hash) or (is_last and commitment.digest != self._digest):
             raise StoreError(f"{ARCHIVE_FILE} does not match this node's blocks; {_REMEDY}", check="archive.mismatch")
@@ -173,35 +180,41 @@ class Archive:
     def flush(self) -> None:
         """Write the backlog durably and atomically, or raise `StoreError`."""
         with self._write_lock:
-            added_bytes, backlog = self._added_bytes, self._backlog.copy()
+            added_bytes = self._added_bytes
+            backlog = self._backlog.copy()
             if not backlog:
                 return
-            previous, first = self._previous, self.heights.start
+            previous = self._previous
+            first = self.heights.start
             with _wrap_errors("write"), self._db:
                 self._db.execute("BEGIN IMMEDIATE")
                 for states in backlog:
                     commitment = states.commitment
                     if previous is None or previous.commitment.height + 1 != commitment.height:
-                        previous, first = None, commitment.height
+                        previous = None
+                        first = commitment.height
                     self._write(previous, states)
                     period = first, commitment.height, states.genesis_hash, commitment.digest
                     self._db.execute("INSERT OR REPLACE INTO periods VALUES (?, ?, ?, ?)", period)
                     previous = states
-            self._previous, self._digest, self._flushed_bytes = previous, commitment.digest, added_bytes
+            self._previous = previous
+            self._digest = commitment.digest
+            self._flushed_bytes = added_bytes
             self.heights = range(first, commitment.height + 1)
             for _ in backlog:
                 self._backlog.popleft()
 
     def _write(self, previous: ExecutedStates | None, states: ExecutedStates) -> None:
-        height, before = states.commitment.height, previous.states if previous else {}
+        height = states.commitment.height
+        before = previous.states if previous else {}
         changes = (
             (namespace, key, height, None if value is None else _encode(value))
             for namespace, state in states.states.items()
             for key, value in iterate_changes(before.get(namespace, StateTree()), state)
         )
         self._insert("entries", changes)
-        unresolved = (each for each in states.entries if each.resolved_height < height)
-        self._insert("unresolved", ((height, each.namespace, each.resolved_height) for each in unresolved))
+        unresolved = (entry for entry in states.entries if entry.resolved_height < height)
+        self._insert("unresolved", ((height, entry.namespace, entry.resolved_height) for entry in unresolved))
         for rollup, inputs in states.evm_inputs.items():
             if rollup not in before or before[rollup].root != states.states[rollup].root:
                 parent = read_head(before[rollup]).number if rollup in before else None
@@ -223,7 +236,8 @@ class Archive:
         if row and parent is not None and read_head(parent).number == number - 1:
             first = row[0]
         else:
-            parent, inputs = StateTree(), None
+            parent = StateTree()
+            inputs = None
         changes = iterate_changes(parent, state)
         self._insert("entries", ((rollup, key, number, None if new is None else _encode(new)) for key, new in changes))
         self._insert("external_blocks", [(rollup, number, first, inputs and inputs.to_bytes())])
@@ -291,7 +305,9 @@ class Archive:
         if (height := self.get_evm_height(rollup, number)) is not None:
             return self.get_state(rollup, height)
         rows = self.query(_FIND_EXTERNAL_BLOCK, rollup, number)
-        return ArchivedState(self, rollup, range(rows[0][0], number + 1), 0) if rows else None
+        if not rows:
+            return None
+        return ArchivedState(self, rollup, range(rows[0][0], number + 1), 0)
 
     def get_evm_height(self, rollup: RollupId, number: int) -> Height | None:
         """Return the height that produced an EVM block's state, or None if that is not archived."""
@@ -302,7 +318,9 @@ class Archive:
         """Return the inputs of an EVM block, or None unless the states before and after it are archived."""
         row = self._find_evm_block(rollup, number) or next(iter(self.query(_FIND_EXTERNAL_BLOCK, rollup, number)), None)
         with _wrap_errors("read"):
-            return None if row is None or row[1] is None else BlockInputs.from_bytes(row[1])
+            if row is None or row[1] is None:
+                return None
+            return BlockInputs.from_bytes(row[1])
 
     def _find_evm_block(self, rollup: RollupId, number: int) -> tuple[Any, ...] | None:
         query = "SELECT height, inputs FROM evm_blocks WHERE rollup = ? AND number = ?"

@@ -161,7 +161,10 @@ class BlockReader:
         """Return an executed block's items by index, including those that are in no batch (A44, B4, H8)."""
         items = tuple(item for batch in block.batches for item in decode_payload(batch.payload))
         view = self._view_execution(block.header.height)
-        executed = self.get_executed(block.header.height) if view and view.count_results() > len(items) else None
+        if view and view.count_results() > len(items):
+            executed = self.get_executed(block.header.height)
+        else:
+            executed = None
         return items if executed is None else list_block_items(executed, items)
 
     def get_executed(self, height: Height) -> ExecutedBlock | None:
@@ -299,7 +302,9 @@ class BlockReader:
         execution = self._view_execution(header.height)
         if execution is None or execution.decode_header() != header:
             return frozenset()
-        return frozenset(each.index for each in execution.decode_results() if each.status is not Status.INADMISSIBLE)
+        return frozenset(
+            result.index for result in execution.decode_results() if result.status is not Status.INADMISSIBLE
+        )
 
     def _view_execution(self, height: Height) -> ExecutionView | None:
         frame = self._find_verified_execution(height)
@@ -310,7 +315,8 @@ class BlockReader:
             return block.header.height == height and self._is_consistent(block)
 
         frame = self._find("SELECT file, offset, length FROM executed WHERE height = ?", height)
-        slot, fingerprint = height % MAX_VERIFIED_EXECUTIONS, (height, hash(frame))
+        slot = height % MAX_VERIFIED_EXECUTIONS
+        fingerprint = (height, hash(frame))
         if self._verified.get(slot) != fingerprint and self._decode(frame, decode_executed_block, is_valid) is None:
             return None
         self._verified[slot] = fingerprint
@@ -338,7 +344,9 @@ class BlockReader:
         # SQLite would scan the whole table for two aggregates in one SELECT.
         query = "SELECT MIN(height), (SELECT MAX(height) FROM blocks WHERE height <= ?) FROM blocks WHERE height > ?"
         lowest, highest = self._query(query, max_height, above)[0]
-        return (1, 0) if lowest is None or lowest > max_height else (lowest, highest)
+        if lowest is None or lowest > max_height:
+            return (1, 0)
+        return (lowest, highest)
 
     def get_finalized_heights(self, count: int = 64, max_height: Height = MAX_SQLITE_INTEGER) -> list[Height]:
         """Return the heights of the newest `count` blocks up to `max_height` that have a finalization, newest first."""

@@ -141,7 +141,9 @@ class BlockStore:
         if end is not None and end > self._writer.estimate_frames_end():
             return "index_ahead"
         # A power loss can roll back the index's last pruning after the block files were deleted.
-        return None if set(index.get_file_numbers()) <= set(self.get_file_numbers()) else "index_unpruned"
+        if set(index.get_file_numbers()) <= set(self.get_file_numbers()):
+            return None
+        return "index_unpruned"
 
     def _replace_index(self, reason: str) -> BlockIndex:
         self.counters[reason] += 1
@@ -304,7 +306,8 @@ class BlockStore:
             self._file_start_height = self._top_height
         is_old = self._top_height >= self._file_start_height + self._max_file_heights
         if self._writer.rotate_if_full(force=is_old or self._file_content >= self._max_file_content):
-            self._file_start_height, self._file_content = self._top_height, 0
+            self._file_start_height = self._top_height
+            self._file_content = 0
 
     def prune(self, query_floor: Height, block_floor: Height) -> bool:
         """Prune old data, and return whether a file was deleted. A long history takes several calls.
@@ -314,10 +317,8 @@ class BlockStore:
             block_floor: The lowest height whose blocks and batches are retained.
         """
         with self.lock_index() as index:
-            query_floor, block_floor = (
-                index.limit_floor("executed", query_floor),
-                index.limit_floor("blocks", block_floor),
-            )
+            query_floor = index.limit_floor("executed", query_floor)
+            block_floor = index.limit_floor("blocks", block_floor)
             with index.transaction():
                 index.prune(query_floor, block_floor)
             expired = index.get_files_below(min(query_floor, block_floor))

@@ -82,7 +82,9 @@ class ChainView:
     def get_newest_certificate(self, max_height: Height = _UNBOUNDED) -> CommitmentCertificate | None:
         """Return the certificate of the highest certified height up to `max_height`."""
         certificate = self._reader.get_newest_certificate(min(max_height, self._last_height))
-        return None if certificate is None or certificate.height <= self.genesis_height else certificate
+        if certificate is None or certificate.height <= self.genesis_height:
+            return None
+        return certificate
 
     def find_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
         """Return the newest finalization certificate that is stored with its own block, and that block's header."""

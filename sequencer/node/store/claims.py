@@ -71,14 +71,20 @@ class ClaimReader:
         with wrap_os_errors("read", path), suppress(FileNotFoundError, DecodeError):
             with self._lock:
                 data = try_read(path.read_bytes) or b""
-                header, frame = _decode_header(data), read_frame(data, _HEADER_FRAME_BYTES)
+                header = _decode_header(data)
+                frame = read_frame(data, _HEADER_FRAME_BYTES)
                 if header is None or frame is None:
                     return None
                 large = None if header[0] == ZERO_DIGEST else self._states.open(INDEX_NAMESPACE, header[0])
             if (stored := decode(frame.body, _StoredClaims, "claims")).epoch == epoch:
                 index = large or build_tree(join_chunks(stored.entries))
                 claims = EpochClaims(
-                    epoch, stored.height, stored.assets, stored.deposits_proof, stored.index_bytes, index
+                    epoch=epoch,
+                    height=stored.height,
+                    assets=stored.assets,
+                    deposits_proof=stored.deposits_proof,
+                    index_bytes=stored.index_bytes,
+                    index=index,
                 )
                 self._cached = claims
                 return claims
@@ -136,7 +142,9 @@ class ClaimStore(ClaimReader):
         accepts checkpoints in order.
         """
         self.write(effect.claims)
-        kept, size, obsolete = 0, 0, []
+        kept = 0
+        size = 0
+        obsolete = []
         for epoch in sorted(self._headers)[:-RECENT_EPOCHS]:
             if epoch in effect.payable and kept < MAX_OLDER_EPOCHS and size < MAX_OLDER_BYTES:
                 kept, size = kept + 1, size + self._headers[epoch][1] if kept else 0
@@ -152,17 +160,20 @@ class ClaimStore(ClaimReader):
 
     def write(self, claims: EpochClaims) -> None:
         """Store an epoch's claims durably without deleting any others."""
-        root, written, entries = ZERO_DIGEST, 0, []
+        root = ZERO_DIGEST
+        written = 0
+        entries = []
         if self.is_large(claims):
             before = self._states.saved_bytes
             self._states.save([(INDEX_NAMESPACE, claims.index)])
-            root, written = claims.index.root, self._states.saved_bytes - before
+            root = claims.index.root
+            written = self._states.saved_bytes - before
         else:
             entries = claims.index.get_entries()
         fields = claims.epoch, claims.height, claims.assets, claims.deposits_proof, claims.index_bytes
         body = encode((*fields, split_chunks(entries)))
         header = root, written + len(body)
-        frames = (encode_frame(FrameKind.CLAIMS, each) for each in (_HEADER.pack(*header), body))
+        frames = (encode_frame(FrameKind.CLAIMS, part) for part in (_HEADER.pack(*header), body))
         self._disk.replace(self.get_path(claims.epoch), *frames)
         with self._lock:
             self._headers[claims.epoch] = header
@@ -181,4 +192,6 @@ class ClaimStore(ClaimReader):
 
 def _decode_header(data: bytes) -> tuple[Digest, int] | None:
     frame = read_frame(data, 0)
-    return None if frame is None or len(frame.body) != _HEADER.size else _HEADER.unpack(frame.body)
+    if frame is None or len(frame.body) != _HEADER.size:
+        return None
+    return _HEADER.unpack(frame.body)

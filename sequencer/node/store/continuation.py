@@ -241,6 +241,8 @@ def _continue_archive(store: NodeStore, archive: Archive, genesis: Genesis, snap
 
     def find_first_undone(rollup: int) -> int | None:
         state = states.get(rollup)
-        return store.reader.find_first_sealed(rollup, exported.height) if state is None else read_head(state).number + 1
+        if state is None:
+            return store.reader.find_first_sealed(rollup, exported.height)
+        return read_head(state).number + 1
 
     archive.continue_from(exported, genesis.hash, find_first_undone)

@@ -42,7 +42,9 @@ class RocksDatabase:
     """Implements `Database`. The handlers are broad because `rocksdict` raises plain `Exception` for every failure."""
 
     def __init__(self, directory: Path, disk: Disk, *, is_read_only: bool = False) -> None:
-        self._directory, self._disk, self._is_read_only = directory, disk, is_read_only
+        self._directory = directory
+        self._disk = disk
+        self._is_read_only = is_read_only
         self._exists = directory.exists()
         self._opened: Rdict | None = None
         self._is_closed = False
@@ -57,7 +59,9 @@ class RocksDatabase:
 
     def read(self, key: bytes) -> bytes | None:
         try:
-            return cast("bytes | None", self._open().get(key)) if self._exists else None
+            if not self._exists:
+                return None
+            return cast("bytes | None", self._open().get(key))
         except Exception as error:
             raise self._describe("read", error) from error
 
@@ -85,7 +89,8 @@ class RocksDatabase:
     def close(self) -> None:
         """Close the files as soon as no call is in progress."""
         with self._lock:
-            self._opened, self._is_closed = None, True
+            self._opened = None
+            self._is_closed = True
 
     def _describe(self, action: str, error: Exception) -> StoreError:
         check = "disk.corrupt" if str(error).startswith("Corruption") else f"disk.{action}"
@@ -96,7 +101,8 @@ class RocksDatabase:
             if self._is_closed:
                 raise StoreError("the database is closed")
             if self._opened is None:
-                self._opened, self._exists = _open_rocksdb(self._directory, self._is_read_only), True
+                self._opened = _open_rocksdb(self._directory, self._is_read_only)
+                self._exists = True
                 self._disk.sync_directory(self._directory.parent)
             return self._opened
 
@@ -104,7 +110,8 @@ class RocksDatabase:
 def _open_rocksdb(directory: Path, is_read_only: bool) -> Rdict:
     from rocksdict import AccessType, BlockBasedOptions, DBCompressionType, Options, Rdict
 
-    options, table = Options(raw_mode=True), BlockBasedOptions()
+    options = Options(raw_mode=True)
+    table = BlockBasedOptions()
     table.set_bloom_filter(_FILTER_BITS_PER_KEY, False)
     options.set_block_based_table_factory(table)
     options.set_compression_type(DBCompressionType.lz4())

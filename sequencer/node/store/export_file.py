@@ -38,7 +38,9 @@ class HomeExport(NamedTuple):
         """Return the snapshot without the states of other executors, or None if it lacks the node's own."""
         own = tuple(external for external in snapshot.external_states if external.rollup == self.external_rollup)
         omitted = {namespace.entry.namespace for namespace in snapshot.namespaces if namespace.state is None}
-        return None if self.external_rollup in omitted and not own else replace(snapshot, external_states=own)
+        if self.external_rollup in omitted and not own:
+            return None
+        return replace(snapshot, external_states=own)
 
 
 def write_export_file(path: Path, export: bytes, states: StateList) -> None:
@@ -83,7 +85,8 @@ class _Table:
     """Implements `Database` for records that are never deleted."""
 
     def __init__(self, path: Path, connection: sqlite3.Connection) -> None:
-        self._path, self._connection = path, connection
+        self._path = path
+        self._connection = connection
 
     def read(self, key: bytes) -> bytes | None:
         with _wrap_errors(self._path):

@@ -50,7 +50,8 @@ class FileWriter:
         # The node will acknowledge the batches in this file, so they must be durable (D2, L4).
         disk.rewrite(get_file_path(directory, self.number))
         self._file = AppendFile(get_file_path(directory, self.number), disk, is_padded=True)
-        self._created, self._removed = len(list_files(directory)), 0
+        self._created = len(list_files(directory))
+        self._removed = 0
         self._buffer: list[bytes] = []
         self._end = self._file.size
 
@@ -145,7 +146,9 @@ class FileReader:
         with wrap_os_errors("read", get_file_path(self._directory, location.file)):
             data = try_read(lambda: os.pread(descriptor, location.length, location.offset))
         frame = None if data is None else read_frame(data, 0)
-        return frame if frame is not None and frame.length == location.length else None
+        if frame is not None and frame.length == location.length:
+            return frame
+        return None
 
     def _open(self, number: int) -> int | None:
         if number not in self._descriptors:

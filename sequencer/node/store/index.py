@@ -306,7 +306,9 @@ class BlockIndex:
         """Lower a floor so that pruning up to it deletes at most `MAX_PRUNED_HEIGHTS` of a table's heights."""
         with wrap_sqlite_errors("read"):
             (lowest,) = self._db.execute(f"SELECT MIN(height) FROM {table}").fetchone()
-        return floor if lowest is None else min(floor, int(lowest) + MAX_PRUNED_HEIGHTS)
+        if lowest is None:
+            return floor
+        return min(floor, int(lowest) + MAX_PRUNED_HEIGHTS)
 
     def get_content_floor(self, count: int) -> Height:
         """Return the lowest height of the newest `count` blocks with content, or 0 if there are fewer."""

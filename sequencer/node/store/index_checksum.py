@@ -19,7 +19,8 @@ def track_changes(db: sqlite3.Connection) -> None:
     db.execute("PRAGMA recursive_triggers = ON")  # Otherwise REPLACE deletes rows without firing a trigger.
     db.execute("CREATE TEMP TABLE changes (added TEXT, removed TEXT)")
     for table in _list_tables(db):
-        new, old = _format_row(db, table, "new"), _format_row(db, table, "old")
+        new = _format_row(db, table, "new")
+        old = _format_row(db, table, "old")
         for event, values in (("INSERT", f"{new}, NULL"), ("UPDATE", f"{new}, {old}"), ("DELETE", f"NULL, {old}")):
             action = f"INSERT INTO changes VALUES ({values})"
             db.execute(f"CREATE TEMP TRIGGER {table}_{event} AFTER {event} ON main.{table} BEGIN {action}; END")

@@ -61,7 +61,9 @@ def read_lineage(home: Path) -> Lineage | None:
     with wrap_os_errors("read", path):
         data = try_read(path.read_bytes) if path.exists() else None
     frame = read_frame(data or b"", 0)
-    return None if frame is None else decode(frame.body, Lineage, "lineage")
+    if frame is None:
+        return None
+    return decode(frame.body, Lineage, "lineage")
 
 
 def write_lineage(home: Path, lineage: Lineage, disk: Disk) -> None:

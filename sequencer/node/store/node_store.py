@@ -216,13 +216,13 @@ class NodeStore:
             self._epoch_changes = EpochChangeStore(home / EPOCH_DIRECTORY, disk)
             self._claims = ClaimStore(home, disk, self.states)
             self.reader = BlockReader(
-                self._blocks.directory,
-                self._blocks.index_path,
-                self._epoch_changes,
-                self._claims,
-                self._blocks.update_index,
-                is_consistent,
-                () if lineage is None else lineage.starts,
+                directory=self._blocks.directory,
+                index_path=self._blocks.index_path,
+                epoch_changes=self._epoch_changes,
+                claims=self._claims,
+                update_index=self._blocks.update_index,
+                is_consistent=is_consistent,
+                genesis_starts=() if lineage is None else lineage.starts,
             )
             opened.callback(self.reader.close)
             self.chain = ChainView(self.reader, None if lineage is None else lineage.current)
@@ -346,7 +346,8 @@ class NodeStore:
         lacks_finalization = is_from_peers or base <= self.chain.genesis_height
         if snapshot is not None and lacks_finalization and _get_rank(header) < _get_rank(snapshot.metadata.header):
             # A snapshot from peers or an export has a commitment certificate, but no finalization certificate (R2).
-            finalization, header = None, snapshot.metadata.header
+            finalization = None
+            header = snapshot.metadata.header
         epoch = 0 if self._vote_log is None else self._vote_log.mark.epoch
         finalized_view = header.view if header is not None and header.epoch == epoch else 0
         return RecoveredState(
@@ -405,7 +406,9 @@ class NodeStore:
     def _read_alarm(self) -> str | None:
         path = self.home / ALARM_FILE
         with wrap_os_errors("read", path):
-            return f"{path.read_text(errors='replace').strip()} (recorded in {ALARM_FILE})" if path.exists() else None
+            if not path.exists():
+                return None
+            return f"{path.read_text(errors='replace').strip()} (recorded in {ALARM_FILE})"
 
     def _drop_blocks_after_gap(self, index: BlockIndex, base: Height) -> Height:
         """Unindex all blocks from the first missing or corrupt one above `base`, and return the height before it.
@@ -472,7 +475,8 @@ class NodeStore:
 
     def _write_votes(self, effects: Sequence[PersistVote]) -> None:
         if self._vote_log is None:
-            kind, number = effects[0].record.kind, effects[0].record.number
+            kind = effects[0].record.kind
+            number = effects[0].record.number
             raise InvariantViolation(f"cannot sign {kind.name} {number} without a vote log", check="vote_log.missing")
         for effect in effects:
             self._vote_log.append(effect.record, effect.header, effect.certificates)
@@ -521,7 +525,12 @@ class NodeStore:
         header = block.header
         if is_own_finalization(block.finalization, header):
             self._newest_mark = FinalizedMark(
-                header.epoch, header.view, header.height, header.digest, block.finalization, header
+                epoch=header.epoch,
+                view=header.view,
+                height=header.height,
+                digest=header.digest,
+                finalization=block.finalization,
+                header=header,
             )
 
     def maintain(self, min_retention_ms: int = 0) -> None:
@@ -556,10 +565,13 @@ class NodeStore:
 
     def _limit_by_age(self, floor: Height, top: Height, retention_ms: int) -> Height:
         """Return `floor` if all blocks below it are older than `retention_ms`, and 0 otherwise."""
-        last, newest = self.reader.get_block(floor - 1), self.reader.get_block(top)
+        last = self.reader.get_block(floor - 1)
+        newest = self.reader.get_block(top)
         if last is None or newest is None:
             return floor
-        return floor if newest.header.time_ms - last.header.time_ms > retention_ms else 0
+        if newest.header.time_ms - last.header.time_ms > retention_ms:
+            return floor
+        return 0
 
     def _get_certified_height(self) -> Height:
         newest = self.reader.get_newest_certificate(2**62)
@@ -587,7 +599,9 @@ class NodeStore:
             if (snapshot := self._snapshots.load_newest(max_height)) is None:
                 return None
             state = extract_external_state(snapshot.state, rollup, self.states)
-        return None if state is None else (snapshot.metadata.header.height, state)
+        if state is None:
+            return None
+        return (snapshot.metadata.header.height, state)
 
     def load_blocks(self, request: SyncRequest) -> StoredBlocks:
         """Return the requested blocks, and the newest commitment certificate at or below the last one."""

@@ -132,7 +132,8 @@ class SnapshotStore:
         heights = sorted(by_height)
         provable = [height for height in heights if height <= certified_height]
         retained = {*heights[-RETAINED_SNAPSHOTS:], *provable[-1:]}
-        chunk_reads, self._chunk_reads = self._chunk_reads, Counter()
+        chunk_reads = self._chunk_reads
+        self._chunk_reads = Counter()
         older = [height for height, _ in chunk_reads.most_common() if height in by_height and height not in retained]
         retained.update(older[:RETAINED_WHILE_FETCHED])
         self._metadata = {height: by_height[height] for height in heights if height in retained}
@@ -141,7 +142,7 @@ class SnapshotStore:
         for height in self._list_heights():
             if height not in retained:
                 remove_file(self._get_path(height))
-        if any(each and each.roots for each in by_height.values()):
+        if any(snapshot and snapshot.roots for snapshot in by_height.values()):
             self._disk.sync_directory(self._directory)  # A file must not reappear after its nodes are pruned.
 
     def delete_all(self) -> None:
@@ -153,7 +154,7 @@ class SnapshotStore:
 
     def load_newest(self, max_height: Height = U64_MAX) -> StoredSnapshot | None:
         """Return the newest valid snapshot up to a height, or None if the node must start from genesis."""
-        for height in reversed([each for each in self.heights if each <= max_height]):
+        for height in reversed([height for height in self.heights if height <= max_height]):
             path = self._get_path(height)
             with wrap_os_errors("read", path):
                 data = try_read(path.read_bytes)
@@ -192,7 +193,8 @@ class SnapshotStore:
         return chunk
 
     def _read_stored_chunk(self, height: Height, index: int) -> bytes:
-        metadata, path = self._metadata.get(height), self._get_path(height)
+        metadata = self._metadata.get(height)
+        path = self._get_path(height)
         if metadata is None or index >= len(metadata.chunks):
             return b""
         with wrap_os_errors("read", path):
@@ -287,7 +289,8 @@ def find_provable_snapshot(snapshots: SnapshotStore, reader: BlockReader, above:
 
 def prove_snapshot(snapshots: SnapshotStore, reader: BlockReader, height: Height) -> SnapshotManifest | None:
     """Build a manifest with the commitments from `height` to the next certificate, or None if that is impossible."""
-    metadata, certificate = snapshots.get_metadata(height), reader.get_certificate_covering(height)
+    metadata = snapshots.get_metadata(height)
+    certificate = reader.get_certificate_covering(height)
     # A snapshot that is oversized, or has the header of a genesis (U4), can only be used locally.
     if metadata is None or len(metadata.chunks) > MAX_SNAPSHOT_CHUNKS or not metadata.header.view:
         return None

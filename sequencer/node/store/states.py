@@ -70,7 +70,8 @@ class StateStore:
         self._young: dict[Digest, TreeNode] = {}
         self._old: dict[Digest, TreeNode] = {}
         """The two generations of the cache. When the young one is full, it replaces the old one."""
-        self._young_bytes, self._generation_bytes = 0, cache_bytes // 2
+        self._young_bytes = 0
+        self._generation_bytes = cache_bytes // 2
         self._newest: dict[RollupId, StateTree] = {}
         self._newest_by_root: dict[StateRoot, StateTree] = {}
         """The newest snapshot's current states, and all of its states including the baseline."""
@@ -90,7 +91,9 @@ class StateStore:
 
     def unload(self, namespace: RollupId, state: StateTree) -> StateTree:
         saved = self._newest_by_root.get((namespace, state.root)) or self._newest.get(namespace)
-        return state if saved is None or saved.source is state.source else state.unload(saved)
+        if saved is None or saved.source is state.source:
+            return state
+        return state.unload(saved)
 
     def open_partial(self, namespace: RollupId) -> _Import:
         started = _Import(self, namespace)
@@ -124,11 +127,14 @@ class StateStore:
     def read(self, namespace: RollupId, path: bytes, digest: Digest) -> bytes | None:
         """Return a node's preimage from the database, or None if it is missing or does not match the digest."""
         preimage = self._read(_make_key(namespace, path, digest))
-        return preimage if preimage is not None and sha256(preimage).digest() == digest else None
+        if preimage is not None and sha256(preimage).digest() == digest:
+            return preimage
+        return None
 
     def read_for_peer(self, namespace: RollupId, nodes: Iterable[NodeId]) -> tuple[bytes, ...]:
         """Return the preimages up to the first that is unavailable or does not fit one message (R2)."""
-        found, size = [], 0
+        found = []
+        size = 0
         for path, digest in nodes:
             preimage = self.read(namespace, path, digest)
             if preimage is None or (size := size + len(preimage)) > MAX_STATE_NODES_BYTES:
@@ -173,7 +179,7 @@ class StateStore:
     def set_newest(self, height: Height, roots: Iterable[StateRoot]) -> None:
         """Make a durable snapshot's states the base of `save` and `unload`, unless a higher one is already."""
         if height >= self._newest_height:
-            self._newest_by_root = {each: self.open(*each) for each in roots}
+            self._newest_by_root = {root: self.open(*root) for root in roots}
             self._newest = {namespace: state for (namespace, _), state in self._newest_by_root.items()}
             self._newest_height = height
 
@@ -182,10 +188,13 @@ class StateStore:
         with self._lock:
             if self._imports:
                 return
-            live, import_count = {*retained, *(each.id for each in self._versions)}, self._import_count
+            live = {*retained, *(version.id for version in self._versions)}
+            import_count = self._import_count
             dead = sorted(self._read_roots() - live)
         for namespace, root in dead:
-            keys = self._find_garbage(namespace, b"", root, {digest for each, digest in live if each == namespace})
+            keys = self._find_garbage(
+                namespace, b"", root, {digest for live_namespace, digest in live if live_namespace == namespace}
+            )
             while True:
                 part = [(key, None) for key in islice(keys, RECORDS_PER_WRITE)]
                 with self._lock:
@@ -202,7 +211,9 @@ class StateStore:
         if node is None and (preimage := self.read(namespace, path, digest)) is not None:
             node = decode_node(preimage)
         if isinstance(node, tuple):
-            others = [list_child_digests(self.load(namespace, path, each)) for each in live or (ZERO_DIGEST,)]
+            others = [
+                list_child_digests(self.load(namespace, path, root_digest)) for root_digest in live or (ZERO_DIGEST,)
+            ]
             for digit, child, kept in zip(DIGITS, list_child_digests(node), zip(*others, strict=True), strict=True):
                 if child not in kept and child != ZERO_DIGEST:
                     yield from self._find_garbage(namespace, path + digit, child, set(kept))
@@ -215,7 +226,7 @@ class StateStore:
         return set(_ROOT.iter_unpack(data))
 
     def _write_roots(self, roots: set[StateRoot]) -> None:
-        self._write([(ROOTS_KEY, b"".join(_ROOT.pack(*each) for each in sorted(roots)))])
+        self._write([(ROOTS_KEY, b"".join(_ROOT.pack(*root) for root in sorted(roots)))])
 
     def _read(self, key: bytes) -> bytes | None:
         try:

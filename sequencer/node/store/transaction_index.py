@@ -75,7 +75,9 @@ def put_transactions(db: sqlite3.Connection, block: ExecutedBlock) -> None:
         size >= RUN_ROWS
         and size >= RUN_ROWS << db.execute("SELECT COUNT(*) FROM runs").fetchone()[0] // RUNS_PER_DOUBLING
     ):
-        run, size, top_height = run + 1, 0, 0
+        run = run + 1
+        size = 0
+        top_height = 0
     for stage, ids in stages.items():
         db.execute(_INSERT, {"run": run, "ids": b"".join(ids), "count": len(ids), "stage": stage, "height": height})
         size += len(ids)

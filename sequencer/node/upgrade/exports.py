@@ -46,7 +46,8 @@ class Progress(NamedTuple):
 def read_progress(home: Home) -> Progress:
     """Return a node's progress, or raise `LocalError` if it is running."""
     with closing(open_store(home, read_only=True)) as store:
-        reader, changes = store.reader, store.reader.epoch_changes
+        reader = store.reader
+        changes = store.reader.epoch_changes
         certificate = store.chain.get_newest_certificate()
         change = changes.get(max(changes.end - 1, home.genesis.first_epoch))
         return Progress(
@@ -66,7 +67,8 @@ def export_home(home: Home, path: Path, height: Height | None = None) -> tuple[C
         LocalError: The node is running, or cannot prove the block.
     """
     with closing(open_store(home, read_only=True)) as store:
-        loaded, reader = store.load(), store.reader
+        loaded = store.load()
+        reader = store.reader
         if loaded.alarm is not None:
             raise HomeError(home.path, f"the node has raised an alarm: {loaded.alarm}; use another node", "alarm")
         top = _find_top(store)

@@ -146,7 +146,9 @@ def _choose_snapshot(home: Home, export: VerifiedExport) -> EngineSnapshot | Non
     if all(namespace.entry.namespace != identity.rollup for namespace in export.snapshot.namespaces):
         return export.snapshot  # Its rollup has registered, but has not started yet.
     earlier = home.path / UPGRADE_DIRECTORY / EXECUTOR_EXPORT_FILE
-    return read_own_export(earlier, export.genesis).snapshot if earlier.exists() else None
+    if not earlier.exists():
+        return None
+    return read_own_export(earlier, export.genesis).snapshot
 
 
 def _roll_back_geth(home: Home, snapshot: EngineSnapshot, disk: Disk) -> None:

@@ -74,7 +74,14 @@ class Consensus:
         is_interactive: bool = False,
     ) -> None:
         self._state = ConsensusState(
-            genesis_hash, committee, parameters, own_index, signer, verifier, availability, anchor
+            genesis_hash=genesis_hash,
+            committee=committee,
+            parameters=parameters,
+            own_index=own_index,
+            signer=signer,
+            verifier=verifier,
+            availability=availability,
+            anchor=anchor,
         )
         self._state.is_interactive = is_interactive
         self.output = ConsensusOutput(
@@ -164,8 +171,11 @@ class Consensus:
 
     def get_finalizers(self) -> tuple[tuple[ValidatorIndex, ...], Height]:
         """Return the signers and height of the newest finalization, or ((), 0) if it or its header is missing."""
-        certificate, header = self._state.finality.certificate, self._state.tree.get(self._state.finality.digest)
-        return ((), 0) if certificate is None or header is None else (certificate.signers, self._clamp(header))
+        certificate = self._state.finality.certificate
+        header = self._state.tree.get(self._state.finality.digest)
+        if certificate is None or header is None:
+            return ((), 0)
+        return (certificate.signers, self._clamp(header))
 
     def _clamp(self, header: BlockHeader) -> Height:
         """Return the header's height, unless it follows the closing block and therefore belongs to no stored block."""
@@ -178,9 +188,11 @@ class Consensus:
             is_halted: Too many commitments lack a certificate (E2).
             is_lagging: This node's delivery is too far behind finality (O1).
         """
-        state, is_frozen = self._state, is_halted or is_lagging
+        state = self._state
+        is_frozen = is_halted or is_lagging
         is_new = (state.is_halted, state.is_cut_frozen) != (is_halted, is_frozen)
-        state.is_halted, state.is_cut_frozen = is_halted, is_frozen
+        state.is_halted = is_halted
+        state.is_cut_frozen = is_frozen
         return is_new
 
     def report_lag(self, until_ms: int) -> None:
@@ -189,7 +201,8 @@ class Consensus:
 
     def set_pace_range(self, min_ms: int, max_ms: int) -> None:
         """Bound the wait between receiving a parent and proposing further batches. `min_ms` takes precedence (P4)."""
-        self._state.min_pace_ms, self._state.max_pace_ms = min_ms, max_ms
+        self._state.min_pace_ms = min_ms
+        self._state.max_pace_ms = max_ms
 
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
         """Return stored signatures of the same signer and view that may conflict with `signed`."""
@@ -197,7 +210,8 @@ class Consensus:
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
-        state, clock = self._state, self._state.clock
+        state = self._state
+        clock = self._state.clock
         timeout_ms = self._get_timeout()
         return get_earliest(clock.recheck_ms, clock.propose_ms, clock.forward_ms, state.fetcher.get_timer(), timeout_ms)
 
@@ -213,7 +227,9 @@ class Consensus:
     def get_own_proposal(self) -> Proposal | None:
         """Return this validator's proposal for the current view, to send to a peer that connects (F5)."""
         state = self._state
-        return state.record.proposal if state.leader == state.own_index else None
+        if state.leader == state.own_index:
+            return state.record.proposal
+        return None
 
     # Events
 
@@ -231,7 +247,8 @@ class Consensus:
 
     def on_proposal(self, peer: ValidatorIndex, proposal: Proposal, now: Instant) -> None:
         """Verify a proposal, apply the certificates that it carries, and vote if possible (V2, P3)."""
-        state, header = self._state, proposal.header
+        state = self._state
+        header = proposal.header
         self._verify_epoch(header.epoch)
         state.peers.record_view(peer, header.view)
         if not state.finality.view < header.view <= state.view + MAX_FUTURE_VIEWS:
@@ -325,7 +342,8 @@ class Consensus:
         state = self._state
         if not state.peers.allow_response(peer, ALL_VIEWS, now.mono_ms, state.retry_ms):
             return
-        low, high = max(state.finality.view + 1, request.low), min(request.high, state.view + MAX_FUTURE_VIEWS)
+        low = max(state.finality.view + 1, request.low)
+        high = min(request.high, state.view + MAX_FUTURE_VIEWS)
         above = collect_certificates(state.records, low, high, MAX_CERTIFICATES_PER_RESPONSE)
         finalization = state.finality.certificate
         if finalization is not None and finalization.view >= request.low:
@@ -361,7 +379,8 @@ class Consensus:
 
     def on_timer(self, now: Instant) -> None:
         """Handle the view timeout, vote resends, certificate forwarding and fetch retries (T2, T3, T4, F1)."""
-        state, has_progress = self._state, self.is_due(now)
+        state = self._state
+        has_progress = self.is_due(now)
         if (timeout_ms := self._get_timeout()) is not None and now.mono_ms >= timeout_ms:
             has_progress = True
             state.counters.leaders_skipped += state.clock.is_leader_inactive and state.clock.retry_ms is None
@@ -386,7 +405,8 @@ class Consensus:
 
     def _advance(self, now: Instant) -> None:
         """Finalize, propose and vote repeatedly until the view stops changing."""
-        state, view = self._state, 0
+        state = self._state
+        view = 0
         while view != state.view:
             view = state.view
             self._view_change.extend_finalized_chain(now)

@@ -37,7 +37,8 @@ def inspect_vote(state: ConsensusState, record: ViewRecord, signer: ValidatorInd
 
 def inspect_certificate(state: ConsensusState, record: ViewRecord, certificate: Certificate) -> None:
     """Compare a verified certificate with its signers' stored votes and with the proposal (X1, X2, X3, C2)."""
-    kind, digest = certificate.kind, certificate.digest
+    kind = certificate.kind
+    digest = certificate.digest
     if record.has_conflict(kind, digest):
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
             signed = make_signed_vote_digest(certificate.epoch, signer, record.view, kind, digest, signature)
@@ -70,7 +71,9 @@ def find_conflicts(state: ConsensusState, signed: SignedDigest) -> list[SignedDi
         return []
     if signed.kind is SignatureKind.PROPOSAL:
         is_leader = state.committee.get_leader(record.view) == signed.signer
-        return [_get_signed_proposal(state, record.proposal)] if is_leader and record.proposal is not None else []
+        if is_leader and record.proposal is not None:
+            return [_get_signed_proposal(state, record.proposal)]
+        return []
     return _find_conflicting_votes(record, signed, VoteKind(signed.kind))
 
 

@@ -64,7 +64,9 @@ class FinalityTracker:
     @property
     def closing_proof(self) -> Certificate | None:
         """The finalization of the closing block or of a descendant, once that block is known to be final."""
-        return self.certificate if self.closing is not None and self.view >= self.closing.view else None
+        if self.closing is not None and self.view >= self.closing.view:
+            return self.certificate
+        return None
 
     @property
     def is_chain_complete(self) -> bool:

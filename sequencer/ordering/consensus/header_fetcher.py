@@ -92,4 +92,6 @@ class HeaderFetcher:
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms of the next attempt, or None."""
-        return min([fetch.due_ms for fetch in self._fetches.values()]) if self._fetches else None
+        if not self._fetches:
+            return None
+        return min([fetch.due_ms for fetch in self._fetches.values()])

@@ -134,7 +134,8 @@ class Leader:
 
     def try_propose(self, now: Instant) -> None:
         """Propose if this validator leads the view, has a justified parent, and the time has come (P1, P2, P4, P5)."""
-        state, record = self._state, self._state.record
+        state = self._state
+        record = self._state.record
         state.clock.propose_ms = None
         is_leader = state.leader == state.own_index and state.signer.can_sign
         # mutant: leaders_stop_proposing
@@ -149,7 +150,8 @@ class Leader:
 
     def _propose_when_due(self, record: ViewRecord, parent: Parent, parent_header: BlockHeader, now: Instant) -> None:
         """Choose the cut, then propose it or set the proposal timer (P2, P4)."""
-        state, cut = self._state, parent_header.cut
+        state = self._state
+        cut = parent_header.cut
         is_suffix = parent_header.is_closing or parent_header.is_suffix
         if not (state.is_cut_frozen or is_suffix):
             limits = state.availability.get_lane_limits(parent_header.height).proposing
@@ -206,7 +208,9 @@ class Leader:
         """
         state = self._state
         state.get_or_fetch_header(parent.digest, range(state.committee.size), now.mono_ms)
-        signers = next((each.signers for each in parent.justification if each.digest == parent.digest), ())
+        signers = next(
+            (certificate.signers for certificate in parent.justification if certificate.digest == parent.digest), ()
+        )
         for count, signer in enumerate(signers):
             state.get_or_fetch_header(parent.digest, (signer,), now.mono_ms)
             if state.committee.is_weak_quorum(signers[: count + 1]):

@@ -89,7 +89,8 @@ class TimeoutBackoff:
             self.exponent -= 1
         self._stable_finalizations = 0 if self.exponent > before else self._stable_finalizations + 1
         if self._stable_finalizations == DECAY_FINALIZATIONS:
-            self.exponent, self._stable_finalizations = max(0, self.exponent - 1), 0
+            self.exponent = max(0, self.exponent - 1)
+            self._stable_finalizations = 0
 
 
 def _compute_covered_latency(exponent: int, committee: Committee, parameters: Parameters) -> int:
@@ -128,7 +129,8 @@ class ViewClock:
         """Restart the timers with `timeout_ms` if it is shorter than the current timeout (T1)."""
         if timeout_ms >= self.timeout_ms:
             return
-        self.entered_ms, self.timeout_ms = now_ms, timeout_ms
+        self.entered_ms = now_ms
+        self.timeout_ms = timeout_ms
         if self.work_since_ms is not None:
             self.work_since_ms = now_ms
         if self.retry_ms is not None:
@@ -138,7 +140,9 @@ class ViewClock:
 
     def get_next_timeout(self, is_proposed: bool) -> int:
         """Return when to abandon the view or, if that has happened, when to resend the vote (T2, T3, T4)."""
-        return self.compute_deadline(is_proposed) if self.retry_ms is None else self.retry_ms
+        if self.retry_ms is None:
+            return self.compute_deadline(is_proposed)
+        return self.retry_ms
 
     def compute_deadline(self, is_proposed: bool) -> int:
         """Return the deadline for a proposal (T2) or, once one has arrived, for a certificate (T3).
@@ -148,7 +152,10 @@ class ViewClock:
         if self.is_leader_inactive and not is_proposed:
             return self.entered_ms
         latest_start_ms = self.entered_ms + self.idle_ms
-        start_ms = latest_start_ms if self.work_since_ms is None else min(self.work_since_ms, latest_start_ms)
+        if self.work_since_ms is None:
+            start_ms = latest_start_ms
+        else:
+            start_ms = min(self.work_since_ms, latest_start_ms)
         # mutant: no_nullify, timeout_too_short, timeout_too_long, certificate_not_awaited
         return start_ms + (ADVANCE_TIMEOUT_FACTOR if is_proposed else PROPOSAL_TIMEOUT_FACTOR) * self.timeout_ms
 

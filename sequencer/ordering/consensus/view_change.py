@@ -46,11 +46,10 @@ class ViewChange:
         """Persist, broadcast and count this validator's vote, in that order (V10, V11, V12)."""
         state = self._state
         vote = state.signer.cast(record, kind, digest, state.effects, header)
-        sent = (
-            attach_entry_certificate(vote, state.entry_certificate, is_resend=False)
-            if kind is VoteKind.NULLIFY
-            else vote
-        )
+        if kind is VoteKind.NULLIFY:
+            sent = attach_entry_certificate(vote, state.entry_certificate, is_resend=False)
+        else:
+            sent = vote
         # mutant: vote_before_persist
         state.effects.append(Broadcast(sent))
         self._count_own(record, vote, now)
@@ -178,7 +177,12 @@ class ViewChange:
         state.availability.on_view_entered()
         state.entry_certificate = entry
         state.clock = make_view_clock(
-            view, state.finality.view, state.committee, state.parameters, state.backoff.exponent, now.mono_ms
+            view=view,
+            finalized_view=state.finality.view,
+            committee=state.committee,
+            parameters=state.parameters,
+            backoff=state.backoff.exponent,
+            now_ms=now.mono_ms,
         )
         if entry is not None and state.leader != state.own_index:
             state.clock.forward_ms = now.mono_ms + state.clock.timeout_ms // 2
@@ -191,7 +195,8 @@ class ViewChange:
 
     def _suspend_inclusion_if_costly(self, now: Instant) -> None:
         """Suspend the inclusion rule if it withheld a vote in this view and the view failed or was delayed (V8)."""
-        state, record = self._state, self._state.record
+        state = self._state
+        record = self._state.record
         if record.omitted_lane is None:
             return
         has_failed = not record.certificates.keys() & {VoteKind.NOTARIZE, VoteKind.FINALIZE}

@@ -177,7 +177,9 @@ def find_safety_violation(record: ViewRecord, certificate: Certificate) -> str |
     nullification = record.get_certificate(VoteKind.NULLIFY)
     digests = {held.digest for held in (notarization, finalization) if held is not None}
     if certificate.kind is VoteKind.NULLIFY:
-        return f"view {record.view} is finalized and nullified" if finalization is not None else None
+        if finalization is not None:
+            return f"view {record.view} is finalized and nullified"
+        return None
     if digests and certificate.digest not in digests:
         return f"view {record.view} certifies two blocks"
     if certificate.kind is VoteKind.FINALIZE and nullification is not None:

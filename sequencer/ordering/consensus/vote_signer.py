@@ -87,7 +87,8 @@ class VoteSigner:
 
     def stop(self) -> None:
         """Stop signing permanently (C2)."""
-        self._signer, self.can_sign = None, False
+        self._signer = None
+        self.can_sign = False
 
     def cast(
         self,

@@ -32,7 +32,8 @@ class Voter:
 
     def try_notarize(self, now: Instant) -> None:
         """Evaluate the current proposal, then vote for it, nullify the view, or wait for missing data (V1, V10)."""
-        state, record = self._state, self._state.record
+        state = self._state
+        record = self._state.record
         state.clock.recheck_ms = None
         if record.proposal is None or not state.signer.can_sign:
             return
@@ -69,11 +70,14 @@ class Voter:
         result = rules.check_against_parent(header, parent, state.parameters, state.availability, now)
         if isinstance(result, rules.Reject) and result.rule == "V5" and state.record.proposal is not None:
             report_invalid_cut(state, state.record.proposal, parent)
-        return self._check_inclusion(header, parent) if isinstance(result, rules.Accept) else result
+        if isinstance(result, rules.Accept):
+            return self._check_inclusion(header, parent)
+        return result
 
     def _check_inclusion(self, header: BlockHeader, parent: BlockHeader) -> rules.RuleResult:
         """Withhold the vote if the proposal omits an overdue lane. This applies only while views succeed (V8)."""
-        state, record = self._state, self._state.record
+        state = self._state
+        record = self._state.record
         if (
             not state.inclusion.is_enabled
             or state.is_cut_frozen
@@ -135,7 +139,9 @@ class Voter:
 
     def follow_leader_nullify(self, now: Instant) -> None:
         """Abandon the view immediately if its leader has voted to nullify it (V11)."""
-        state, record, leader = self._state, self._state.record, self._state.leader
+        state = self._state
+        record = self._state.record
+        leader = self._state.leader
         is_abandoned = not state.signer.can_sign or state.clock.retry_ms is not None
         if is_abandoned or not record.has_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST):
             return

@@ -152,7 +152,9 @@ def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: i
     # mutant: closing_flag_unchecked
     if header.flags & ~(FLAG_OPTIMISTIC | FLAG_LAGGING) != compute_flags(parent, header.time_ms, closing_time_ms):
         return Reject("E3")
-    return Reject("E4") if header.is_suffix and header.cut != parent.cut else Accept()
+    if header.is_suffix and header.cut != parent.cut:
+        return Reject("E4")
+    return Accept()
 
 
 def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:

@@ -116,7 +116,15 @@ class BatchFetcher:
             if is_delivery:
                 responsive = self._last_responsive.get(lane, ())
                 sources = sorted(sources, key=lambda peer: peer not in responsive)
-            self._fetches[(lane, tip)] = _BatchFetch(tip, floor, tuple(sources), 0, due_ms, is_delivery, tip)
+            self._fetches[(lane, tip)] = _BatchFetch(
+                tip=tip,
+                floor=floor,
+                sources=tuple(sources),
+                attempts=0,
+                due_ms=due_ms,
+                is_delivery=is_delivery,
+                requested=tip,
+            )
 
     def get_lowest_requested(self, lane: ValidatorIndex, tip: Tip) -> Position | None:
         """Return the lowest position requested below `tip`, or None if no request starts at `tip`."""
@@ -141,7 +149,8 @@ class BatchFetcher:
         """Make the postponed attempts due again, because their peers may now have capacity."""
         for fetch in self._fetches.values():
             if fetch.is_postponed:
-                fetch.is_postponed, fetch.due_ms = False, now_ms
+                fetch.is_postponed = False
+                fetch.due_ms = now_ms
                 fetch.attempts -= 1
 
     def _poll_due(self, find_missing: FindMissing, now_ms: int) -> list[Send]:
@@ -172,7 +181,9 @@ class BatchFetcher:
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms of the next attempt, or None."""
-        return min([fetch.due_ms for fetch in self._fetches.values()]) if self._fetches else None
+        if not self._fetches:
+            return None
+        return min([fetch.due_ms for fetch in self._fetches.values()])
 
     def _evict(self, is_delivery: bool) -> None:
         votes = ((key, fetch) for key, fetch in self._fetches.items() if not fetch.is_delivery)
@@ -186,7 +197,8 @@ class BatchFetcher:
         for (other_lane, _), other in self._fetches.items():
             if other is not fetch and other_lane == lane and other.is_in_flight(missing, now_ms):
                 other.sources = tuple(dict.fromkeys((*other.sources, *fetch.sources)))
-                fetch.due_ms, fetch.peers = other.due_ms, ()
+                fetch.due_ms = other.due_ms
+                fetch.peers = ()
                 return True
         return False
 
@@ -195,7 +207,8 @@ class BatchFetcher:
     ) -> list[Send]:
         """Request the chain from `missing` downwards from the next peers. Progress resets the attempt count."""
         if missing != fetch.requested:
-            fetch.requested, fetch.attempts = missing, 0
+            fetch.requested = missing
+            fetch.attempts = 0
         first = fetch.attempts * PEERS_PER_ATTEMPT
         candidates = {fetch.sources[(first + step) % len(fetch.sources)] for step in range(PEERS_PER_ATTEMPT)}
         fetch.peers = tuple(peer for peer in sorted(candidates) if load[peer] < MAX_REQUESTS_PER_PEER)

@@ -39,7 +39,8 @@ class ForkDetector:
 
     def record(self, batch: Batch) -> None:
         """Record a batch with a verified signature, and report it if its position already has another digest (X5)."""
-        header, signed = batch.header, self._signed[batch.header.lane]
+        header = batch.header
+        signed = self._signed[batch.header.lane]
         first = signed.get(header.position)
         if first is None:
             signed[header.position] = make_signed_batch_digest(header, batch.signature)
@@ -67,7 +68,10 @@ class ForkDetector:
 
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
         """Return the header recorded at the lane and position of `signed`, if any."""
-        first = self._signed[signed.signer].get(signed.number) if signed.signer < len(self._signed) else None
+        if signed.signer < len(self._signed):
+            first = self._signed[signed.signer].get(signed.number)
+        else:
+            first = None
         return [] if first is None else [first]
 
     @property

@@ -69,7 +69,8 @@ class HaveSchedule:
 
     def flush(self, now_ms: int) -> None:
         """Broadcast a HAVE if anything is pending."""
-        state, pending_ms = self._state, self._get_pending_time()
+        state = self._state
+        pending_ms = self._get_pending_time()
         if pending_ms is None or now_ms < pending_ms:
             return
         deferral_ms = self._deferral_ms
@@ -80,8 +81,11 @@ class HaveSchedule:
         }
         tops = ((index, state.lanes[index].top) for index in state.dirty if index not in deferred)
         entries = tuple(HaveEntry(index, *top) for index, top in tops if state.lanes[index].chain)
-        late, self._reported_floors = tuple(sorted(state.late)), state.get_floors()
-        state.dirty, state.late, self._is_urgent = deferred, {}, False
+        late = tuple(sorted(state.late))
+        self._reported_floors = state.get_floors()
+        state.dirty = deferred
+        state.late = {}
+        self._is_urgent = False
         self._allowed_ms = now_ms + self._parameters.have_interval_ms
         self._pending_since_ms = self._find_oldest_arrival()
         # mutant: have_before_persist.1

@@ -78,7 +78,13 @@ class Lanes:
         self._spam = spam or make_spam_window(0, parameters, committee.size)
         self._tips = TipSelector(self._state, self._reputation, own_index)
         self._receiver = BatchReceiver(
-            genesis_hash, committee, parameters, verifier, self._state, self._reputation, self._fetcher
+            genesis_hash=genesis_hash,
+            committee=committee,
+            parameters=parameters,
+            verifier=verifier,
+            state=self._state,
+            reputation=self._reputation,
+            fetcher=self._fetcher,
         )
         self.output = self._state.output
         self._haves = HaveSchedule(self._state, self._reputation, parameters, committee.epoch)
@@ -280,7 +286,8 @@ class Lanes:
         for late in have.late:
             self._reputation.on_complaint(peer, late)
             self._announce_if_penalized(late)
-        own_held, state = 0, self._state
+        own_held = 0
+        state = self._state
         for entry in have.entries:
             if entry.position > state.lanes[entry.lane].floor.position:
                 # mutant: fetch_on_have
@@ -386,7 +393,9 @@ class Lanes:
             return None
         lane = self._state.lanes[self._own_index]
         has_budget = lane.pushed_bytes < self._state.max_memory_bytes // 2
-        return self.own.get_flush_time(lane.floor.position) if has_budget else None
+        if not has_budget:
+            return None
+        return self.own.get_flush_time(lane.floor.position)
 
     def _push(self) -> None:
         if self.own is None or self._own_index is None:

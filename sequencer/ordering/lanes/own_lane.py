@@ -154,13 +154,13 @@ class OwnLane:
         taken = self._pop_items()
         payload = encode_payload([item for _, item in taken])
         header = BatchHeader(
-            self._epoch,
-            self._index,
-            self.top.position + 1,
-            self.top.digest,
-            compute_payload_hash(payload),
-            len(payload),
-            len(taken),
+            epoch=self._epoch,
+            lane=self._index,
+            position=self.top.position + 1,
+            parent=self.top.digest,
+            payload_hash=compute_payload_hash(payload),
+            payload_bytes=len(payload),
+            item_count=len(taken),
         )
         signing_bytes = compute_signing_bytes(
             self._genesis_hash, self._epoch, SignatureKind.BATCH_HEADER, header.position, header.digest

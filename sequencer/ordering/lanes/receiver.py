@@ -45,7 +45,8 @@ class BatchReceiver:
 
     def on_batch(self, peer: ValidatorIndex, batch: Batch, now: Instant) -> None:
         """Append a pushed batch to its lane, buffer it until its parent arrives, or drop it (L3)."""
-        header, counters = batch.header, self._state.counters
+        header = batch.header
+        counters = self._state.counters
         self._verify_epoch(batch)
         if header.lane != peer:
             raise PeerError(f"validator {peer} pushed a batch of lane {header.lane}", check="batch.lane")
@@ -76,7 +77,10 @@ class BatchReceiver:
 
         Positions are checked too. A batch signed for a far higher position would never be finalized or pruned.
         """
-        first = Tip(response.batches[0].header.position, response.batches[0].digest) if response.batches else None
+        if response.batches:
+            first = Tip(response.batches[0].header.position, response.batches[0].digest)
+        else:
+            first = None
         low = None if first is None else self._fetcher.get_lowest_requested(response.lane, first)
         if first is None or low is None:
             return
@@ -114,7 +118,8 @@ class BatchReceiver:
     def _collect_batches(self, request: GetBatches) -> list[Batch]:
         """Return as many of the requested batches as are held and fit into one message, newest first."""
         found: list[Batch] = []
-        size, digest = 0, request.tip_digest
+        size = 0
+        digest = request.tip_digest
         for position in range(request.high, request.low - 1, -1):
             batch = self._state.lanes[request.lane].get_batch(digest)
             if batch is None or batch.header.position != position:
@@ -134,7 +139,8 @@ class BatchReceiver:
 
     def _verify_batch(self, batch: Batch) -> None:
         """Check the epoch, payload and signature, and pass the batch to the fork detector."""
-        header, max_bytes = batch.header, self._parameters.max_batch_bytes
+        header = batch.header
+        max_bytes = self._parameters.max_batch_bytes
         self._verify_epoch(batch)
         if header.payload_bytes > max_bytes or not batch.is_payload_intact:
             self._state.fork_detector.report_invalid(batch, max_bytes)

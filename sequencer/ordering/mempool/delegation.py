@@ -31,7 +31,10 @@ def check_delegations(
         return None
     for key, first in entry.nonce_keys.items():
         if first > queues[key].next_sequence and (key in index.authorities or is_delegated(key[0])):
-            problem = "in-flight transaction limit reached for" if queues[key].slots else "gapped-nonce tx from"
+            if queues[key].slots:
+                problem = "in-flight transaction limit reached for"
+            else:
+                problem = "gapped-nonce tx from"
             remedy = f"wait until nonce {first - 1} has been executed"
             return Rejection(Reason.SEQUENCE_GAP, "item.transactions", f"{problem} delegated accounts: {remedy}")
     for key in entry.signed.authorities:

@@ -47,7 +47,9 @@ class EvmIndex:
 
     def get_transaction(self, digest: Digest) -> Transaction | None:
         bundle = self.bundles.get(digest)
-        return None if bundle is None else next(each for each in bundle.transactions if each.hash == digest)
+        if bundle is None:
+            return None
+        return next(transaction for transaction in bundle.transactions if transaction.hash == digest)
 
     def list_transactions(self, rollup: RollupId) -> list[Transaction]:
         """Return a rollup's transactions in the order of their arrival."""

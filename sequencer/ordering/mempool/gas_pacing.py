@@ -52,7 +52,8 @@ class GasPacer:
     """Limits the expected gas of a node's backlog to its share of each budget."""
 
     def __init__(self, committee_size: int, state: GasState) -> None:
-        self.committee_size, self.state = committee_size, state
+        self.committee_size = committee_size
+        self.state = state
         self.queues: defaultdict[BudgetId, BudgetQueue] = defaultdict(BudgetQueue)
         self.is_paused = False
         """Whether no transaction may enter the backlog, because the L1 inbox needs the execution time (B4)."""
@@ -89,7 +90,7 @@ class GasPacer:
 
     def outbids_waiting(self, demands: Iterable[GasDemand]) -> bool:
         """Return whether an item offers more than everything that was left waiting after the latest block."""
-        return all(self.get_tip(each) > self.queues[each.budget].min_tip for each in demands)
+        return all(self.get_tip(demand) > self.queues[demand.budget].min_tip for demand in demands)
 
     def is_waiting(self, key: QueueKey) -> bool:
         return any(key in queue.waiting for queue in self.queues.values())
@@ -105,7 +106,7 @@ class GasPacer:
             heap = [(-self.get_tip(demand), next(turns), key) for key, demand in queue.waiting.items()]
             heapq.heapify(heap)
             smallest = GasDemand(
-                budget, 0, is_small_escape=any(each.is_small_escape for each in queue.waiting.values())
+                budget, 0, is_small_escape=any(entry.is_small_escape for entry in queue.waiting.values())
             )
             while heap and heap[0][0] <= 0 and self.has_room(smallest):
                 if budget == ENCRYPTED_BUDGET and not can_decrypt():

@@ -124,7 +124,8 @@ class Mempool:
         self._pacer = GasPacer(committee_size, accounts)
         self._slot_pacer = SlotPacer(committee_size, accounts)
         self._queues = TransactionQueues(self._pacer, self._slot_pacer, self.client_window)
-        self._entries, self._nonce_keys = self._queues.entries, self._queues.nonce_keys
+        self._entries = self._queues.entries
+        self._nonce_keys = self._queues.nonce_keys
         self._reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()
         self._by_height = TimerQueue()
@@ -151,12 +152,14 @@ class Mempool:
     def get_pending_sequence(self, payer: Address, nonce_key: int) -> int:
         """Return the nonce key's lowest sequence number that is neither executed nor in the mempool."""
         queue = self._nonce_keys.get((payer, nonce_key))
-        return self._accounts.get_sequence(payer, nonce_key) if queue is None else queue.first_missing
+        if queue is None:
+            return self._accounts.get_sequence(payer, nonce_key)
+        return queue.first_missing
 
     def list_waiting(self) -> list[bytes]:
         """Return the transactions of this node's clients that are in no batch, oldest first (O5)."""
-        local = (each for each in self._entries.values() if each.is_submitted or not each.is_gossiped)
-        return [each.signed.item_bytes for each in local if each.stage is not EntryStage.BATCHED]
+        local = (entry for entry in self._entries.values() if entry.is_submitted or not entry.is_gossiped)
+        return [entry.signed.item_bytes for entry in local if entry.stage is not EntryStage.BATCHED]
 
     @property
     def size(self) -> int:
@@ -189,8 +192,8 @@ class Mempool:
         """
         awaited: dict[QueueKey, int] = {}
         paying = 0
-        items = [each for each in message if isinstance(each, ClientItem)]
-        for item in sorted(items, key=lambda each: each.nonces[0][1]):
+        items = [item for item in message if isinstance(item, ClientItem)]
+        for item in sorted(items, key=lambda item: item.nonces[0][1]):
             after = {key: awaited.get(key) or self._get_first_gapped(key) for key, _ in item.nonces}
             for key, sequence in item.nonces:
                 after[key] = sequence + 1 if sequence == after[key] and not self._is_pending((key, sequence)) else -1
@@ -216,7 +219,9 @@ class Mempool:
 
     def _get_first_gapped(self, key: QueueKey) -> int:
         queue = self._nonce_keys.get(key)
-        return self._accounts.get_sequence(*key) if queue is None else queue.first_gapped
+        if queue is None:
+            return self._accounts.get_sequence(*key)
+        return queue.first_gapped
 
     # Events
 
@@ -246,7 +251,8 @@ class Mempool:
                 submissions.append(SubmissionResult(SubmissionStatus.REJECTED, item_id, rejection, hint_ms))
                 continue
             entry = self._entries[item_id]
-            stage, is_unpaid = entry.stage, is_replacement or entry.is_gapped
+            stage = entry.stage
+            is_unpaid = is_replacement or entry.is_gapped
             status = SubmissionStatus.ACCEPTED if stage is EntryStage.BATCHED else SubmissionStatus.HELD
             submissions.append(SubmissionResult(status, item_id, is_known=is_known, is_unpaid=is_unpaid))
             if stage is EntryStage.IN_LANE:
@@ -359,9 +365,9 @@ class Mempool:
     def evict_rewound(self) -> list[QueueKey]:
         """Evict the transactions of senders whose nonces a test control has lowered, and return the other queues."""
         rewound = [
-            each for key, each in self._nonce_keys.items() if self._accounts.get_sequence(*key) < each.next_sequence
+            queue for key, queue in self._nonce_keys.items() if self._accounts.get_sequence(*key) < queue.next_sequence
         ]
-        self._evict({each.id: each for queue in rewound for slot in queue.slots.values() for each in slot}.values())
+        self._evict({entry.id: entry for queue in rewound for slot in queue.slots.values() for entry in slot}.values())
         return list(self._nonce_keys)
 
     def pause_evm(self, is_paused: bool) -> None:
@@ -433,7 +439,9 @@ class Mempool:
         self._pacer.state = accounts
         self._slot_pacer.committee_size = committee_size
         self._slot_pacer.state = accounts
-        self._own_index, self._accounts, self._add_to_lane = own_index, accounts, add_to_lane
+        self._own_index = own_index
+        self._accounts = accounts
+        self._add_to_lane = add_to_lane
 
     def resume(self, now: Instant) -> None:
         """Drop the transactions that the new state has consumed, and requeue those in the previous lane (R2, E5)."""
@@ -504,7 +512,7 @@ class Mempool:
         entry = self._make_entry(signed, now, is_gossiped)
         queues = self._get_queues(entry)
         conflicts = list_conflicts(entry, queues)
-        entry.is_duplicate = bool(conflicts) and any(each.stage is not EntryStage.HELD for each in conflicts)
+        entry.is_duplicate = bool(conflicts) and any(conflict.stage is not EntryStage.HELD for conflict in conflicts)
         rejection = (
             self._check(entry, queues)
             or check_replacement(entry, queues)
@@ -531,7 +539,7 @@ class Mempool:
 
     def _insert(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue], now: Instant) -> None:
         # The newer transaction replaces those not yet in the lane (A18).
-        replaced = [each for each in list_conflicts(entry, queues) if each.stage is EntryStage.HELD]
+        replaced = [conflict for conflict in list_conflicts(entry, queues) if conflict.stage is EntryStage.HELD]
         # A bundle's predecessor can depend on what it replaces. Opening that gap first keeps the cycle parked.
         while replaced and len(entry.nonce_keys) > 1:
             self._drop(replaced.pop(), DropReason.REPLACED, entry.id)
@@ -549,7 +557,9 @@ class Mempool:
 
     def _expedite(self, entry: MempoolEntry, now: Instant) -> None:
         """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
-        entry.include_ms, entry.rank_delay_ms, entry.is_submitted = min(entry.include_ms, now.mono_ms), 0, True
+        entry.include_ms = min(entry.include_ms, now.mono_ms)
+        entry.rank_delay_ms = 0
+        entry.is_submitted = True
         self._promote(entry.nonces[0][0], now)
         if self._add_to_lane is None and entry.gossip_ms is not None:
             entry.is_gossiped = False
@@ -567,7 +577,8 @@ class Mempool:
         reserved: dict[bytes, int] = {}
         for key, first in entry.nonce_keys.items():
             if first < queues[key].next_sequence:
-                is_stale, reserved = True, {}
+                is_stale = True
+                reserved = {}
                 break
             reserved[key[0]] = self._reservations.compute_pending_fees(key, first)
         if not is_stale and (rejection := self._queues.check_limits(entry, queues)):
@@ -714,7 +725,8 @@ class Mempool:
 
         One failure is tolerated because a refund may restore the payer's fee balance.
         """
-        was_inadmissible, entry.is_inadmissible = entry.is_inadmissible, self._is_inadmissible(entry)
+        was_inadmissible = entry.is_inadmissible
+        entry.is_inadmissible = self._is_inadmissible(entry)
         if not (was_inadmissible and entry.is_inadmissible):
             return False
         self._evict([entry])

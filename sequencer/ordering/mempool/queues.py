@@ -83,8 +83,8 @@ def list_conflicts(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]
     """Return the transactions that use one of a new entry's nonces."""
     conflicts: dict[Digest, MempoolEntry] = {}
     for key, number in entry.nonces:
-        for each in queues[key].slots.get(number, ()):
-            conflicts[each.id] = each
+        for other in queues[key].slots.get(number, ()):
+            conflicts[other.id] = other
     return list(conflicts.values())
 
 
@@ -111,7 +111,9 @@ def _may_wait(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> 
 
 
 def _get_max_successors(entry: MempoolEntry) -> int:
-    return MAX_SUCCESSORS if entry.pacer is None and entry.decryption_pacer is None else MAX_EVM_SUCCESSORS
+    if entry.pacer is None and entry.decryption_pacer is None:
+        return MAX_SUCCESSORS
+    return MAX_EVM_SUCCESSORS
 
 
 class TransactionQueues:
@@ -151,12 +153,18 @@ class TransactionQueues:
         for key, sequence in entry.nonces:
             queue = queues[key]
             # The gas budget parks Ethereum transactions routinely, and their clients do not retry.
-            awaited = queue.first_missing if entry.is_paced or key in self.awaiting_decryption else queue.first_unready
+            if entry.is_paced or key in self.awaiting_decryption:
+                awaited = queue.first_missing
+            else:
+                awaited = queue.first_unready
             if sequence - awaited > _get_max_successors(entry):
                 ahead = f"is more than {_get_max_successors(entry)} ahead of the awaited number {awaited}"
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", f"{ahead}; send that first")
             conflicts = queue.slots.get(sequence)
-            if conflicts and sum(each.stage is not EntryStage.HELD for each in conflicts) >= MAX_TXS_PER_SEQUENCE:
+            if (
+                conflicts
+                and sum(conflict.stage is not EntryStage.HELD for conflict in conflicts) >= MAX_TXS_PER_SEQUENCE
+            ):
                 detail = f"is already used by {MAX_TXS_PER_SEQUENCE} pending transactions; wait for one to execute"
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
             if entry.is_duplicate and not self.unpaid.has_room_for_duplicate(entry):
@@ -168,7 +176,7 @@ class TransactionQueues:
             awaited = queues[entry.nonces[0][0]].first_unready
             detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
             return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
-        lacks_gas = entry.pacer is not None and any(self._pacer.is_queued(each) for each in entry.signed.demands)
+        lacks_gas = entry.pacer is not None and any(self._pacer.is_queued(demand) for demand in entry.signed.demands)
         lacks_decryption = entry.decryption_pacer is not None and bool(self.awaiting_decryption)
         if (lacks_gas or lacks_decryption) and self._exceeds_share(entry, self._get_waiting_share(entry, queues)):
             # Waiting for a pacer does not close the admission window, so nothing else would slow these clients down.
@@ -192,11 +200,13 @@ class TransactionQueues:
 
     def _get_waiting_share(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> float:
         """Return the part of the mempool that an entry may fill if others already wait for the same capacity."""
-        if entry.decryption_pacer is None and all(self._has_reserve(each.budget) for each in entry.signed.demands):
+        if entry.decryption_pacer is None and all(self._has_reserve(demand.budget) for demand in entry.signed.demands):
             return 7 / 8
         if _extends_queue(entry, queues):
             return 1 / 4
-        return 3 / 4 if entry.pacer is not None and self._pacer.outbids_waiting(entry.signed.demands) else 1 / 2
+        if entry.pacer is not None and self._pacer.outbids_waiting(entry.signed.demands):
+            return 3 / 4
+        return 1 / 2
 
     def _has_reserve(self, budget: BudgetId) -> bool:
         used = max(self._entries_by_budget[budget] / MAX_ENTRIES, self._bytes_by_budget[budget] / MAX_BYTES)
@@ -210,7 +220,7 @@ class TransactionQueues:
             return
         if entry.slot_pacer is not None and entry.window is self._client_window:
             entry.slot_pacer.add_submitted(entry.bundle, sign)
-        for budget in {each.budget for each in entry.signed.demands} if entry.pacer is not None else ():
+        for budget in {demand.budget for demand in entry.signed.demands} if entry.pacer is not None else ():
             self._entries_by_budget[budget] += sign
             self._bytes_by_budget[budget] += sign * entry.size
 
@@ -242,7 +252,9 @@ class TransactionQueues:
         del self.entries[entry.id]
         self._count(entry, -1)
         entry.leave_backlog()
-        remaining, gaps, emptied = [], [], []
+        remaining = []
+        gaps = []
+        emptied = []
         for key, sequence in entry.nonces:
             queue = self.nonce_keys[key]
             slot = queue.slots[sequence]
@@ -337,7 +349,8 @@ class TransactionQueues:
             self._parked[key] = None
             parked = range(max(first, queue.next_sequence), queue.first_unready)
             if parked:
-                queue.first_unready, queue.first_held = parked.start, min(queue.first_held, parked.start)
+                queue.first_unready = parked.start
+                queue.first_held = min(queue.first_held, parked.start)
             for sequence in parked:
                 for entry in queue.slots.get(sequence, ()):
                     if entry.stage is EntryStage.HELD:
@@ -419,9 +432,15 @@ class TransactionQueues:
             return []
         missing = queue.first_missing
         held = (
-            (number, each) for number, slot in queue.slots.items() for each in slot if each.stage is EntryStage.HELD
+            (number, other) for number, slot in queue.slots.items() for other in slot if other.stage is EntryStage.HELD
         )
-        return list({each.id: each for number, each in held if number > missing + _get_max_successors(each)}.values())
+        return list(
+            {
+                candidate.id: candidate
+                for number, candidate in held
+                if number > missing + _get_max_successors(candidate)
+            }.values()
+        )
 
     def find_aged(self, now_ms: int) -> list[MempoolEntry]:
         """Return the transactions that have reached `MAX_AGE_MS` and are not on their way into a block.

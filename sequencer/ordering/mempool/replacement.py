@@ -29,7 +29,9 @@ def check_replacement(entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQue
 def check_price_bump(new: Transaction, old: Transaction, index: int) -> Rejection | None:
     """Return a rejection unless `new`, which has this index in its item, may replace `old`."""
     detail = f"replacement transaction underpriced: raise both fees by {PRICE_BUMP_PERCENT}%"
-    return None if _outbids(new, old) else Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
+    if _outbids(new, old):
+        return None
+    return Rejection(Reason.UNDERPRICED, f"item.transactions[{index}]", detail)
 
 
 def _outbids(new: Transaction, old: Transaction) -> bool:

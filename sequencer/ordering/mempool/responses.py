@@ -70,7 +70,9 @@ class PendingResponses:
 
     def get_timer(self) -> int | None:
         """Return the earliest deadline in monotonic ms, or None."""
-        return next(iter(self._requests.values())).deadline_ms if self._requests else None
+        if not self._requests:
+            return None
+        return next(iter(self._requests.values())).deadline_ms
 
     @property
     def size(self) -> int:

@@ -81,4 +81,6 @@ class SlotPacer:
     def _get_share(self, bundle: Bundle, rollup: RollupId) -> int:
         """Return how many such bundles the backlog may have. Validators divide the slots only once they are scarce."""
         free = self.state.count_free_slots(bundle, rollup)
-        return -(-free // self.committee_size) if self.state.are_slots_scarce(rollup) else free
+        if self.state.are_slots_scarce(rollup):
+            return -(-free // self.committee_size)
+        return free

@@ -98,7 +98,9 @@ class MempoolEntry:
 
     def __post_init__(self) -> None:
         signed = self.signed
-        self.id, self.nonces, self.size = signed.id, signed.nonces, signed.decoded_bytes
+        self.id = signed.id
+        self.nonces = signed.nonces
+        self.size = signed.decoded_bytes
         self.nonce_keys, self.payer = dict(reversed(self.nonces)), self.nonces[0][0][0]
         self.valid_from = signed.valid_from
         self.is_paced = self.pacer is not None or self.decryption_pacer is not None or self.slot_pacer is not None
@@ -112,7 +114,8 @@ class MempoolEntry:
 
     def enter_backlog(self, now_ms: int) -> None:
         if not self.is_in_backlog:
-            self.is_in_backlog, self.ready_ms = True, now_ms
+            self.is_in_backlog = True
+            self.ready_ms = now_ms
             self.window.add_backlog(self.payer, self.weight)
             if self.is_paced:
                 self._report_to_pacer(1)
@@ -165,7 +168,8 @@ class FeeReservations:
         total = self._totals.get(key[0], 0)
         if first > self._highest.get(key, -1):
             return total
-        fees, later = self._by_sequence[key], range(first, self._highest[key] + 1)
+        fees = self._by_sequence[key]
+        later = range(first, self._highest[key] + 1)
         return total - sum(fees.get(sequence, 0) for sequence in later)
 
 

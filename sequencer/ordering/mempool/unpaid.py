@@ -22,7 +22,8 @@ class UnpaidQuotas:
 
     def __init__(self) -> None:
         self._gapped: dict[Address, dict[Digest, MempoolEntry]] = {}
-        self._gapped_entries, self._gapped_bytes = PayerTotals(), PayerTotals()
+        self._gapped_entries = PayerTotals()
+        self._gapped_bytes = PayerTotals()
         self._duplicate_entries = self._duplicate_bytes = 0
 
     @property
@@ -73,12 +74,13 @@ class UnpaidQuotas:
         """
         if (scarce := self._find_scarce(new)) is None or not scarce[0].by_payer:
             return None
-        usage, added = scarce[0].by_payer, scarce[1]
+        usage = scarce[0].by_payer
+        added = scarce[1]
         payer = max(usage, key=usage.__getitem__)
         if new is not None and usage.get(new.payer, 0) + added >= usage[payer]:
             return None
-        held = (each for each in self._gapped[payer].values() if each.stage is EntryStage.HELD)
-        return max(held, key=lambda each: each.nonces[0][1], default=None)
+        held = (entry for entry in self._gapped[payer].values() if entry.stage is EntryStage.HELD)
+        return max(held, key=lambda entry: entry.nonces[0][1], default=None)
 
     def _find_scarce(self, new: MempoolEntry | None) -> tuple[PayerTotals, int] | None:
         """Return the usage of a limit that is exceeded, and what `new` adds to it."""

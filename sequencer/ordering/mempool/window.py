@@ -100,7 +100,8 @@ class AdmissionWindow:
 
     def admits(self, payer: Address, item: bytes = b"") -> bool:
         """Return whether another item of this payer fits. Its encoding shows whether it is an upload."""
-        used, by_payer = self._usage.total, self._usage.by_payer
+        used = self._usage.total
+        by_payer = self._usage.by_payer
         if used < self.limit:
             return True
         overdrawn_limit = self.limit * 3 // 2
@@ -163,4 +164,5 @@ class AdmissionWindow:
         # The square root favours small windows, so that nodes that share a bottleneck converge to similar limits.
         self.limit = max(MIN_LIMIT, min((self.limit + ideal) // 2 + isqrt(self.limit), ceiling, MAX_LIMIT))
         self._highest_limit = max(self._highest_limit, self.limit)
-        self._round_started_ms, self._round_peak = now_ms, 0
+        self._round_started_ms = now_ms
+        self._round_peak = 0

@@ -67,7 +67,16 @@ class BlockHeader(WireStruct, frozen=True, dict=True):
         """
         if not self.is_closing:
             return self
-        return BlockHeader(self.epoch + 1, 0, self.height, 0, self.digest, self.time_ms, 0, _make_empty_cut(lanes))
+        return BlockHeader(
+            epoch=self.epoch + 1,
+            view=0,
+            height=self.height,
+            parent_view=0,
+            parent_digest=self.digest,
+            time_ms=self.time_ms,
+            flags=0,
+            cut=_make_empty_cut(lanes),
+        )
 
 
 class Proposal(WireStruct, frozen=True):
@@ -95,7 +104,16 @@ class FinalizedBlock(WireStruct, frozen=True):
 def make_genesis_header(epoch: Epoch, genesis_hash: Digest, time_ms: int, lanes: int) -> BlockHeader:
     """Return the header at view 0 and height 0, which is final by definition."""
     parent = hash_tagged(Tag.GENESIS_BLOCK, genesis_hash)
-    return BlockHeader(epoch, 0, 0, 0, parent, time_ms, 0, _make_empty_cut(lanes))
+    return BlockHeader(
+        epoch=epoch,
+        view=0,
+        height=0,
+        parent_view=0,
+        parent_digest=parent,
+        time_ms=time_ms,
+        flags=0,
+        cut=_make_empty_cut(lanes),
+    )
 
 
 def _make_empty_cut(lanes: int) -> Cut:

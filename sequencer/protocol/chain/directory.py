@@ -218,7 +218,7 @@ class Listing(WireStruct, frozen=True):
     def to_entry(self, rollup: RollupId, first_height: Height = 0) -> DirectoryEntry:
         """Return the rollup with vacant seats. They are named after it, with their index as one hexadecimal digit."""
         request = self.request
-        seats = (GenesisExecutor(f"{request.name[:30]}-{i:x}", NO_KEY, each) for i, each in enumerate(request.seats))
+        seats = (GenesisExecutor(f"{request.name[:30]}-{i:x}", NO_KEY, seat) for i, seat in enumerate(request.seats))
         described = Rollup(
             id=rollup,
             name=request.name,
@@ -309,7 +309,7 @@ class AmendedGenesis(Genesis, frozen=True, kw_only=True):
 
     @cached_property
     def dormant_rollups(self) -> frozenset[RollupId]:
-        return frozenset(each.rollup.id for each in self.directory if each.is_dormant)
+        return frozenset(entry.rollup.id for entry in self.directory if entry.is_dormant)
 
     @cached_property
     def entries(self) -> dict[RollupId, DirectoryEntry]:
@@ -317,19 +317,25 @@ class AmendedGenesis(Genesis, frozen=True, kw_only=True):
         return {entry.rollup.id: entry for entry in self.directory}
 
     def get_first_height(self, rollup: RollupId) -> Height:
-        return self.entries[rollup].first_height if rollup in self.entries else 0
+        if rollup in self.entries:
+            return self.entries[rollup].first_height
+        return 0
 
 
 def list_entries(genesis: Genesis) -> Directory:
     """Return the directory that a genesis reflects."""
-    return genesis.directory if isinstance(genesis, AmendedGenesis) else tuple(map(_make_entry, genesis.rollups))
+    if isinstance(genesis, AmendedGenesis):
+        return genesis.directory
+    return tuple(map(_make_entry, genesis.rollups))
 
 
 def find_entry(genesis: Genesis, rollup: RollupId) -> DirectoryEntry | None:
     """Return one entry of that directory, or None if the rollup is not in it."""
     if isinstance(genesis, AmendedGenesis):
         return genesis.entries.get(rollup)
-    return _make_entry(genesis.get_rollup(rollup)) if rollup in genesis.item_rules.kinds else None
+    if rollup in genesis.item_rules.kinds:
+        return _make_entry(genesis.get_rollup(rollup))
+    return None
 
 
 def _make_entry(rollup: Rollup) -> DirectoryEntry:
@@ -347,7 +353,10 @@ def amend_genesis(genesis: Genesis, directory: Sequence[DirectoryEntry]) -> Amen
         if previous.get(entry.rollup.id) == entry:
             rollups.append(genesis.get_rollup(entry.rollup.id))
         else:
-            state = states[entry.rollup.id] if entry.rollup.id in states else _make_standard_state(base, entry)
+            if entry.rollup.id in states:
+                state = states[entry.rollup.id]
+            else:
+                state = _make_standard_state(base, entry)
             rollups.append(structs.replace(entry.rollup, state=state))
     fields = structs.asdict(base) | {"rollups": tuple(rollups)}
     return AmendedGenesis(**fields, base=base, directory=tuple(directory))

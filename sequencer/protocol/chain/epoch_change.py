@@ -74,7 +74,7 @@ class EpochChange(WireStruct, frozen=True):
 
     def _verify_l1_certificate(self, l1: L1Config, certificate: L1Certificate, committee: Committee) -> None:
         signers = certificate.signers
-        is_complete = len(signers) == len(certificate.signatures) and all(each < committee.size for each in signers)
+        is_complete = len(signers) == len(certificate.signatures) and all(signer < committee.size for signer in signers)
         if not is_complete or not committee.is_quorum(signers):
             raise self._invalid("epoch_change.l1_quorum", "the L1 certificate lacks the signatures of a quorum")
         digest = keccak(encode_l1_checkpoint(l1, self.commitment, certificate.bridge, self.next_validators))

@@ -116,7 +116,8 @@ class _Offence:
 
         Without `committees`, only evidence from epoch 0 can be verified.
         """
-        committee, signer = (committees or genesis).get_committee(self.epoch), self.signed_digests[0].signer
+        committee = (committees or genesis).get_committee(self.epoch)
+        signer = self.signed_digests[0].signer
         if signer >= committee.size:
             raise _invalid("signer", f"validator {signer} is not in the committee")
         self._verify_content(genesis, committee)

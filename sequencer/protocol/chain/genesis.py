@@ -209,7 +209,7 @@ class Rollup(WireStruct, frozen=True):
     @property
     def seat_accounts(self) -> tuple[Address, ...]:
         """The account that owns each executor's seat."""
-        return tuple(each.account or each.public_key for each in self.executors)
+        return tuple(executor.account or executor.public_key for executor in self.executors)
 
     def apply_gas_rate(self, parameters: Parameters) -> Parameters:
         """Return the parameters that govern this rollup's gas budget and base fee (A34, A36, A42)."""
@@ -343,7 +343,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
         executor_keys = [executor.public_key for rollup in self.rollups for executor in rollup.executors]
         _check_distinct("validators.name", [validator.name for validator in self.validators])
         _check_distinct("validators.public_key", validator_keys)
-        _check_distinct("validators.account", [each.account or each.public_key for each in self.validators])
+        _check_distinct(
+            "validators.account", [validator.account or validator.public_key for validator in self.validators]
+        )
         if self.l1 is not None:
             if any(len(validator.l1_address) != 20 for validator in self.validators):
                 raise DecodeError("validators.l1_address", "must have 20 bytes in a network with an L1")
@@ -362,7 +364,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
         if self.pins and (self.l1 is not None or self.predecessor is not None):
             raise DecodeError("rollups.state", "must have no pin in a network with an L1 or in a continuation")
         seats = {account for rollup in self.rollups if rollup.supports.steps for account in rollup.seat_accounts}
-        if not seats.isdisjoint(each.account or each.public_key for each in self.validators):
+        if not seats.isdisjoint(validator.account or validator.public_key for validator in self.validators):
             raise DecodeError("rollups.executors.account", "must not be a validator's account on a secured rollup")
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
         size = max(map(len, (self.validators, *self._kept_committees)))
@@ -411,7 +413,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
     @cached_property
     def network_id(self) -> Digest:
         """The hash of the network's first genesis. Clients' signatures cover it, so they outlast an upgrade."""
-        return self.hash if self.predecessor is None else self.predecessor.network_id
+        if self.predecessor is None:
+            return self.hash
+        return self.predecessor.network_id
 
     @cached_property
     def first_epoch(self) -> Epoch:
@@ -422,12 +426,16 @@ class Genesis(WireStruct, frozen=True, dict=True):
     @property
     def first_time_ms(self) -> int:
         """The time of the network's first genesis."""
-        return self.time_ms if self.predecessor is None else self.predecessor.first_time_ms
+        if self.predecessor is None:
+            return self.time_ms
+        return self.predecessor.first_time_ms
 
     @property
     def first_parameters(self) -> Parameters:
         """The parameters of the network's first genesis."""
-        return self.parameters if self.predecessor is None else self.predecessor.first_parameters
+        if self.predecessor is None:
+            return self.parameters
+        return self.predecessor.first_parameters
 
     @property
     def original(self) -> Genesis:
@@ -455,7 +463,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
     @cached_property
     def pins(self) -> Mapping[RollupId, Pin]:
         """The upstream block of each forked rollup (A56)."""
-        values = {each.id: dict(each.state).get(PIN_KEY) for each in self.original.rollups if self.has_controls(each)}
+        values = {
+            rollup.id: dict(rollup.state).get(PIN_KEY) for rollup in self.original.rollups if self.has_controls(rollup)
+        }
         path = f"rollups.state.{PIN_KEY}"
         return {rollup: decode(value, Pin, path) for rollup, value in values.items() if isinstance(value, bytes)}
 
@@ -480,11 +490,15 @@ class Genesis(WireStruct, frozen=True, dict=True):
     def committee(self) -> Committee:
         """The validators of the first epoch."""
         kept = self._kept_committees
-        return make_committee(self.hash, self.first_epoch, kept[0]) if kept else self.founders
+        if kept:
+            return make_committee(self.hash, self.first_epoch, kept[0])
+        return self.founders
 
     @property
     def _kept_committees(self) -> tuple[Validators, ...]:
-        return self.predecessor.committees if self.predecessor and self.is_upgrade else ()
+        if self.predecessor and self.is_upgrade:
+            return self.predecessor.committees
+        return ()
 
     @cached_property
     def allowed_accounts(self) -> frozenset[Address] | None:
@@ -501,7 +515,9 @@ class Genesis(WireStruct, frozen=True, dict=True):
     def header(self) -> BlockHeader:
         """The parent of the first block, which is final by definition. It has the predecessor's last height, or 0."""
         header = make_genesis_header(self.first_epoch, self.hash, self.time_ms, self.committee.size)
-        return structs.replace(header, height=self.predecessor.commitment.height) if self.predecessor else header
+        if self.predecessor:
+            return structs.replace(header, height=self.predecessor.commitment.height)
+        return header
 
     def __hash__(self) -> int:
         return int.from_bytes(self.hash[:7])
@@ -510,18 +526,18 @@ class Genesis(WireStruct, frozen=True, dict=True):
     def item_rules(self) -> ItemRules:
         """The inputs of the stateless item checks."""
         return ItemRules(
-            self.network_id,
-            self.hash,
-            frozenset(rollup.id for rollup in self.rollups if not rollup.supports.attestations),
-            {rollup.id: rollup.executor_set for rollup in self.rollups if rollup.supports.attestations},
-            compute_min_decide_within(self.founders.max_faulty_leader_run),
-            {rollup.id: rollup.supports for rollup in self.rollups},
-            {rollup.chain_id: rollup.id for rollup in self.rollups if rollup.supports.evm_bundles},
-            {rollup.chain_id: rollup.supports for rollup in self.rollups if rollup.chain_id},
-            self.l1,
-            self.parameters.evm_max_item_gas,
-            self.is_development,
-            {rollup.id: rollup.chain_id for rollup in self.rollups if rollup.chain_id},
+            network_id=self.network_id,
+            genesis_hash=self.hash,
+            embedded_rollups=frozenset(rollup.id for rollup in self.rollups if not rollup.supports.attestations),
+            executor_sets={rollup.id: rollup.executor_set for rollup in self.rollups if rollup.supports.attestations},
+            min_decide_within=compute_min_decide_within(self.founders.max_faulty_leader_run),
+            kinds={rollup.id: rollup.supports for rollup in self.rollups},
+            evm_rollups={rollup.chain_id: rollup.id for rollup in self.rollups if rollup.supports.evm_bundles},
+            chains={rollup.chain_id: rollup.supports for rollup in self.rollups if rollup.chain_id},
+            l1=self.l1,
+            max_item_gas=self.parameters.evm_max_item_gas,
+            is_development=self.is_development,
+            chain_ids={rollup.id: rollup.chain_id for rollup in self.rollups if rollup.chain_id},
             directory_digest=self.directory_digest,
             securities={rollup.id: rollup.supports for rollup in self.rollups if rollup.supports.steps},
         )
@@ -575,7 +591,10 @@ class Genesis(WireStruct, frozen=True, dict=True):
         """Return the data rollup with this name, or raise `LocalError`."""
         rollups = {rollup.name: rollup for rollup in self.rollups if rollup.supports.entries}
         if name not in rollups:
-            remedy = f"choose from {', '.join(rollups)}" if rollups else "create a network with --rollups NAME:data"
+            if rollups:
+                remedy = f"choose from {', '.join(rollups)}"
+            else:
+                remedy = "create a network with --rollups NAME:data"
             raise LocalError(f"no data rollup is called {name!r}; {remedy}")
         return rollups[name]
 

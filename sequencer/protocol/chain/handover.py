@@ -25,7 +25,8 @@ def verify_approvals(
     continuation: Genesis, committee: Committee, approvals: Iterable[bytes]
 ) -> dict[ValidatorIndex, bytes]:
     """Return the approvals in order of their signers, or raise `VerificationError` unless those are a quorum."""
-    digest, signatures = compute_approval_digest(continuation), {}
+    digest = compute_approval_digest(continuation)
+    signatures = {}
     indices = {validator.l1_address: index for index, validator in enumerate(committee.validators)}
     for approval in approvals:
         if (index := indices.get(recover_address(digest, approval) or b"")) is None:
@@ -33,7 +34,9 @@ def verify_approvals(
             raise VerificationError(f"approval 0x{approval.hex()[:16]}... {problem}", check="approval.signer")
         signatures[index] = approval
     if not committee.is_quorum(signatures):
-        missing = ", ".join(each.name for index, each in enumerate(committee.validators) if index not in signatures)
+        missing = ", ".join(
+            validator.name for index, validator in enumerate(committee.validators) if index not in signatures
+        )
         problem = f"the signers hold at most two thirds of the power; ask more of {missing}"
         raise VerificationError(f"approvals: {problem}, or let users exit after the freeze", check="approval.quorum")
     return dict(sorted(signatures.items()))

@@ -163,7 +163,9 @@ class Kind:
     def example(self) -> str:
         """An entry of `--rollups` that creates a rollup of this kind."""
         entry = f"NAME:{self.vms[0]}:executors=N" if self.attestations else f"NAME:{self.vms[0]}"
-        return f"{entry}:security={self.security.value}" if self.security and self.steps else entry
+        if self.security and self.steps:
+            return f"{entry}:security={self.security.value}"
+        return entry
 
     def check_gas_rate(self, rate: int) -> None:
         """Raise `DecodeError` unless a rollup of this kind can have this `gas_per_second`."""
@@ -173,8 +175,8 @@ class Kind:
 
     def explain(self, feature: Feature) -> str:
         """Say why this kind lacks a feature, and name the most similar kind that has it."""
-        others = (each for each in KINDS if getattr(each, feature))
-        other = max(others, key=lambda each: (each.vms == self.vms, each.ethereum == self.ethereum))
+        others = (kind for kind in KINDS if getattr(kind, feature))
+        other = max(others, key=lambda other: (other.vms == self.vms, other.ethereum == self.ethereum))
         return f"a rollup of the kind {self.name!r} {REFUSALS[feature]}; use the kind {other.name!r} ({other.example})"
 
 
@@ -201,11 +203,11 @@ def find_kind(vm: str, has_executors: bool, security: Security = Security.ATTEST
 
 @cache
 def _find_kind(vm: str, has_executors: bool, security: Security) -> Kind:
-    kinds = [each for each in KINDS if vm in each.vms]
+    kinds = [kind for kind in KINDS if vm in kind.vms]
     for kind in kinds:
         if kind.attestations == has_executors and (kind.security or Security.ATTESTED) is security:
             return kind
-    remedy = f"use {' or '.join(each.example.replace(each.vms[0], vm) for each in kinds)}"
+    remedy = f"use {' or '.join(kind.example.replace(kind.vms[0], vm) for kind in kinds)}"
     if security is Security.ATTESTED:
         problem = "has nothing to execute" if has_executors else "cannot run on validators"
         raise DecodeError("executors", f"the VM {vm} {problem}; {remedy}")

@@ -51,7 +51,7 @@ class L1Vote(WireStruct, frozen=True):
 
 def encode_l1_committee(validators: Sequence[Validator]) -> list[bytes]:
     """Return a committee as the contract takes it: one 32-byte word `address ‖ uint96 power` for each validator."""
-    return [each.l1_address + each.power.to_bytes(12) for each in validators]
+    return [validator.l1_address + validator.power.to_bytes(12) for validator in validators]
 
 
 def compute_l1_committee_hash(validators: Sequence[Validator]) -> Digest:
@@ -75,4 +75,4 @@ def encode_l1_checkpoint(
         bridge.inbox_hash,
         compute_l1_committee_hash(next_validators),
     )
-    return b"".join(each.to_bytes(32) if isinstance(each, int) else each.rjust(32, b"\0") for each in fields)
+    return b"".join(field.to_bytes(32) if isinstance(field, int) else field.rjust(32, b"\0") for field in fields)

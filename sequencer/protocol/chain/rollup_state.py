@@ -51,12 +51,12 @@ class StateRequirement:
     def select(self, offers: Iterable[StateOffer], verifier: Verifier, is_trusting: bool = False) -> list[StateOffer]:
         """Return the offers of the required state. With `is_trusting`, any offer of a suitable height is believed."""
         offers = list(offers)
-        timely = [each for each in offers if self.first_height <= each.height <= self.height]
+        timely = [offer for offer in offers if self.first_height <= offer.height <= self.height]
         if self.certified_root is not None:
-            return [each for each in offers if each.root == self.certified_root]
-        signed = {(each.public_key, each.root) for each in timely if self._is_signed(each, verifier)}
+            return [offer for offer in offers if offer.root == self.certified_root]
+        signed = {(offer.public_key, offer.root) for offer in timely if self._is_signed(offer, verifier)}
         roots = {root for _, root in signed if sum(other == root for _, other in signed) >= self.executors.threshold}
-        return [each for each in offers if each.root in roots] or (timely if is_trusting else [])
+        return [offer for offer in offers if offer.root in roots] or (timely if is_trusting else [])
 
     def _is_signed(self, offer: StateOffer, verifier: Verifier) -> bool:
         message = _compute_signing_bytes(self.genesis_hash, self.rollup, offer.height, offer.root)

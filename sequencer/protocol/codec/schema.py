@@ -36,7 +36,9 @@ def compile_check(info: Type) -> Check | None:
         case StructType() | NamedTupleType():
             fields = [(f.name, f.encode_name, check) for f in info.fields if (check := compile_check(f.type))]
             validate = getattr(info.cls, "validate", None)
-            return _make_object_check(fields, validate) if fields or validate else None
+            if fields or validate:
+                return _make_object_check(fields, validate)
+            return None
         case VarTupleType():
             check = compile_check(info.item_type)
             return _make_elements_check(check) if check else None
@@ -49,7 +51,9 @@ def compile_check(info: Type) -> Check | None:
 
 
 def _get_python_type(info: Type) -> type:
-    return info.cls if isinstance(info, StructType | NamedTupleType) else _PYTHON_TYPES[type(info)]
+    if isinstance(info, StructType | NamedTupleType):
+        return info.cls
+    return _PYTHON_TYPES[type(info)]
 
 
 def _check_text(limit: int, text: str) -> None:
@@ -105,17 +109,21 @@ def translate_error(error: ValidationError, info: Type, data: bytes, path: str) 
             if index == 0:
                 path += f".{info.tag_field}"
                 break
-            tag, position = unpacker.unpack(), index - 1
+            tag = unpacker.unpack()
+            position = index - 1
             info = next(member for member in members if isinstance(member, StructType) and member.tag == tag)
         for _ in range(position):
             unpacker.skip()
         match info:
             case StructType() | NamedTupleType():
-                path, info = f"{path}.{info.fields[position].encode_name}", info.fields[position].type
+                path = f"{path}.{info.fields[position].encode_name}"
+                info = info.fields[position].type
             case TupleType():
-                path, info = f"{path}[{position}]", info.item_types[position]
+                path = f"{path}[{position}]"
+                info = info.item_types[position]
             case VarTupleType():
-                path, info = f"{path}[{position}]", info.item_type
+                path = f"{path}[{position}]"
+                info = info.item_type
             case _:
                 break
     return DecodeError(path, reason[:1].lower() + reason[1:_MAX_REASON_LENGTH].replace("`", ""))

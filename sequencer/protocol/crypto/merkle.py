@@ -10,7 +10,9 @@ from collections.abc import Sequence
 
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST, Tag, hash_prefixed
 
-_LEAF, _NODE, _ROOT = bytes(Tag.MERKLE_LEAF), bytes(Tag.MERKLE_NODE), bytes(Tag.MERKLE_ROOT)
+_LEAF = bytes(Tag.MERKLE_LEAF)
+_NODE = bytes(Tag.MERKLE_NODE)
+_ROOT = bytes(Tag.MERKLE_ROOT)
 
 MAX_PATH_LENGTH = 40
 """Allows lists of up to 2^40 elements."""
@@ -56,14 +58,18 @@ def compute_root_from_path(element: bytes, index: int, count: int, path: Sequenc
     """Return the root that `path` implies for `element`, or None if the path does not fit `index` and `count`."""
     if not 0 <= index < count or len(path) > MAX_PATH_LENGTH:
         return None
-    node, width, used = compute_leaf(element), count, 0
+    node = compute_leaf(element)
+    width = count
+    used = 0
     while width > 1:
         if index ^ 1 < width:
             if used == len(path):
                 return None
             left, right = (path[used], node) if index & 1 else (node, path[used])
-            node, used = compute_node(left, right), used + 1
-        index, width = index // 2, (width + 1) // 2
+            node = compute_node(left, right)
+            used = used + 1
+        index = index // 2
+        width = (width + 1) // 2
     return _bind_count(count, node) if used == len(path) else None
 
 
@@ -81,22 +87,26 @@ class RootBuilder:
 
     def append(self, element: bytes) -> None:
         """Append an unhashed element."""
-        node, count = hash_prefixed(_LEAF, element), self._count
+        node = hash_prefixed(_LEAF, element)
+        count = self._count
         while count & 1:
-            node, count = hash_prefixed(_NODE, self._peaks.pop() + node), count >> 1
+            node = hash_prefixed(_NODE, self._peaks.pop() + node)
+            count = count >> 1
         self._peaks.append(node)
         self._count += 1
 
     def extend(self, elements: Sequence[bytes]) -> None:
         """Append many unhashed elements. Hashing them level by level is faster than calling `append`."""
-        level, count = [hash_prefixed(_LEAF, element) for element in elements], self._count
+        level = [hash_prefixed(_LEAF, element) for element in elements]
+        count = self._count
         new_peaks = []
         while level:
             if count & 1:
                 level.insert(0, self._peaks.pop())
             if len(level) & 1:
                 new_peaks.append(level.pop())
-            level, count = level and _next_level(level), count >> 1
+            level = level and _next_level(level)
+            count = count >> 1
         self._peaks += reversed(new_peaks)
         self._count += len(elements)
 

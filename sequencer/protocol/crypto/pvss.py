@@ -79,16 +79,18 @@ def encrypt(plaintext: bytes, label: bytes, recipients: Recipients, seed: bytes)
     """
     if len(seed) != SEED_BYTES:
         raise ValueError(f"seed must be {SEED_BYTES} secret random bytes, got {len(seed)} bytes")
-    entropy, count = hash_tagged(Tag.PVSS_NONCE, seed, label, recipients.digest, plaintext), recipients.threshold
+    entropy = hash_tagged(Tag.PVSS_NONCE, seed, label, recipients.digest, plaintext)
+    count = recipients.threshold
     scalars = [_hash_to_scalar(Tag.PVSS_NONCE, entropy, index.to_bytes(2)) for index in range(2 * count)]
-    polynomial, mask = scalars[:count], scalars[count:]
+    polynomial = scalars[:count]
+    mask = scalars[count:]
     body = _make_cipher(_multiply_generator(polynomial[0]), label).encrypt(_NONCE, plaintext, None)
     return deal(polynomial, mask, body, label, recipients)
 
 
 def deal(polynomial: Sequence[int], mask: Sequence[int], body: bytes, label: bytes, recipients: Recipients) -> bytes:
     """Return the ciphertext for an encrypted body. `mask` is the proof's random polynomial. Constants come first."""
-    shares, commitments = (_serialize(_share(each, recipients)) for each in (polynomial, mask))
+    shares, commitments = (_serialize(_share(coefficients, recipients)) for coefficients in (polynomial, mask))
     challenge = _hash_to_scalar(Tag.PVSS_DEALING, label, recipients.digest, shares, commitments, body)
     response = [(challenge * secret + blind) % ORDER for secret, blind in zip(polynomial, mask, strict=True)]
     return recipients.digest + shares + b"".join(map(_encode_scalar, (challenge, *response))) + body
@@ -110,7 +112,8 @@ class Ciphertext:
         body_start = proof_start + SCALAR_BYTES * (1 + recipients.threshold)
         if len(data) < body_start or not data.startswith(recipients.digest):
             return None
-        encoded, body = data[DIGEST_BYTES:proof_start], data[body_start:]
+        encoded = data[DIGEST_BYTES:proof_start]
+        body = data[body_start:]
         try:
             shares = tuple(map(PublicKey, _split(encoded, POINT_BYTES)))
             challenge, *response = _decode_scalars(data[proof_start:body_start])
@@ -124,7 +127,8 @@ class Ciphertext:
 
     def create_share(self, index: int, secret_key: bytes) -> bytes:
         """Return decryption share `index` as point ‖ challenge ‖ response, given the 32-byte key that holds it."""
-        key, encrypted = int.from_bytes(secret_key), self.encrypted_shares[index]
+        key = int.from_bytes(secret_key)
+        encrypted = self.encrypted_shares[index]
         share = _multiply(encrypted, pow(key, -1, ORDER))
         # The nonce depends on every input of the challenge, because two challenges for one nonce would reveal the key.
         nonce = _hash_to_scalar(Tag.PVSS_NONCE, secret_key, self._describe_share(index, share))
@@ -136,7 +140,8 @@ class Ciphertext:
         if len(data) != SHARE_BYTES:
             return False
         try:
-            share, (challenge, response) = PublicKey(data[:POINT_BYTES]), _decode_scalars(data[POINT_BYTES:])
+            share = PublicKey(data[:POINT_BYTES])
+            challenge, response = _decode_scalars(data[POINT_BYTES:])
             first = _subtract(_multiply_generator(response), challenge, self.recipients.points[index])
             second = _subtract(_multiply(share, response), challenge, self.encrypted_shares[index])
         except ValueError:
@@ -216,7 +221,7 @@ def _encode_scalar(scalar: int) -> bytes:
 
 
 def _decode_scalars(data: bytes) -> list[int]:
-    scalars = [int.from_bytes(each) for each in _split(data, SCALAR_BYTES)]
+    scalars = [int.from_bytes(scalar) for scalar in _split(data, SCALAR_BYTES)]
     if max(scalars) >= ORDER:
         raise ValueError("a scalar is not reduced")
     return scalars

@@ -30,7 +30,8 @@ class Authorization(NamedTuple):
     def sign(self, private_key: bytes) -> Authorization:
         """Return the authorization signed with a 32-byte secp256k1 key."""
         signature = sign_digest(private_key, self._signing_hash)
-        r, s = int.from_bytes(signature[:32]), int.from_bytes(signature[32:64])
+        r = int.from_bytes(signature[:32])
+        s = int.from_bytes(signature[32:64])
         return self._replace(y_parity=signature[64] - V_OFFSET, r=r, s=s).recover()
 
     def recover(self) -> Authorization:

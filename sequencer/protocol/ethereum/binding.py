@@ -33,7 +33,8 @@ def compute_binding(network_id: bytes, valid_until: int, extra: bytes, transacti
         transactions: The legs in order. They need a `sender` but no signature.
     """
     legs = [_encode_leg(transaction) for transaction in transactions]
-    offset, offsets = 32 * len(legs), []
+    offset = 32 * len(legs)
+    offsets = []
     for leg in legs:
         offsets.append(offset)
         offset += len(leg)

@@ -120,16 +120,19 @@ class EvmBlock(WireStruct, frozen=True, dict=True):
 
     def encode_receipts(self) -> list[bytes]:
         """Return the receipts as they appear under the receipts root."""
-        receipts, gas = [], 0
-        for each in self.transactions:
-            gas += each.gas_used
-            logs = map(rlp.encode, each.logs)
-            receipts.append(encode_receipt(each.raw, each.is_success, gas, compute_bloom(each.logs), logs))
+        receipts = []
+        gas = 0
+        for transaction in self.transactions:
+            gas += transaction.gas_used
+            logs = map(rlp.encode, transaction.logs)
+            receipts.append(
+                encode_receipt(transaction.raw, transaction.is_success, gas, compute_bloom(transaction.logs), logs)
+            )
         return receipts
 
     def matches_header(self) -> bool:
         """Return whether the transactions and receipts hash to the roots in the header."""
-        raws = [each.raw for each in self.transactions]
+        raws = [transaction.raw for transaction in self.transactions]
         expected = self.header.transactions_root, self.header.receipts_root
         return all(raws) and (compute_list_root(raws), compute_list_root(self.encode_receipts())) == expected
 

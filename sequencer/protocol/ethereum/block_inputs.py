@@ -53,7 +53,7 @@ class BlockInputs:
 
     def to_bytes(self) -> bytes:
         """Return a local encoding, which is not canonical."""
-        deposits = {index: [(to, wei.to_bytes(32)) for to, wei in each] for index, each in self.deposits.items()}
+        deposits = {index: [(to, wei.to_bytes(32)) for to, wei in deposit] for index, deposit in self.deposits.items()}
         return msgspec.msgpack.encode(
             (deposits, self.messages, self.aborted, self.steps, self.linkage, sorted(self.advanced))
         )
@@ -62,7 +62,7 @@ class BlockInputs:
     def from_bytes(cls, data: bytes) -> BlockInputs:
         """Decode the result of `to_bytes`, or raise `msgspec.DecodeError`."""
         encoded, messages, aborted, steps, linkage, advanced = msgspec.msgpack.decode(data, type=_Encoded)
-        deposits = {index: [(to, int.from_bytes(wei)) for to, wei in each] for index, each in encoded.items()}
+        deposits = {index: [(to, int.from_bytes(wei)) for to, wei in amounts] for index, amounts in encoded.items()}
         return cls(deposits, messages, aborted, steps, linkage, set(advanced))
 
     def measure(self) -> int:

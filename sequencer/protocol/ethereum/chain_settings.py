@@ -45,9 +45,12 @@ class ChainSettings(NamedTuple):
             return compute_next_base_fee(parent, parameters)
         if self.base_fee[0] == parent.number + 1:
             return self.base_fee[1]
-        fee, target = parent.base_fee_per_gas, max(1, parent.gas_limit // 2)
+        fee = parent.base_fee_per_gas
+        target = max(1, parent.gas_limit // 2)
         change = fee * abs(parent.gas_used - target) // target // 8
-        return min(fee + max(1, change), MAX_BASE_FEE) if parent.gas_used > target else fee - change
+        if parent.gas_used > target:
+            return min(fee + max(1, change), MAX_BASE_FEE)
+        return fee - change
 
 
 def read_chain_settings(state: State, has_controls: bool) -> ChainSettings:

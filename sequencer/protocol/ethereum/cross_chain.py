@@ -56,7 +56,8 @@ class SystemTransaction(NamedTuple):
         """Return the system transaction with this encoding, or None if a block's transaction is an ordinary one."""
         if not raw.endswith(_SUFFIX) or raw[0] != DYNAMIC_FEE:
             return None
-        chain_id, data = rlp.decode(raw[1:])[0], raw[-len(_SUFFIX) - 64 : -len(_SUFFIX)]
+        chain_id = rlp.decode(raw[1:])[0]
+        data = raw[-len(_SUFFIX) - 64 : -len(_SUFFIX)]
         assert isinstance(chain_id, bytes)
         candidate = SystemTransaction(int.from_bytes(chain_id), int.from_bytes(data[:32]), data[32:])
         return candidate if candidate.raw == raw else None

@@ -44,7 +44,9 @@ class Message(WireStruct, frozen=True):
 
 def read_sent(log: Log) -> tuple[bytes, bytes] | None:
     """Return the key and the payload if the log is the mailbox's `Sent`."""
-    return (log.topics[1], _read_payload(log.data)) if _is_event(log, SENT_TOPIC) else None
+    if not _is_event(log, SENT_TOPIC):
+        return None
+    return (log.topics[1], _read_payload(log.data))
 
 
 def read_taken(log: Log) -> bytes | None:

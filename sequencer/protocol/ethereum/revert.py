@@ -5,7 +5,8 @@ from __future__ import annotations
 from sequencer.protocol.ethereum.hashing import keccak
 
 MAX_REASON_BYTES = 512
-_ERROR, _PANIC = keccak(b"Error(string)")[:4], keccak(b"Panic(uint256)")[:4]
+_ERROR = keccak(b"Error(string)")[:4]
+_PANIC = keccak(b"Panic(uint256)")[:4]
 _PANIC_REASONS = {
     0x00: "generic panic",
     0x01: "assert(false)",
@@ -22,7 +23,9 @@ _PANIC_REASONS = {
 
 def decode_revert_reason(data: bytes) -> str | None:
     """Return the reason in `Error(string)` or `Panic(uint256)` data, or None for a custom error or malformed data."""
-    selector, first, arguments = data[:4], int.from_bytes(data[4:36]), data[4:]
+    selector = data[:4]
+    first = int.from_bytes(data[4:36])
+    arguments = data[4:]
     if selector == _PANIC and len(arguments) == 32:
         return _PANIC_REASONS.get(first, f"unknown panic code: {first:#x}")
     if selector == _ERROR and first + 32 <= len(arguments):
@@ -34,4 +37,6 @@ def decode_revert_reason(data: bytes) -> str | None:
 def describe_revert(data: bytes) -> str:
     """Return geth's message for a revert, such as "execution reverted: insufficient output"."""
     reason = decode_revert_reason(data)
-    return "execution reverted" if reason is None else f"execution reverted: {reason}"
+    if reason is None:
+        return "execution reverted"
+    return f"execution reverted: {reason}"

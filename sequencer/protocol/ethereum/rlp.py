@@ -14,7 +14,9 @@ Decoded: TypeAlias = "bytes | list[Decoded]"
 
 MAX_DEPTH = 4
 """The deepest list in a transaction holds the storage keys of an access list entry."""
-_STRING, _LIST, _MAX_SHORT_LENGTH = 0x80, 0xC0, 55
+_STRING = 0x80
+_LIST = 0xC0
+_MAX_SHORT_LENGTH = 55
 
 
 class RlpError(ValueError):
@@ -31,7 +33,9 @@ def encode(value: Encodable) -> bytes:
     if isinstance(value, int):
         value = encode_integer(value)
     if isinstance(value, bytes):
-        return value if len(value) == 1 and value[0] < _STRING else _encode_length(len(value), _STRING) + value
+        if len(value) == 1 and value[0] < _STRING:
+            return value
+        return _encode_length(len(value), _STRING) + value
     return join(map(encode, value))
 
 
@@ -64,7 +68,8 @@ def decode(data: bytes) -> Decoded:
 def _decode_at(data: bytes, offset: int, limit: int, depth: int) -> tuple[Decoded, int]:
     if offset >= limit:
         raise RlpError("value size exceeds available input length")
-    prefix, start = data[offset], offset + 1
+    prefix = data[offset]
+    start = offset + 1
     if prefix < _STRING:
         return data[offset:start], start
     length = prefix - (_STRING if prefix < _LIST else _LIST)

@@ -38,7 +38,9 @@ def recover_public_key(digest: bytes, signature: bytes) -> PublicKey | None:
     """Return the key that signed `digest`, or None if the signature is malformed or malleated (EIP-2)."""
     scalars, parity = _split(signature)
     try:
-        return PublicKey.from_signature_and_message(scalars + bytes((parity,)), digest, None) if scalars else None
+        if not scalars:
+            return None
+        return PublicKey.from_signature_and_message(scalars + bytes((parity,)), digest, None)
     except ValueError:
         return None
 

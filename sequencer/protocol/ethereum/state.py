@@ -43,7 +43,9 @@ class Account(NamedTuple):
 
     def to_bytes(self) -> bytes:
         """Return the stored value. It is empty for an empty account, so that writing it deletes the key (EIP-161)."""
-        return b"" if self == EMPTY_ACCOUNT else self.nonce.to_bytes(8) + self.balance.to_bytes(32) + self.code_hash
+        if self == EMPTY_ACCOUNT:
+            return b""
+        return self.nonce.to_bytes(8) + self.balance.to_bytes(32) + self.code_hash
 
 
 EMPTY_ACCOUNT = Account()
@@ -113,7 +115,9 @@ def read_bytes(state: State, key: str) -> bytes:
 def read_account(state: State, address: bytes) -> Account:
     """Return an account."""
     value = read_bytes(state, make_account_key(address))
-    return Account(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:]) if value else EMPTY_ACCOUNT
+    if value:
+        return Account(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:])
+    return EMPTY_ACCOUNT
 
 
 def sum_balances(entries: Iterable[tuple[str, int | bytes]]) -> int:

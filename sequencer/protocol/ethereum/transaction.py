@@ -20,7 +20,10 @@ from sequencer.protocol.ethereum.signatures import (
     to_address,
 )
 
-LEGACY, ACCESS_LIST, DYNAMIC_FEE, SET_CODE = 0, 1, 2, 4
+LEGACY = 0
+ACCESS_LIST = 1
+DYNAMIC_FEE = 2
+SET_CODE = 4
 ADDRESS_BYTES = 20
 MAX_CODE_BYTES = 24_576
 """The limit of EIP-170. Init code may have twice this size (EIP-3860)."""
@@ -86,7 +89,9 @@ class Transaction(Struct, frozen=True, kw_only=True):
         gas = 21_000 + 16 * len(self.data) - 12 * self.data.count(0) + 25_000 * len(self.authorizations)
         for _, keys in self.access_list:
             gas += 2_400 + 1_900 * len(keys)
-        return gas if self.to else gas + 32_000 + 2 * ((len(self.data) + 31) // 32)
+        if self.to:
+            return gas
+        return gas + 32_000 + 2 * ((len(self.data) + 31) // 32)
 
     @property
     def floor_gas(self) -> int:
@@ -106,7 +111,9 @@ class Transaction(Struct, frozen=True, kw_only=True):
     @property
     def created_address(self) -> bytes | None:
         """The address of the contract that the transaction creates, if it has no recipient."""
-        return None if self.to else keccak(rlp.encode((self.sender, self.nonce)))[-ADDRESS_BYTES:]
+        if self.to:
+            return None
+        return keccak(rlp.encode((self.sender, self.nonce)))[-ADDRESS_BYTES:]
 
     def get_gas_price(self, base_fee: int) -> int:
         """Return the wei that the sender pays per unit of gas."""
@@ -134,7 +141,9 @@ def recover_sender(transaction: Transaction, sender: bytes | None = None) -> Tra
 
 def read_signature(transaction: Transaction) -> SignedDigest:
     """Return the input for recovering a parsed transaction's sender, or raise `InvalidTransactionError`."""
-    parity, r, s = transaction.v - _get_v_base(transaction), transaction.r, transaction.s
+    parity = transaction.v - _get_v_base(transaction)
+    r = transaction.r
+    s = transaction.s
     if parity not in (0, 1) or not is_canonical(r, s):
         raise InvalidTransactionError("invalid sender: invalid transaction v, r, s values")
     # The parser accepts only canonical encodings, so the signed fields need not be encoded again.
@@ -154,7 +163,9 @@ def recover_authorities(transaction: Transaction) -> Transaction:
     """Return the transaction with the signer of each authorization, which takes one signature recovery each."""
     if not transaction.authorizations:
         return transaction
-    return structs.replace(transaction, authorizations=tuple([each.recover() for each in transaction.authorizations]))
+    return structs.replace(
+        transaction, authorizations=tuple([authorization.recover() for authorization in transaction.authorizations])
+    )
 
 
 def parse_transaction(raw: bytes, fork: Fork = Fork.OSAKA) -> Transaction:
@@ -198,7 +209,8 @@ def sign_transaction(transaction: Transaction, private_key: bytes) -> Transactio
     """Return the transaction signed with a 32-byte secp256k1 key. Its fields are not checked."""
     fields = list(map(rlp.encode, _list_fields(transaction)))
     signature = sign_digest(private_key, _compute_signing_hash(transaction, fields))
-    r, s = int.from_bytes(signature[:32]), int.from_bytes(signature[32:64])
+    r = int.from_bytes(signature[:32])
+    s = int.from_bytes(signature[32:64])
     v = signature[64] - V_OFFSET + _get_v_base(transaction)
     raw = _wrap(transaction.type, rlp.join([*fields, *map(rlp.encode, (v, r, s))]))
     return structs.replace(transaction, sender=get_address(private_key), v=v, r=r, s=s, raw=raw, hash=keccak(raw))
@@ -211,7 +223,8 @@ def encode_unsigned(transaction: Transaction) -> bytes:
 
 def impersonate(transaction: Transaction) -> Transaction:
     """Return the transaction with its sender in place of a signature, which a development network accepts (A43)."""
-    v, r = _get_v_base(transaction), int.from_bytes(transaction.sender)
+    v = _get_v_base(transaction)
+    r = int.from_bytes(transaction.sender)
     raw = _wrap(transaction.type, rlp.encode([*_list_fields(transaction), v, r, 0]))
     return structs.replace(transaction, v=v, r=r, s=0, raw=raw, hash=keccak(raw))
 
@@ -219,7 +232,9 @@ def impersonate(transaction: Transaction) -> Transaction:
 def get_impersonated_sender(transaction: Transaction) -> bytes | None:
     """Return the sender that `impersonate` has written into a transaction. A valid signature never has s = 0."""
     is_impersonated = transaction.s == 0 and transaction.v == _get_v_base(transaction)
-    return transaction.r.to_bytes(ADDRESS_BYTES) if is_impersonated and transaction.r < 256**ADDRESS_BYTES else None
+    if is_impersonated and transaction.r < 256**ADDRESS_BYTES:
+        return transaction.r.to_bytes(ADDRESS_BYTES)
+    return None
 
 
 def get_address(private_key: bytes) -> bytes:
@@ -240,8 +255,10 @@ def _parse(raw: bytes, fork: Fork) -> Transaction:
     nonce = _parse_integer(next(values), "nonce", 8)
     tip = _parse_integer(next(values), "maxPriorityFeePerGas" if kind >= DYNAMIC_FEE else "gasPrice")
     max_fee = _parse_integer(next(values), "maxFeePerGas") if kind >= DYNAMIC_FEE else tip
-    gas, to = _parse_integer(next(values), "gas", 8), _parse_bytes(next(values), "to", 0, ADDRESS_BYTES)
-    value, data = _parse_integer(next(values), "value"), _parse_bytes(next(values), "data")
+    gas = _parse_integer(next(values), "gas", 8)
+    to = _parse_bytes(next(values), "to", 0, ADDRESS_BYTES)
+    value = _parse_integer(next(values), "value")
+    data = _parse_bytes(next(values), "data")
     access_list = _parse_access_list(next(values)) if is_typed else ()
     authorizations = _parse_authorizations(next(values)) if kind == SET_CODE else ()
     v, r, s = (_parse_integer(next(values), name) for name in "vrs")
@@ -301,12 +318,12 @@ def _parse_authorization(value: rlp.Decoded) -> Authorization:
     if not isinstance(value, list) or len(value) != 6:
         raise rlp.RlpError("an authorization must be [chainId, address, nonce, yParity, r, s]")
     return Authorization(
-        _parse_integer(value[0], "an authorization's chainId"),
-        _parse_bytes(value[1], "an authorization's address", ADDRESS_BYTES),
-        _parse_integer(value[2], "an authorization's nonce", 8),
-        _parse_integer(value[3], "an authorization's yParity", 1),
-        _parse_integer(value[4], "an authorization's r"),
-        _parse_integer(value[5], "an authorization's s"),
+        chain_id=_parse_integer(value[0], "an authorization's chainId"),
+        address=_parse_bytes(value[1], "an authorization's address", ADDRESS_BYTES),
+        nonce=_parse_integer(value[2], "an authorization's nonce", 8),
+        y_parity=_parse_integer(value[3], "an authorization's yParity", 1),
+        r=_parse_integer(value[4], "an authorization's r"),
+        s=_parse_integer(value[5], "an authorization's s"),
     )
 
 
@@ -318,7 +335,7 @@ def _list_fields(transaction: Transaction) -> list[rlp.Encodable]:
     if transaction.type != LEGACY:
         fields = [transaction.chain_id or 0, *fields, transaction.access_list]
     if transaction.type == SET_CODE:
-        fields.append([each[:6] for each in transaction.authorizations])
+        fields.append([authorization[:6] for authorization in transaction.authorizations])
     return fields
 
 
@@ -335,4 +352,6 @@ def _compute_signing_hash(transaction: Transaction, encoded_fields: list[bytes])
 def _get_v_base(transaction: Transaction) -> int:
     if transaction.type != LEGACY:
         return 0
-    return 27 if transaction.chain_id is None else 35 + 2 * transaction.chain_id
+    if transaction.chain_id is None:
+        return 27
+    return 35 + 2 * transaction.chain_id

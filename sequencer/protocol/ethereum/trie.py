@@ -28,7 +28,9 @@ def _encode_node(entries: Sequence[tuple[str, bytes]], depth: int) -> bytes:
     """Encode the node above sorted entries whose hexadecimal keys agree on the first `depth` digits."""
     if not entries:
         return _EMPTY
-    first, last, shared = entries[0][0], entries[-1][0], depth
+    first = entries[0][0]
+    last = entries[-1][0]
+    shared = depth
     if len(entries) == 1:
         return rlp.encode((_encode_path(first[depth:], is_leaf=True), entries[0][1]))
     while first[shared] == last[shared]:

@@ -156,7 +156,9 @@ class SaveSnapshot:
     def split(self, max_inline_bytes: int) -> SplitSnapshot:
         """Encode the snapshot without its large states, unless it is encoded already."""
         snapshot = self.snapshot
-        return SplitSnapshot(snapshot, ()) if isinstance(snapshot, bytes) else snapshot.split(max_inline_bytes)
+        if isinstance(snapshot, bytes):
+            return SplitSnapshot(snapshot, ())
+        return snapshot.split(max_inline_bytes)
 
 
 @dataclass(frozen=True, slots=True)

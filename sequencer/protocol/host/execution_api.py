@@ -125,4 +125,6 @@ def adjust_base_fee(base_fee: int, gas_used: int, gas_limit: int) -> int:
     """Return the base fee of the child of geth's block (EIP-1559)."""
     target = gas_limit // 2
     change = base_fee * abs(gas_used - target) // target // 8
-    return base_fee + max(1, change) if gas_used > target else base_fee - change
+    if gas_used > target:
+        return base_fee + max(1, change)
+    return base_fee - change

@@ -436,7 +436,10 @@ def peek_message_type(data: bytes) -> type | None:
 
 def encode_message(message: PeerMessage) -> bytes:
     """Return the encoding of [number, body]."""
-    body = (Raw(encode_evidence(message.evidence)),) if isinstance(message, EvidenceMessage) else message
+    if isinstance(message, EvidenceMessage):
+        body = (Raw(encode_evidence(message.evidence)),)
+    else:
+        body = message
     return encode((MESSAGE_NUMBERS[type(message)], body))
 
 
@@ -451,7 +454,8 @@ def decode_message(data: bytes, stream: Stream) -> PeerMessage:
     check_size(data, _SIZE_LIMITS.get(kind, stream_limit), "message")
     if kind is None or _STREAMS[kind] is not stream:
         raise DecodeError("message.number", f"does not identify a message of the {stream.value} stream")
-    body, path = data[2:], f"message[{MESSAGE_NUMBERS[kind]}]"
+    body = data[2:]
+    path = f"message[{MESSAGE_NUMBERS[kind]}]"
     if kind is EvidenceMessage:
         (evidence,) = decode(body, tuple[Raw], path)
         return EvidenceMessage(decode_evidence(bytes(evidence), f"{path}.evidence"))

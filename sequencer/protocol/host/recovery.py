@@ -102,7 +102,17 @@ class RecoveredState:
     """Holds the large states, of which `snapshot` has only the roots."""
 
 
-EMPTY_RECOVERY = RecoveredState(None, None, (), None, None, (), (), None, None)
+EMPTY_RECOVERY = RecoveredState(
+    snapshot=None,
+    snapshot_header=None,
+    blocks=(),
+    finalization=None,
+    finalized_header=None,
+    votes=(),
+    batches=(),
+    commitment=None,
+    observer_reason=None,
+)
 """The state of a node that starts for the first time."""
 
 

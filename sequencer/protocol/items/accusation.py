@@ -121,7 +121,7 @@ class Accusation(WireStruct, frozen=True):
 
 def make_consensus_offence(evidence: Equivocation, key: PublicKey) -> ConsensusOffence:
     """Restate evidence, given the signer's consensus key in the committee of the evidence's epoch."""
-    first, second = (SignedHash(each.digest, each.signature) for each in evidence.signed_digests)
+    first, second = (SignedHash(digest.digest, digest.signature) for digest in evidence.signed_digests)
     return ConsensusOffence(key, evidence.kind.value, evidence.epoch, evidence.number, first, second)
 
 

@@ -136,7 +136,7 @@ class Assertion(_Attestation, frozen=True, tag=AttestationKind.ASSERTION.value):
 
     def get_root(self, count: int) -> Digest:
         """Return the asserted state root after the first `count` steps."""
-        roots = (each.root for each in reversed(self.results[:count]) if isinstance(each, Applied))
+        roots = (result.root for result in reversed(self.results[:count]) if isinstance(result, Applied))
         return next(roots, self.start_root)
 
 
@@ -205,7 +205,8 @@ def make_executor_certificate(votes: Iterable[ExecutorVote]) -> ExecutorCertific
     ordered = sorted(votes, key=lambda vote: vote.executor)
     if len({vote.attestation.digest for vote in ordered}) != 1:
         raise LocalError("a certificate needs votes on exactly one attestation")
-    signers, signatures = tuple(vote.executor for vote in ordered), tuple(vote.signature for vote in ordered)
+    signers = tuple(vote.executor for vote in ordered)
+    signatures = tuple(vote.signature for vote in ordered)
     return ExecutorCertificate(ordered[0].attestation, signers, signatures)
 
 

@@ -83,7 +83,9 @@ def _check_leg_format(leg: Leg, rules: ItemRules) -> tuple[str, str] | None:
     """Return a field and what is wrong with it, if the leg does not have the format of its rollup."""
     if leg.rollup in rules.chain_ids:
         remedy = "send it Ethereum transactions with seq_sendRawBundle"
-        return None if leg.gas else ("rollup", f"rollup {leg.rollup} is an EVM rollup; {remedy}")
+        if leg.gas:
+            return None
+        return ("rollup", f"rollup {leg.rollup} is an EVM rollup; {remedy}")
     if leg.gas:
         return "rollup", f"rollup {leg.rollup} is not an Ethereum rollup; remove the operation {TRANSACT}"
     if not rules.takes_entries(leg.rollup):
@@ -199,7 +201,8 @@ def get_asset_and_amount(operation: Operation) -> tuple[str, int | OutputReferen
     arguments: tuple[Argument, ...] = operation.arguments
     if len(arguments) != (2 if operation.name == BURN else 3):
         return None
-    asset, amount = arguments[0], arguments[-1]
+    asset = arguments[0]
+    amount = arguments[-1]
     if type(asset) is not str or not isinstance(amount, int | OutputReference):
         return None
     return asset, amount

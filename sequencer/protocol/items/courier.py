@@ -12,7 +12,8 @@ from sequencer.protocol.items.wrapper import COURIER, PERMIT_GAS, compute_delive
 
 ADVANCE_GAS = 21_000
 
-_DELIVER, _PERMIT = keccak(b"deliver(bytes32,bytes)")[:4], keccak(b"permit(uint256)")[:4]
+_DELIVER = keccak(b"deliver(bytes32,bytes)")[:4]
+_PERMIT = keccak(b"permit(uint256)")[:4]
 
 
 def make_delivery(key: bytes, message: Message) -> Transaction:

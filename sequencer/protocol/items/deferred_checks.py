@@ -39,7 +39,8 @@ class DeferredChecks:
 
     def add(self, item: bytes) -> None:
         """Decode an untrusted item and run the checks that precede its signatures or do not depend on them."""
-        start, count = len(self._signatures), self.signature_count
+        start = len(self._signatures)
+        count = self.signature_count
         result = begin_check(item, self._rules, self._record)
         if isinstance(result, ParsedEvmItem):
             self._recoveries += result.signatures.values()

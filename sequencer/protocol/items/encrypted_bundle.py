@@ -75,7 +75,7 @@ def make_encrypted_bundle(
         gas: At least the sum of the Ethereum transactions' gas limits. It is public.
     """
     label = compute_label(header, gas)
-    ciphertexts = tuple(pvss.encrypt(pad(item), label, each, seed) for each in dict.fromkeys(recipients))
+    ciphertexts = tuple(pvss.encrypt(pad(item), label, recipient, seed) for recipient in dict.fromkeys(recipients))
     leg = Leg(SYSTEM_NAMESPACE, header.payer, (), (Operation(DECRYPT, (gas,)),), None, ciphertexts)
     fields = {field.name: getattr(header, field.name) for field in structs.fields(BundleHeader)}
     return Bundle(**fields, decide_within=0, deps=(), legs=(leg,))

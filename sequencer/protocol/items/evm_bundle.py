@@ -85,8 +85,14 @@ def hash_conditions(conditions: Sequence[EvmCondition]) -> bytes:
     """Return the `extra` of a bundle's binding, which hashes five 32-byte words per condition."""
     words = [
         word.rjust(32, b"\0")
-        for each in conditions
-        for word in (each.chain_id.to_bytes(8), bytes((each.kind,)), each.value, each.address, each.slot)
+        for condition in conditions
+        for word in (
+            condition.chain_id.to_bytes(8),
+            bytes((condition.kind,)),
+            condition.value,
+            condition.address,
+            condition.slot,
+        )
     ]
     return keccak(b"".join(words)) if conditions else NO_EXTRA
 
@@ -125,7 +131,9 @@ def peek_evm_bundle_id(item: bytes) -> Digest:
     """
     wire = decode(item, EvmItem, "item")
     hashes = list(map(keccak, wire.transactions))
-    return compute_evm_bundle_id(hashes) if wire.body.valid_until else hashes[0]
+    if wire.body.valid_until:
+        return compute_evm_bundle_id(hashes)
+    return hashes[0]
 
 
 BudgetId: TypeAlias = RollupId
@@ -154,7 +162,9 @@ class GasDemand(NamedTuple):
         """Return the lowest budget that admits the demand, given the budget's burst (A34)."""
         if self.is_small_escape:
             return 1 - burst // RESERVE_DIVISOR
-        return min(self.certain + burst // RESERVE_DIVISOR, burst) if self.max_price else 1
+        if self.max_price:
+            return min(self.certain + burst // RESERVE_DIVISOR, burst)
+        return 1
 
 
 class AdmissionState(Protocol):
@@ -202,28 +212,42 @@ class EvmBundle:
 
     def get_gas(self, rollup: RollupId) -> int:
         """Return the sum of the gas limits on one rollup."""
-        return sum(each.gas for owner, each in zip(self.rollups, self.transactions, strict=True) if owner == rollup)
+        return sum(
+            transaction.gas
+            for owner, transaction in zip(self.rollups, self.transactions, strict=True)
+            if owner == rollup
+        )
 
     @cached_property
     def demands(self) -> tuple[GasDemand, ...]:
         """One for each leg."""
         demands = []
-        for rollup, each in zip(self.rollups, self.transactions, strict=True):
-            gas = each.min_gas
-            demands.append(GasDemand(rollup, gas, each.gas - gas, each.max_fee_per_gas, each.max_priority_fee_per_gas))
+        for rollup, transaction in zip(self.rollups, self.transactions, strict=True):
+            gas = transaction.min_gas
+            demands.append(
+                GasDemand(
+                    rollup,
+                    gas,
+                    transaction.gas - gas,
+                    transaction.max_fee_per_gas,
+                    transaction.max_priority_fee_per_gas,
+                )
+            )
         return tuple(demands)
 
     @cached_property
     def authorities(self) -> tuple[QueueKey, ...]:
         """The accounts whose nonces the authorizations can use. Only a plain transaction has any."""
-        signers = dict.fromkeys(each.authority for each in self.transactions[0].authorizations)
+        signers = dict.fromkeys(authorization.authority for authorization in self.transactions[0].authorizations)
         return tuple([(make_evm_account(self.rollups[0], signer), 0) for signer in signers if signer is not None])
 
     @cached_property
     def nonces(self) -> tuple[Nonce, ...]:
         """The nonce that each transaction consumes."""
         legs = zip(self.rollups, self.transactions, strict=True)
-        return tuple([((make_evm_account(rollup, each.sender), 0), each.nonce) for rollup, each in legs])
+        return tuple(
+            [((make_evm_account(rollup, transaction.sender), 0), transaction.nonce) for rollup, transaction in legs]
+        )
 
     def get_transaction(self, nonce: Nonce) -> Transaction:
         """Return the transaction that consumes one of `nonces`."""
@@ -265,7 +289,9 @@ class ParsedEvmItem(NamedTuple):
 def check_evm_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
     """Decode an item, recover its senders and check its binding. Raise `DecodeError` if the framing is malformed."""
     parsed = parse_evm_item(item, rules)
-    return parsed if isinstance(parsed, Rejection) else check_parsed_item(parsed, rules)
+    if isinstance(parsed, Rejection):
+        return parsed
+    return check_parsed_item(parsed, rules)
 
 
 def parse_evm_item(item: bytes, rules: ItemRules) -> ParsedEvmItem | Rejection:
@@ -313,7 +339,9 @@ def check_parsed_item(
         return rejection
     # This comes last, because an item has room for over three times as many authorizations as the gas cap allows.
     is_delegating = bool(transactions[0].authorizations)
-    return replace(bundle, transactions=(recover_authorities(transactions[0]),)) if is_delegating else bundle
+    if is_delegating:
+        return replace(bundle, transactions=(recover_authorities(transactions[0]),))
+    return bundle
 
 
 def _check_payer_markers(bundle: EvmBundle, marker: Digest | None) -> Rejection | None:
@@ -332,7 +360,8 @@ def make_evm_bundle(
     rollups: list[RollupId] = []
     gas = 0
     for index, transaction in enumerate(transactions):
-        path, gas = f"item.transactions[{index}]", gas + transaction.gas
+        path = f"item.transactions[{index}]"
+        gas = gas + transaction.gas
         chain_id = transaction.chain_id
         if chain_id is None and rules.is_development and terms.conditions and not terms.valid_until:
             chain_id = terms.conditions[0].chain_id

@@ -63,7 +63,9 @@ def list_usage(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> list[Usage]:
 def compute_step_fee(usage: Usage, secured: Mapping[RollupId, Kind], parameters: Parameters) -> int:
     """Return what a use pays to those who make the steps of a secured rollup final (W15)."""
     is_step = usage.resource is Resource.GAS and usage.namespace in secured
-    return parameters.fee_per_work * usage.amount // STEP_GAS_PER_WORK if is_step else 0
+    if is_step:
+        return parameters.fee_per_work * usage.amount // STEP_GAS_PER_WORK
+    return 0
 
 
 def compute_surcharge(usage: Usage, price: int, parameters: Parameters) -> int:

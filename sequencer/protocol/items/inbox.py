@@ -91,8 +91,19 @@ class Deposit(NamedTuple):
 
     def to_transfer(self, index: int) -> Transfer:
         """Return the transfer that credits the entry at `index`. Its id identifies the deposit's receipt."""
-        sender, origin = self.sender.rjust(32, b"\0"), _hash_entry(index, self.to_bytes())
-        return Transfer(SYSTEM_NAMESPACE, self.rollup, ETHER, sender, self.recipient, self.gwei, origin, 0, 0)
+        sender = self.sender.rjust(32, b"\0")
+        origin = _hash_entry(index, self.to_bytes())
+        return Transfer(
+            source=SYSTEM_NAMESPACE,
+            destination=self.rollup,
+            asset=ETHER,
+            sender=sender,
+            to=self.recipient,
+            amount=self.gwei,
+            bundle_id=origin,
+            leg=0,
+            operation=0,
+        )
 
 
 class ForcedItem(NamedTuple):
@@ -144,7 +155,9 @@ def decode_entry(data: bytes) -> Entry:
 
 def compute_entry_id(index: int, entry: Entry) -> Digest:
     """Return the id under which a block lists an entry. A forced item is listed under its own id instead."""
-    return entry.to_transfer(index).id if isinstance(entry, Deposit) else _hash_entry(index, entry.to_bytes())
+    if isinstance(entry, Deposit):
+        return entry.to_transfer(index).id
+    return _hash_entry(index, entry.to_bytes())
 
 
 def _hash_entry(index: int, data: bytes) -> Digest:
@@ -209,21 +222,26 @@ def cut_ranges(block: InboxRange) -> Iterator[InboxRange]:
 
     Cutting the rest of a block after any of its ranges gives the same remaining ranges.
     """
-    start, previous_hash = 0, block.previous_hash
+    start = 0
+    previous_hash = block.previous_hash
     while start < len(block.entries):
         end = start + 1
         while end < len(block.entries) and _fits_range(block.entries[start : end + 1]):
             end += 1
         inbox_range = InboxRange(block.first_index + start, previous_hash, block.entries[start:end])
         yield inbox_range
-        start, previous_hash = end, inbox_range.inbox_hash
+        start = end
+        previous_hash = inbox_range.inbox_hash
 
 
 def join_ranges(ranges: Iterable[InboxRange]) -> Iterator[InboxRange]:
     """Yield the first of consecutive ranges, then the first two as one, and so on while the result fits an item."""
     joined = None
     for inbox_range in ranges:
-        joined = inbox_range if joined is None else replace(joined, entries=joined.entries + inbox_range.entries)
+        if joined is None:
+            joined = inbox_range
+        else:
+            joined = replace(joined, entries=joined.entries + inbox_range.entries)
         if not _fits_range(joined.entries):
             return
         yield joined

@@ -53,7 +53,8 @@ def read_movement(leg: Leg) -> Movement | None:
 def check_payment(bundle: Bundle, rollup: RollupId) -> Rejection | None:
     """Return a rejection unless the bundle's part on this validity rollup is one payment."""
     index, *others = (index for index, leg in enumerate(bundle.legs) if leg.rollup == rollup)
-    leg, path = bundle.legs[index], f"item.body.legs[{index}]"
+    leg = bundle.legs[index]
+    path = f"item.body.legs[{index}]"
     if others:
         detail = "must not be a second leg on a validity rollup; send each payment in a bundle of its own"
         return Rejection(Reason.MALFORMED, f"item.body.legs[{others[0]}]", detail)

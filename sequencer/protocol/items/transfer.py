@@ -82,4 +82,4 @@ def list_sends(
                 fields = leg.rollup, destination, asset, leg.signer, to, amount, bundle.id, index, position
                 with suppress(DecodeError):
                     transfers.append(decode(encode(fields), Transfer, "transfer"))
-    return [each for each in transfers if destinations.get(each.destination, height + 1) <= height]
+    return [transfer for transfer in transfers if destinations.get(transfer.destination, height + 1) <= height]

@@ -67,7 +67,7 @@ class EthereumLeg(NamedTuple):
 
     def list_keyed_messages(self) -> list[tuple[bytes, Message]]:
         """Return each message with its key, which names this leg's chain whatever the payer claims."""
-        return [(each.compute_key(self.transaction.chain_id or 0), each) for each in self.messages]
+        return [(message.compute_key(self.transaction.chain_id or 0), message) for message in self.messages]
 
 
 class Wrapper(NamedTuple):
@@ -90,13 +90,15 @@ def compute_delivery_gas(message: Message) -> int:
 def compute_extra(parts: Sequence[Leg | Transaction]) -> bytes:
     """Return the `extra` of the binding, with which the transactions among a bundle's parts cover its other legs."""
     others = [(index, part.digest) for index, part in enumerate(parts) if isinstance(part, Leg)]
-    return hash_tagged(Tag.OTHER_LEGS, encode(others)) if others else NO_EXTRA
+    if others:
+        return hash_tagged(Tag.OTHER_LEGS, encode(others))
+    return NO_EXTRA
 
 
 def make_plain_leg(rollup: RollupId, transactions: Sequence[Transaction], payer: Address) -> Leg:
     """Return the only leg of a plain wrapper. Its bundle needs a `decide_within` of 0."""
-    operation = Operation(TRANSACT, (sum(each.gas for each in transactions),))
-    return Leg(rollup, payer, (), (operation,), None, tuple(each.raw for each in transactions))
+    operation = Operation(TRANSACT, (sum(transaction.gas for transaction in transactions),))
+    return Leg(rollup, payer, (), (operation,), None, tuple(transaction.raw for transaction in transactions))
 
 
 def make_legs(
@@ -116,12 +118,14 @@ def make_legs(
         rules: The rollups of the network.
     """
     rollups = {chain_id: rollup for rollup, chain_id in rules.chain_ids.items()}
-    legs, delivery_gas = [], dict[int, int]()
+    legs = []
+    delivery_gas = dict[int, int]()
     for index, part in enumerate(parts):
         if isinstance(part, Leg):
             legs.append(part)
             continue
-        chain_id, sent = part.chain_id or 0, messages.get(index, ())
+        chain_id = part.chain_id or 0
+        sent = messages.get(index, ())
         permit_gas = PERMIT_GAS if sent and rules.chains[chain_id].engine_api else 0
         operation = Operation(TRANSACT, (part.gas + permit_gas + delivery_gas.pop(chain_id, 0),))
         for message in sent:
@@ -240,7 +244,8 @@ def check_transaction_rules(
 
     The transaction may have the wrapper's payer `marker`, which makes it invalid in any other wrapper.
     """
-    path, chain_id = "transaction", rules.chain_ids[rollup]
+    path = "transaction"
+    chain_id = rules.chain_ids[rollup]
     if transaction.chain_id is None:
         return Rejection(Reason.WRONG_CHAIN, path, "only replay-protected (EIP-155) transactions allowed over RPC")
     if transaction.chain_id != chain_id:
@@ -273,7 +278,8 @@ def _decode(bundle: Bundle, rules: ItemRules | None) -> Wrapper:
     for position, leg in enumerate(bundle.legs):
         if not leg.gas:
             continue
-        path, count = f"item.body.legs[{position}].entries", 1 if valid_until else len(leg.entries)
+        path = f"item.body.legs[{position}].entries"
+        count = 1 if valid_until else len(leg.entries)
         messages = tuple(decode(entry, Message, path) for entry in leg.entries[count:])
         for raw in leg.entries[:count]:
             try:

@@ -50,9 +50,11 @@ class ForkError(SequencerError):
         )
         earlier = {signed.signer: signed for signed in _list_signatures(first)}
         found = (
-            find_equivocation(earlier[each.signer], each) for each in _list_signatures(second) if each.signer in earlier
+            find_equivocation(earlier[signature.signer], signature)
+            for signature in _list_signatures(second)
+            if signature.signer in earlier
         )
-        self.evidence: tuple[Equivocation, ...] = tuple(each for each in found if each is not None)
+        self.evidence: tuple[Equivocation, ...] = tuple(committee for committee in found if committee is not None)
 
 
 class EpochArchive(Protocol):
@@ -142,7 +144,9 @@ class LightClient:
 
     def get_expiry(self, epoch: Epoch) -> float:
         """Return the time from which the signatures of an epoch's committee no longer count. It can be infinite."""
-        return compute_trust_expiry(self.genesis, epoch, self.archive.get) if self._is_expiring else math.inf
+        if self._is_expiring:
+            return compute_trust_expiry(self.genesis, epoch, self.archive.get)
+        return math.inf
 
     def check_trust(self, now_ms: int) -> None:
         """Raise `TrustExpiredError` if the client can no longer learn anything without a newer starting point."""
@@ -192,13 +196,18 @@ class LightClient:
             TrustExpiredError: That may be true of the newest known committee too.
             ForkError: It conflicts with an earlier certificate.
         """
-        epoch, height = certificate.epoch, certificate.height
+        epoch = certificate.epoch
+        height = certificate.height
         self._check_bonded(epoch, now_ms)
-        start, end = self.archive.get(epoch - 1) if epoch else None, self.archive.get(epoch)
+        start = self.archive.get(epoch - 1) if epoch else None
+        end = self.archive.get(epoch)
         if (start is not None and height <= start.commitment.height) or (end and height > end.commitment.height):
             raise VerificationError(f"certificate: height {height} is not in epoch {epoch}", check="certificate.epoch")
         is_closing = end is not None and height == end.commitment.height
-        known = end.certificate if end and is_closing else self._certificates.setdefault((epoch, height), certificate)
+        if end and is_closing:
+            known = end.certificate
+        else:
+            known = self._certificates.setdefault((epoch, height), certificate)
         if known.digest != certificate.digest:
             raise ForkError(known, certificate)
         if len(self._certificates) > MAX_REMEMBERED_CERTIFICATES:
@@ -235,7 +244,9 @@ def check_age(block: VerifiedBlock, now_ms: int, max_age_seconds: float) -> None
 
 def _describe_age(age_ms: float) -> str:
     days = age_ms / 86_400_000
-    return f"{days:.0f} days ago" if days >= 2 else f"{age_ms / 1000:.0f} s ago"
+    if days >= 2:
+        return f"{days:.0f} days ago"
+    return f"{age_ms / 1000:.0f} s ago"
 
 
 def _check_trusted(change: EpochChange, trust: TrustedEpoch, genesis: Genesis) -> None:
@@ -255,6 +266,8 @@ def _check_trusted(change: EpochChange, trust: TrustedEpoch, genesis: Genesis) -
 
 
 def _list_signatures(certificate: CommitmentCertificate) -> list[SignedDigest]:
-    kind, epoch, height = SignatureKind.COMMITMENT, certificate.epoch, certificate.height
+    kind = SignatureKind.COMMITMENT
+    epoch = certificate.epoch
+    height = certificate.height
     pairs = zip(certificate.signers, certificate.signatures, strict=True)
     return [SignedDigest(kind, epoch, signer, height, certificate.digest, signature) for signer, signature in pairs]

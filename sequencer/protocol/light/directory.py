@@ -18,4 +18,6 @@ def verify_directory(data: bytes, proven: VerifiedState, genesis: Genesis) -> Ge
     expected = SYSTEM_NAMESPACE, DIRECTORY_KEY, hash_directory(data) if data else None
     if (proven.namespace, proven.key, proven.value) != expected:
         raise VerificationError(f"directory: is not that of height {proven.height}", check="directory.hash")
-    return amend_genesis(genesis, decode_file(decode_directory, data)) if data else genesis.original
+    if data:
+        return amend_genesis(genesis, decode_file(decode_directory, data))
+    return genesis.original

@@ -51,7 +51,9 @@ def verify_effects(
         raise root_mismatch("entries", "exec", commitment)
     blocks = _authenticate_blocks(proof, genesis)
     for rollup, block in blocks:
-        raw = next((each for each in block.transactions if keccak(each) == proof.transaction_hash), None)
+        raw = next(
+            (transaction for transaction in block.transactions if keccak(transaction) == proof.transaction_hash), None
+        )
         if raw is not None and SystemTransaction.parse(raw) is None:
             effects = [_read_effect(rollup, block, raw)]
             for other, other_block in blocks:
@@ -68,7 +70,8 @@ def _authenticate_blocks(proof: EffectsProof, genesis: Genesis) -> list[tuple[Ro
     if [entry.receipt_root for entry in sealed] != [keccak(block.header) for block in proof.blocks]:
         raise VerificationError("blocks: are not those that the height sealed", check="effects.blocks")
     for block in proof.blocks:
-        header, lists = Header.from_bytes(block.header), (block.transactions, block.receipts)
+        header = Header.from_bytes(block.header)
+        lists = (block.transactions, block.receipts)
         # A trie omits an empty value, which could otherwise be appended.
         if not all(map(all, lists)) or [*map(compute_list_root, lists)] != [
             header.transactions_root,

@@ -64,15 +64,15 @@ def describe_evidence(evidence: Evidence, committee: Committee) -> EvidenceSumma
     """Summarize evidence without verifying it. Its signer must be in `committee`."""
     number_kind, offence = _describe_offence(evidence)
     return EvidenceSummary(
-        compute_evidence_id(evidence),
-        evidence.kind.rule,
-        offence,
-        evidence.signer,
-        committee.validators[evidence.signer].name,
-        evidence.epoch,
-        number_kind,
-        evidence.number,
-        evidence.digests,
+        evidence_id=compute_evidence_id(evidence),
+        rule=evidence.kind.rule,
+        offence=offence,
+        signer=evidence.signer,
+        name=committee.validators[evidence.signer].name,
+        epoch=evidence.epoch,
+        number_kind=number_kind,
+        number=evidence.number,
+        digests=evidence.digests,
     )
 
 

@@ -80,7 +80,10 @@ class CommitteeFollower:
 
     def get_committee(self, epoch: Epoch) -> Committee:
         """Return the committee of a recent epoch or of the genesis, or raise `UnknownEpochError`."""
-        committee = self._genesis.committee if epoch == self._genesis.first_epoch else self._committees.get(epoch)
+        if epoch == self._genesis.first_epoch:
+            committee = self._genesis.committee
+        else:
+            committee = self._committees.get(epoch)
         if committee is None:
             message = f"epoch: no committee is known for epoch {epoch}; the newest known epoch is {self.epoch}"
             raise UnknownEpochError(message, epoch)

@@ -67,7 +67,8 @@ def verify_absence(
     """Verify an absence proof file, or raise `VerificationError`."""
     proof = decode_file(AbsenceProof.from_bytes, data)
     commitment = verify_chain(proof.chain, genesis, verifier, committees)
-    before, after = proof.before, proof.after
+    before = proof.before
+    after = proof.after
     for name, entry in (("before", before), ("after", after)):
         if entry is not None and entry.compute_batch_root() != commitment.batch_root:
             raise root_mismatch(name, "batch", commitment)
@@ -85,7 +86,10 @@ def verify_absence(
 
 def _are_adjacent(proof: AbsenceProof, commitment: Commitment) -> bool:
     """Return whether no entry lies between `before` and `after`. None denotes the start or end of the entries."""
-    before, after = proof.before, proof.after
+    before = proof.before
+    after = proof.after
     if before is None:
-        return commitment.batch_root == compute_root(()) if after is None else after.path.index == 0
+        if after is None:
+            return commitment.batch_root == compute_root(())
+        return after.path.index == 0
     return before.path.index + 1 == (before.path.count if after is None else after.path.index)

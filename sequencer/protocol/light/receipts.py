@@ -113,7 +113,9 @@ def get_transaction_hashes(proof: VerifiedInclusion | VerifiedReceipt, genesis: 
 
     Each identifies the item as well as its id does, because a transaction is valid in only one bundle (A30).
     """
-    return proof.leg_digests if set(proof.rollups) <= set(genesis.item_rules.evm_rollups.values()) else ()
+    if set(proof.rollups) <= set(genesis.item_rules.evm_rollups.values()):
+        return proof.leg_digests
+    return ()
 
 
 def _verify_positions(proof: InclusionProof, commitment: Commitment) -> None:

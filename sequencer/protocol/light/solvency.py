@@ -35,7 +35,8 @@ def verify_solvency(
 ) -> VerifiedSolvency:
     """Verify a solvency proof file, or raise `VerificationError`."""
     file = decode_file(SolvencyProof.from_bytes, data)
-    commitment, root = verify_chain(file.chain, genesis, verifier, committees), file.balances[0].proof.compute_root()
+    commitment = verify_chain(file.chain, genesis, verifier, committees)
+    root = file.balances[0].proof.compute_root()
     for rollup, proof in file.balances:
         claim = proof.claim
         if claim.kind is not ClaimKind.BALANCE or claim.id != compute_balance_id(rollup, file.asset, file.account):

@@ -34,7 +34,8 @@ def verify_state_proof(
 ) -> VerifiedState:
     """Verify a state proof file, or raise `VerificationError`."""
     file = decode_file(StateProof.from_bytes, data)
-    commitment, proof = verify_chain(file.chain, genesis, verifier, committees), file.key_proof
+    commitment = verify_chain(file.chain, genesis, verifier, committees)
+    proof = file.key_proof
     if proof.compute_exec_root() != commitment.exec_root:
         raise root_mismatch("state", "exec", commitment)
     return VerifiedState(*describe_block(file.chain), proof.namespace, proof.key, proof.value, proof.resolved_height)

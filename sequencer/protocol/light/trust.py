@@ -46,7 +46,9 @@ def is_seeded(genesis: Genesis) -> bool:
 
 def get_trusting_period_ms(genesis: Genesis) -> float:
     """Return how long after the end of its epoch a committee is trusted. It is infinite on a development network."""
-    return math.inf if is_seeded(genesis) else genesis.parameters.unbonding_ms * 2 // 3
+    if is_seeded(genesis):
+        return math.inf
+    return genesis.parameters.unbonding_ms * 2 // 3
 
 
 def compute_trust_expiry(genesis: Genesis, epoch: Epoch, get_change: Callable[[Epoch], EpochChange | None]) -> float:

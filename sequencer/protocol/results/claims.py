@@ -132,7 +132,7 @@ def encode_asset_entry(asset: str, root: SumNode) -> bytes:
 
 def list_asset_entries(assets: tuple[AssetClaims, ...]) -> list[bytes]:
     """Return all elements of that list."""
-    return [encode_asset_entry(each.asset, SumNode(each.root, each.total)) for each in assets]
+    return [encode_asset_entry(asset.asset, SumNode(asset.root, asset.total)) for asset in assets]
 
 
 def compute_claims_root(assets: tuple[AssetClaims, ...]) -> Digest:

@@ -43,7 +43,8 @@ class ValidityRecord(WireStruct, frozen=True):
     def from_genesis(
         cls, network_id: Digest, rollup: RollupId, entries: Iterable[tuple[str, StateValue]]
     ) -> ValidityRecord:
-        domain, state = make_domain(network_id, rollup), ProvenState.from_genesis(entries)
+        domain = make_domain(network_id, rollup)
+        state = ProvenState.from_genesis(entries)
         return cls(domain, state.compute_digest(domain), state, 0, state.step_chain, 0)
 
 
@@ -103,7 +104,9 @@ def read_validity(read: ReadState, rollup: RollupId) -> ValidityRecord:
 def read_earlier_state(read: ReadState, rollup: RollupId, segment: int) -> Digest | None:
     """Return the digest of the state before a final segment, if it was a proven state and is still remembered."""
     value = read(make_earlier_state_key(rollup, segment))
-    return value[8:] if isinstance(value, bytes) and int.from_bytes(value[:8]) == segment else None
+    if isinstance(value, bytes) and int.from_bytes(value[:8]) == segment:
+        return value[8:]
+    return None
 
 
 def read_payment(read: ReadState, rollup: RollupId, step: int) -> PaymentRecord:
@@ -115,7 +118,8 @@ def read_payment(read: ReadState, rollup: RollupId, step: int) -> PaymentRecord:
 
 def read_backlog(read: ReadState, rollup: RollupId) -> Backlog:
     """Return what the next proof of a validity rollup should cover."""
-    progress, payments = read_progress(read, rollup), list[Payment]()
+    progress = read_progress(read, rollup)
+    payments = list[Payment]()
     end = progress.final
     while end < progress.closed and len(payments) < MAX_BACKLOG_STEPS:
         segment = read_segment(read, rollup, end)

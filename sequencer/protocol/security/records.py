@@ -22,7 +22,8 @@ from sequencer.protocol.codec import U64, WireStruct, decode
 from sequencer.protocol.items.steps import MAX_SEGMENT_STEPS
 from sequencer.protocol.primitives import Address, Digest, Height, ReadState, RollupId
 
-PROGRESS_PREFIX, SEGMENT_PREFIX = "progress/", "segment/"
+PROGRESS_PREFIX = "progress/"
+SEGMENT_PREFIX = "segment/"
 SIGNER_BYTES = MAX_EXECUTORS // 8
 
 
@@ -164,19 +165,25 @@ def read_progress(read: ReadState, rollup: RollupId) -> Progress:
 def read_segment(read: ReadState, rollup: RollupId, number: int) -> Segment | None:
     """Return a segment unless it is final or has no step yet."""
     value = read(make_segment_key(rollup, number))
-    return decode(value, Segment, "segment") if isinstance(value, bytes) else None
+    if not isinstance(value, bytes):
+        return None
+    return decode(value, Segment, "segment")
 
 
 def read_assertion(read: ReadState, rollup: RollupId, number: int) -> AssertionRecord | None:
     """Return the assertion on a segment while it is open to challenges."""
     value = read(make_assertion_key(rollup, number))
-    return decode(value, AssertionRecord, "assertion") if isinstance(value, bytes) else None
+    if not isinstance(value, bytes):
+        return None
+    return decode(value, AssertionRecord, "assertion")
 
 
 def read_upload(read: ReadState, account: Address) -> Upload | None:
     """Return an account's upload while its deposit is held."""
     value = read(make_upload_key(account))
-    return decode(value, Upload, "upload") if isinstance(value, bytes) else None
+    if not isinstance(value, bytes):
+        return None
+    return decode(value, Upload, "upload")
 
 
 def read_final_height(read: ReadState, rollup: RollupId, height: Height) -> Height:
@@ -191,7 +198,9 @@ def read_step_status(read: ReadState, rollup: RollupId, item_id: Digest, decided
         return StepStatus.VOID
     if decided_height > read_final_height(read, rollup, decided_height):
         return StepStatus.PROVISIONAL
-    return StepStatus.FINAL if decided_height > read_progress(read, rollup).forgotten_height else None
+    if decided_height > read_progress(read, rollup).forgotten_height:
+        return StepStatus.FINAL
+    return None
 
 
 def is_liable(read: ReadState, rollup: RollupId, account: Address, height: Height) -> bool:

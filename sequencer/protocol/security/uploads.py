@@ -97,12 +97,12 @@ def make_upload_legs(content: UploadContent, account: Address) -> list[Leg]:
     data = encode(content)
     return [
         Leg(
-            SYSTEM_NAMESPACE,
-            account,
-            (),
-            (Operation(UPLOAD, (len(data), offset)),),
-            None,
-            (data[offset : offset + MAX_PART_BYTES],),
+            rollup=SYSTEM_NAMESPACE,
+            signer=account,
+            conditions=(),
+            operations=(Operation(UPLOAD, (len(data), offset)),),
+            access=None,
+            entries=(data[offset : offset + MAX_PART_BYTES],),
         )
         for offset in range(0, len(data), MAX_PART_BYTES)
     ]

@@ -70,4 +70,6 @@ class WindowClock(WireStruct, frozen=True):
 def read_window_clock(read: ReadState) -> WindowClock:
     """Return the clock from the system state."""
     value = read(WINDOW_CLOCK_KEY)
-    return decode(value, WindowClock, WINDOW_CLOCK_KEY) if isinstance(value, bytes) else WindowClock()
+    if isinstance(value, bytes):
+        return decode(value, WindowClock, WINDOW_CLOCK_KEY)
+    return WindowClock()

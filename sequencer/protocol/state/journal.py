@@ -121,7 +121,8 @@ class Journal:
     def flush(self) -> Writes:
         """Replace `base` with that tree, and return the writes, which can no longer be reverted."""
         self.base = self.compute_state()
-        writes, self._writes = self._writes, {}
+        writes = self._writes
+        self._writes = {}
         self.flushed_growth += sum(map(itemgetter(2), self._undo))
         self._undo.clear()
         self._reads.clear()

@@ -52,7 +52,7 @@ class EpochClaims:
 
     def get_asset(self, asset: str) -> AssetClaims | None:
         """Return the totals of an asset, or None if the network has no such asset."""
-        return next((each for each in self.assets if each.asset == asset), None)
+        return next((proof for proof in self.assets if proof.asset == asset), None)
 
 
 class BalanceProof(NamedTuple):
@@ -85,7 +85,10 @@ class SolvencyProof(ProofFile, frozen=True, tag=SOLVENCY_PROOF_FORMAT):
 
 def compute_balance_id(rollup: RollupId, asset: str, account: bytes) -> Digest:
     """Return the id of an account's balance claim (S2)."""
-    key = make_account_key(account) if len(account) == 20 else f"{BALANCE_PREFIX}{asset}/{account.hex()}"
+    if len(account) == 20:
+        key = make_account_key(account)
+    else:
+        key = f"{BALANCE_PREFIX}{asset}/{account.hex()}"
     return compute_claim_id(rollup, key)
 
 
@@ -95,16 +98,19 @@ def build_solvency_proof(
     """Return the proof, or None if the account has no balance claim on the asset."""
     if (assigned := claims.get_asset(asset)) is None:
         return None
-    tree, balances = SumTree(index := Journal(claims.index), asset), []
-    for rollup in (each for each in genesis.rollups if each.supports.account_claims):
-        payee = (
-            account if len(account) == 20 else choose_payee(index.get, asset, account.hex(), rollup.recovery_address)
-        )
+    tree = SumTree(index := Journal(claims.index), asset)
+    balances = []
+    for rollup in (rollup for rollup in genesis.rollups if rollup.supports.account_claims):
+        if len(account) == 20:
+            payee = account
+        else:
+            payee = choose_payee(index.get, asset, account.hex(), rollup.recovery_address)
         if proof := tree.find(ClaimKind.BALANCE.to_bytes(1) + compute_balance_id(rollup.id, asset, account) + payee):
             balances.append(BalanceProof(rollup.id, proof))
     if not balances:
         return None
-    entries, position = list_asset_entries(claims.assets), claims.assets.index(assigned)
+    entries = list_asset_entries(claims.assets)
+    position = claims.assets.index(assigned)
     path = MerklePath(position, len(entries), compute_path(entries, position))
     return SolvencyProof(chain, asset, account, tuple(balances), path, KeyProof.from_bytes(claims.deposits_proof))
 

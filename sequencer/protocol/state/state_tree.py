@@ -50,7 +50,9 @@ _PathEntry: TypeAlias = tuple[bytes, StateEntry]
 _Write: TypeAlias = tuple[bytes, str, StateValue | None]
 """(path, key, new value)."""
 
-_BUCKET, _NODE, _KEY = bytes(Tag.STATE_BUCKET), bytes(Tag.STATE_NODE), bytes(Tag.STATE_KEY)
+_BUCKET = bytes(Tag.STATE_BUCKET)
+_NODE = bytes(Tag.STATE_NODE)
+_KEY = bytes(Tag.STATE_KEY)
 _HEX_VALUES = bytes.maketrans(b"0123456789abcdef", bytes(range(BRANCH_WIDTH)))
 _DIGEST_SLICES = [slice(index * DIGEST_BYTES, (index + 1) * DIGEST_BYTES) for index in range(BRANCH_WIDTH)]
 _UNLOADED = (None,) * BRANCH_WIDTH
@@ -70,7 +72,9 @@ def compute_key_path(key: str) -> bytes:
 
 def compute_bucket_digest(entries: tuple[StateEntry, ...]) -> Digest:
     """Return the digest of a bucket whose entries are sorted by key."""
-    return hash_prefixed(_BUCKET, encode(entries)) if entries else ZERO_DIGEST
+    if entries:
+        return hash_prefixed(_BUCKET, encode(entries))
+    return ZERO_DIGEST
 
 
 def compute_branch_digest(child_digests: Iterable[Digest]) -> Digest:
@@ -86,12 +90,16 @@ def encode_node(node: TreeNode) -> bytes:
 
 def decode_node(preimage: bytes) -> TreeNode:
     """Reverse `encode_node` for the preimage of a trusted digest. A branch's children are not in memory."""
-    return (*_UNLOADED, preimage[len(_NODE) :]) if preimage.startswith(_NODE) else preimage[len(_BUCKET) :]
+    if preimage.startswith(_NODE):
+        return (*_UNLOADED, preimage[len(_NODE) :])
+    return preimage[len(_BUCKET) :]
 
 
 def list_child_digests(node: TreeNode) -> tuple[Digest, ...]:
     """Return the 16 digests in a branch, or 16 zero digests for a bucket."""
-    return _NO_DIGESTS if isinstance(node, bytes) else _split_digests(node[-1])
+    if isinstance(node, bytes):
+        return _NO_DIGESTS
+    return _split_digests(node[-1])
 
 
 class NodeSource(Protocol):
@@ -124,7 +132,8 @@ class StateTree:
     def get(self, key: str) -> StateValue | None:
         """Return the value, or None if the key is absent."""
         node: Any = self.node
-        path, depth = compute_key_path(key), 0
+        path = compute_key_path(key)
+        depth = 0
         while type(node) is not bytes:
             node = node[path[depth]] or _get_child(self.source, node, path[: depth + 1])
             depth += 1
@@ -136,7 +145,9 @@ class StateTree:
 
     def get_path(self, key: str) -> tuple[list[list[Digest]], tuple[StateEntry, ...]]:
         """Return the child digests of each branch from the root to the key's bucket, and that bucket's entries."""
-        node, path, branches = self.node, compute_key_path(key), []
+        node = self.node
+        path = compute_key_path(key)
+        branches = []
         while isinstance(node, tuple):
             branches.append(list(list_child_digests(node)))
             node = _get_child(self.source, node, path[: len(branches)])
@@ -165,7 +176,8 @@ class StateTree:
 
     def estimate_entry_count(self) -> int:
         """Extrapolate the number of entries from the subtree of one 256th of the paths."""
-        node, path = self.node, b""
+        node = self.node
+        path = b""
         while isinstance(node, tuple) and len(path) < 2:
             path += DIGITS[0]
             node = _get_child(self.source, node, path)
@@ -293,7 +305,9 @@ def _update_branch(
             groups[index].append(write)
         else:
             groups[index] = [write]
-    copy, digests, replaced_bytes = list(branch), bytearray(branch[-1]), _BRANCH_MEMORY_BYTES
+    copy = list(branch)
+    digests = bytearray(branch[-1])
+    replaced_bytes = _BRANCH_MEMORY_BYTES
     for index, group in groups.items():
         child: Any = branch[index] or _get_child(source, branch, group[0][0][: depth + 1])
         if type(child) is bytes:
@@ -365,7 +379,9 @@ def _get_child(source: NodeSource | None, branch: Sequence[Any], path: bytes) ->
 
 
 def _list_children(source: NodeSource | None, branch: Sequence[Any], path: bytes) -> Sequence[TreeNode]:
-    return branch[:-1] if source is None else [_get_child(source, branch, path + digit) for digit in DIGITS]
+    if source is None:
+        return branch[:-1]
+    return [_get_child(source, branch, path + digit) for digit in DIGITS]
 
 
 def _gather(source: NodeSource | None, node: TreeNode, path: bytes) -> list[StateEntry]:

@@ -24,9 +24,13 @@ MAX_BUCKET_CLAIMS = 14
 """As many as fit in one value of a state."""
 HEAD_BYTES = 53
 """A claim's *head* is `kind ‖ id ‖ payee`."""
-_PAYEE_OFFSET, _PAYEE_HASH_BYTES = 33, 10
-_BRANCH, _BRANCH_HEADER_BYTES, _CHILD_BYTES = b"\0", 9, 49
-_CHANGES_PER_WORK, _CHANGES_PER_SLICE = 512, 8_192
+_PAYEE_OFFSET = 33
+_PAYEE_HASH_BYTES = 10
+_BRANCH = b"\0"
+_BRANCH_HEADER_BYTES = 9
+_CHILD_BYTES = 49
+_CHANGES_PER_WORK = 512
+_CHANGES_PER_SLICE = 8_192
 
 Change: TypeAlias = tuple[str, bytes]
 """A position, and the claim to put there. A head without an amount deletes the claim."""
@@ -41,7 +45,8 @@ class SumTree:
     """Reads and writes the pages of one asset. The empty tree has the zero digest and the sum 0."""
 
     def __init__(self, index: Journal, asset: str) -> None:
-        self._index, self._prefix = index, f"page/{asset}/"
+        self._index = index
+        self._prefix = f"page/{asset}/"
 
     def __len__(self) -> int:
         return _count_claims(self._read(""))
@@ -50,7 +55,9 @@ class SumTree:
     def root(self) -> SumNode:
         """The top node."""
         page = self._read("")
-        return _decode_node(_build_levels(_list_nodes(page))[-1][0]) if page else SumNode(ZERO_DIGEST, 0)
+        if page:
+            return _decode_node(_build_levels(_list_nodes(page))[-1][0])
+        return SumNode(ZERO_DIGEST, 0)
 
     def update(self, changes: Sequence[Change], path: str = "") -> Generator[int, None, tuple[bytes, int]]:
         """Apply changes below a path, yielding units of work. Return its page and the growth in claims."""
@@ -85,11 +92,11 @@ class SumTree:
         yield len(groups) // 2
         if count > MAX_BUCKET_CLAIMS:
             return b"".join(
-                [_BRANCH, count.to_bytes(8), *[each.to_bytes(1) + children[each] for each in sorted(children)]]
+                [_BRANCH, count.to_bytes(8), *[child.to_bytes(1) + children[child] for child in sorted(children)]]
             )
         claims = []
-        for each in children:
-            claims += _split_bucket(self._read(below := f"{path}{each:x}"))
+        for nibble in children:
+            claims += _split_bucket(self._read(below := f"{path}{nibble:x}"))
             self._index.set(self._prefix + below, None)
         return b"".join(sorted(claims))
 
@@ -125,7 +132,9 @@ def _hash_payee(payee: bytes) -> str:
 
 
 def _count_claims(page: bytes) -> int:
-    return int.from_bytes(page[:_BRANCH_HEADER_BYTES]) if page.startswith(_BRANCH) else len(page) // CLAIM_BYTES
+    if page.startswith(_BRANCH):
+        return int.from_bytes(page[:_BRANCH_HEADER_BYTES])
+    return len(page) // CLAIM_BYTES
 
 
 def _split_bucket(page: bytes) -> list[bytes]:
@@ -151,7 +160,8 @@ def _list_nodes(page: bytes) -> list[bytes]:
 
 def _build_levels(level: list[bytes]) -> list[list[bytes]]:
     """Return `level` and all levels above it. An unpaired last node moves up unchanged."""
-    levels, to_int = [level], int.from_bytes
+    levels = [level]
+    to_int = int.from_bytes
     while len(level) > 1:
         parents = [
             sha256(b"\1" + left + right).digest() + (to_int(left[32:]) + to_int(right[32:])).to_bytes(16)

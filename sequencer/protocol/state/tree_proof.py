@@ -59,7 +59,8 @@ class TreeProof(WireStruct, frozen=True):
 
     def compute_root(self, key: str) -> Digest:
         """Return the root that the proof leads to along the key's path, or raise `VerificationError` if malformed."""
-        path, depth = compute_key_path(key), len(self.levels)
+        path = compute_key_path(key)
+        depth = len(self.levels)
         if len(self.entries) > MAX_BUCKET_ENTRIES and depth < MAX_DEPTH:
             raise VerificationError("state proof: the bucket is too large for its depth", check="state.bucket")
         digest = compute_bucket_digest(self.entries)

@@ -38,7 +38,8 @@ MAX_ENCODED_WITNESS_BYTES = MAX_WITNESS_BYTES + (10 << 10)
 MAX_WITNESS_NODES = 16_384
 """No step can load this many nodes, because every 16 of them need a branch."""
 
-_BRANCH_TAG, _BUCKET_TAG = bytes(Tag.STATE_NODE), bytes(Tag.STATE_BUCKET)
+_BRANCH_TAG = bytes(Tag.STATE_NODE)
+_BUCKET_TAG = bytes(Tag.STATE_BUCKET)
 _BRANCH_BYTES = len(_BRANCH_TAG) + BRANCH_WIDTH * DIGEST_BYTES
 _Entries: TypeAlias = Annotated[
     tuple[tuple[StateKey, StoredValue], ...], Meta(min_length=1, max_length=MAX_BUCKET_ENTRIES)
@@ -89,7 +90,10 @@ class NodeStore:
         """Keep a node that an update has created, and return its digest."""
         if not node:
             return ZERO_DIGEST
-        digest = compute_branch_digest(node) if isinstance(node, list) else compute_bucket_digest(_sort(node))
+        if isinstance(node, list):
+            digest = compute_branch_digest(node)
+        else:
+            digest = compute_bucket_digest(_sort(node))
         self._nodes[path, digest] = node
         return digest
 
@@ -113,7 +117,9 @@ class PartialTree(StateTree):
     __slots__ = ("nodes",)
 
     def __init__(self, nodes: NodeStore, root: Digest) -> None:
-        self.nodes, self.root, self.replaced_bytes = nodes, root, 0
+        self.nodes = nodes
+        self.root = root
+        self.replaced_bytes = 0
 
     @classmethod
     def from_tree(cls, tree: StateTree) -> Self:
@@ -133,14 +139,18 @@ class PartialTree(StateTree):
         return cls(NodeStore(lambda _, digest: preimages.get(digest)), root)
 
     def get(self, key: str) -> StateValue | None:
-        path, depth, node = compute_key_path(key), 0, self.nodes.load(b"", self.root)
+        path = compute_key_path(key)
+        depth = 0
+        node = self.nodes.load(b"", self.root)
         while isinstance(node, list):
             depth += 1
             node = self.nodes.load(path[:depth], node[path[depth - 1]])
         return node.get(key)
 
     def update(self, writes: Writes) -> Self:
-        return type(self)(self.nodes, self._write(b"", self.root, writes)) if writes else self
+        if writes:
+            return type(self)(self.nodes, self._write(b"", self.root, writes))
+        return self
 
     def _write(self, path: bytes, digest: Digest, writes: Writes) -> Digest:
         """Apply the writes below one node, and return its new digest."""
@@ -149,11 +159,13 @@ class PartialTree(StateTree):
             entries = {key: value for key, value in {**node, **writes}.items() if value is not None}
             if len(entries) <= MAX_BUCKET_ENTRIES or len(path) == MAX_DEPTH:
                 return self.nodes.add(path, entries)
-            node, writes = [ZERO_DIGEST] * BRANCH_WIDTH, entries
+            node = [ZERO_DIGEST] * BRANCH_WIDTH
+            writes = entries
         groups: dict[int, dict[str, StateValue | None]] = {}
         for key, value in writes.items():
             groups.setdefault(compute_key_path(key)[len(path)], {})[key] = value
-        children, changed = list(node), sorted(groups)
+        children = list(node)
+        changed = sorted(groups)
         for index in changed:
             children[index] = self._write(path + bytes([index]), children[index], groups[index])
         merged = self._merge(path, children, changed) if None in writes.values() else None

@@ -30,8 +30,10 @@ class Ledger:
         step_chain: Digest = ZERO_DIGEST,
         void_chain: Digest = ZERO_DIGEST,
     ) -> None:
-        self.domain, self.tree = domain, BalanceTree(balances)
-        self._step_chain, self._void_chain = step_chain, void_chain
+        self.domain = domain
+        self.tree = BalanceTree(balances)
+        self._step_chain = step_chain
+        self._void_chain = void_chain
         self.void_steps: list[int] = []
         """The numbers of the void steps that this object has run."""
 

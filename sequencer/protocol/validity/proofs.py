@@ -38,9 +38,11 @@ def verify_transitions(proof: bytes, transitions: Sequence[Transition]) -> None:
     statements = [first + last for first, last in transitions]
     if len(statements) == 1:
         # Without the key's digest, the fold could continue a proof of any other circuit.
-        key, inputs = FOLD_KEY, statements[0] + FOLD_KEY_DIGEST
+        key = FOLD_KEY
+        inputs = statements[0] + FOLD_KEY_DIGEST
     else:
-        key, inputs = AGGREGATE_KEY, b"".join(fill_slots(statements))
+        key = AGGREGATE_KEY
+        inputs = b"".join(fill_slots(statements))
     if not proof.endswith(inputs):  # A proof ends with its public inputs, so most wrong proofs cost nothing.
         raise VerificationError("the proof is about other states or steps", check="validity.statement")
     if native.extension.verify_proof(key, proof) != inputs:

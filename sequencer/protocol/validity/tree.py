@@ -42,7 +42,8 @@ class BalanceTree:
         """The nodes that have a leaf below them, from the leaves to the root."""
         self._empty = [ZERO_DIGEST]
         for _ in range(DEPTH):
-            nodes, empty = self._levels[-1], self._empty[-1]
+            nodes = self._levels[-1]
+            empty = self._empty[-1]
             pairs = zip(nodes[::2], [*nodes[1::2], empty], strict=False)
             self._levels.append([hash_elements(left, right) for left, right in pairs])
             self._empty.append(hash_elements(empty, empty))

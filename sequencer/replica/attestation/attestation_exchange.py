@@ -57,7 +57,8 @@ class AttestationExchange:
         self._follow_directory()
 
     def _follow_directory(self) -> None:
-        self._genesis, identity = self._engine.genesis, self._identity
+        self._genesis = self._engine.genesis
+        identity = self._identity
         self._pool.set_genesis(self._genesis)
         if identity is not None and (executors := self._genesis.item_rules.executor_sets.get(identity.rollup)):
             self._attester = self._attester or Attester(identity, self._genesis, self._engine)
@@ -127,7 +128,7 @@ class AttestationExchange:
     def on_executed(self, executed: ExecutedBlock) -> None:
         """Update the pool and the attester after a block was executed."""
         self._state_changed = True
-        waiting = (each.item_id for each in executed.results if each.status is Status.PENDING)
+        waiting = (result.item_id for result in executed.results if result.status is Status.PENDING)
         self._pool.on_executed((decision.item_id for decision in executed.decisions), waiting)
         if self._attester is not None:
             self._attester.on_executed(executed)

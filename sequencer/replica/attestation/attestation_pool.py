@@ -159,18 +159,21 @@ class AttestationPool:
     def rebind(self, state: ExecutedStateView) -> None:
         """Switch to the state installed by state sync and prune the bundles that it has decided (R2)."""
         self._state = state
-        for bundle_id in [each for each in self._checks if state.get_deadline(each) is None]:
+        for bundle_id in [check for check in self._checks if state.get_deadline(check) is None]:
             self._remove_bundle(bundle_id)
 
     def set_genesis(self, genesis: Genesis) -> None:
         """Follow a new directory, and drop the votes of each rollup in which a key was replaced (A52)."""
-        before, after = self._genesis.item_rules.executor_sets, genesis.item_rules.executor_sets
+        before = self._genesis.item_rules.executor_sets
+        after = genesis.item_rules.executor_sets
         self._genesis = genesis
         self._count_seats(genesis)
         if changed := {rollup for rollup, executors in before.items() if after.get(rollup) != executors}:
-            for tally in [each for each in self._tallies.values() if each.attestation.rollup in changed]:
+            for tally in [tally for tally in self._tallies.values() if tally.attestation.rollup in changed]:
                 self._remove(tally)
-            self._newly_supported = [each for each in self._newly_supported if each.attestation.rollup not in changed]
+            self._newly_supported = [
+                tally for tally in self._newly_supported if tally.attestation.rollup not in changed
+            ]
             self._newest = {key: height for key, height in self._newest.items() if key[0] not in changed}
             for checks in self._checks.values():  # A stolen key must not use up the allowance of its successor.
                 for key in [(seat, is_final) for seat, is_final in checks if seat[0] in changed]:
@@ -199,12 +202,14 @@ class AttestationPool:
         """Return the certificates that have become candidates for the log since the last call."""
         if not self._newly_supported:
             return []
-        tallies, self._newly_supported = self._newly_supported, []
+        tallies = self._newly_supported
+        self._newly_supported = []
         return list(self._select(tallies))
 
     def pop_prediction_changed(self) -> bool:
         """Return whether a verdict certified since the last call could change a prediction."""
-        changed, self._prediction_changed = self._prediction_changed, False
+        changed = self._prediction_changed
+        self._prediction_changed = False
         return changed
 
     def on_votes(self, votes: Iterable[ExecutorVote]) -> None:
@@ -260,11 +265,11 @@ class AttestationPool:
         for bundle_id in decided if self._checks else ():
             self._remove_bundle(bundle_id)
         floor = self._state.height - RETENTION_HEIGHTS
-        for height in [each for each in self._expiring if each <= floor]:
+        for height in [expiry for expiry in self._expiring if expiry <= floor]:
             for tally in list(self._expiring[height].values()):
                 self._remove(tally)
             del self._expiring[height]
-        self._reports = {height: each for height, each in self._reports.items() if height + IDLE_HEIGHTS > floor}
+        self._reports = {height: report for height, report in self._reports.items() if height + IDLE_HEIGHTS > floor}
         for bundle_id in waiting if self._early.weight else ():
             for vote in self._early.pop(bundle_id):
                 self._add(vote)
@@ -276,7 +281,8 @@ class AttestationPool:
 
     def _select(self, tallies: Iterable[_Tally]) -> Iterator[InclusionCandidate]:
         for tally in tallies:
-            attestation, certificate = tally.attestation, tally.certificate
+            attestation = tally.attestation
+            certificate = tally.certificate
             if attestation.number < self._newest.get((attestation.rollup, attestation.KIND), 0):
                 self._certified.pop(attestation.digest, None)
             elif certificate is not None and (tally.is_supported or self._is_assumption_final(attestation)):
@@ -292,7 +298,9 @@ class AttestationPool:
         deadline = None
         if isinstance(attestation, VerdictAttestation):
             deadline = self._state.get_deadline(attestation.bundle_id)
-        return None if deadline is None else compute_urgent_height(deadline, self._genesis.item_rules.min_decide_within)
+        if deadline is None:
+            return None
+        return compute_urgent_height(deadline, self._genesis.item_rules.min_decide_within)
 
     def _is_assumption_final(self, attestation: Attestation) -> bool:
         """Return whether the log has fixed the bundle's assumption.
@@ -310,7 +318,8 @@ class AttestationPool:
 
     def _is_useful(self, vote: ExecutorVote) -> bool:
         """Return whether the vote is still relevant and within its executor's verification budget."""
-        attestation, seat = vote.attestation, (vote.attestation.rollup, vote.executor)
+        attestation = vote.attestation
+        seat = (vote.attestation.rollup, vote.executor)
         if self._state.lacks_bond(*seat):
             return False
         if self._verified[seat] >= MAX_VERIFIED_PER_EXECUTOR:
@@ -333,7 +342,8 @@ class AttestationPool:
             vote.verify(self._genesis, self._verifier)
         except PeerError:
             return False
-        attestation, seat = vote.attestation, (vote.attestation.rollup, vote.executor)
+        attestation = vote.attestation
+        seat = (vote.attestation.rollup, vote.executor)
         self._verified[seat] += 1
         if isinstance(attestation, VerdictAttestation):
             self._checks.setdefault(attestation.bundle_id, Counter())[seat, self._is_assumption_final(attestation)] += 1
@@ -379,7 +389,8 @@ class AttestationPool:
 
     def _record_latest(self, vote: ExecutorVote) -> None:
         """Record this as the executor's latest vote and move it to the end of the eviction order."""
-        tally, attestation = self._tallies[vote.attestation.digest], vote.attestation
+        tally = self._tallies[vote.attestation.digest]
+        attestation = vote.attestation
         self._by_executor[attestation.rollup, vote.executor].move_to_end(attestation.digest)
         if isinstance(attestation, VerdictAttestation):
             for other in self._by_bundle[attestation.rollup, attestation.bundle_id]:
@@ -390,7 +401,8 @@ class AttestationPool:
 
     def _evict_for(self, vote: ExecutorVote) -> None:
         """Evict older votes of the same executor until the new vote fits."""
-        attestation, executor = vote.attestation, vote.executor
+        attestation = vote.attestation
+        executor = vote.executor
         if isinstance(attestation, VerdictAttestation):
             tallies = self._by_bundle.get((attestation.rollup, attestation.bundle_id), ())
             own = [tally for tally in tallies if executor in tally.signatures]
@@ -398,7 +410,8 @@ class AttestationPool:
                 self._drop_vote(own[0], executor)
                 self.counters.replaced += 1
         key = (attestation.rollup, executor)
-        stored, count = self._by_executor.get(key, OrderedDict()), _count_outputs(attestation)
+        stored = self._by_executor.get(key, OrderedDict())
+        count = _count_outputs(attestation)
         while len(stored) >= MAX_VOTES_PER_EXECUTOR or self._outputs[key] + count > MAX_OUTPUTS_PER_EXECUTOR:
             self._drop_vote(self._tallies[next(iter(stored))], executor)
             self.counters.evicted += 1
@@ -438,7 +451,8 @@ class AttestationPool:
 
 def find_report_height(attestation: Attestation, genesis: Genesis, state: ExecutedStateView) -> Height | None:
     """Return the height whose allowance roots, a heartbeat or an assertion use, or None if they have none (A14)."""
-    rollup, height = attestation.rollup, attestation.number
+    rollup = attestation.rollup
+    height = attestation.number
     if not genesis.get_first_height(rollup):
         return height
     if isinstance(attestation, Assertion):
@@ -476,7 +490,9 @@ def _changes_prediction(verdict: VerdictAttestation, state: ExecutedStateView) -
 def _count_outputs(attestation: Attestation) -> int:
     if isinstance(attestation, Assertion):
         return len(attestation.results)
-    return len(attestation.outputs) if isinstance(attestation, VerdictAttestation) else 0
+    if isinstance(attestation, VerdictAttestation):
+        return len(attestation.outputs)
+    return 0
 
 
 def _count_signers(tallies: Iterable[_Tally]) -> Counter[int]:

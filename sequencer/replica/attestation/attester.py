@@ -153,19 +153,22 @@ class Attester:
 
     def get_status(self) -> ExecutorStatus:
         """Return the executor's current status."""
-        rollup, engine = self._identity.rollup, self._engine
-        verdicts = [each for each in engine.disputes if isinstance(each.certificate.attestation, VerdictAttestation)]
+        rollup = self._identity.rollup
+        engine = self._engine
+        verdicts = [
+            dispute for dispute in engine.disputes if isinstance(dispute.certificate.attestation, VerdictAttestation)
+        ]
         disputes = verdicts or engine.disputes
         contradiction = None if self.geth is None else self.geth.contradiction
         return ExecutorStatus(
-            rollup,
-            self._identity.index,
-            engine.get_resolved_height(rollup),
-            engine.is_suspended(rollup),
-            not self._can_attest(),
-            disputes[-1].describe(self._genesis) if disputes else contradiction,
-            None if self.geth is None else self.geth.problem,
-            None if self.watcher is None else self.watcher.problem,
+            rollup=rollup,
+            index=self._identity.index,
+            resolved_height=engine.get_resolved_height(rollup),
+            is_suspended=engine.is_suspended(rollup),
+            is_frozen=not self._can_attest(),
+            dispute=disputes[-1].describe(self._genesis) if disputes else contradiction,
+            geth_error=None if self.geth is None else self.geth.problem,
+            watcher_error=None if self.watcher is None else self.watcher.problem,
         )
 
     def _can_attest(self) -> bool:
@@ -198,8 +201,12 @@ class Attester:
             self._signed.pop(decision.item_id, None)
         if self.geth is not None:
             self.geth.on_executed()
-        self._state_changed, self._votes_published, self._passes, self._visits = True, 0, 0, 0
-        rollup, height = self._identity.rollup, executed.header.height
+        self._state_changed = True
+        self._votes_published = 0
+        self._passes = 0
+        self._visits = 0
+        rollup = self._identity.rollup
+        height = executed.header.height
         if not self._can_attest():
             return
         if (roots := find_due_roots(self._engine, rollup)) is not None:
@@ -244,7 +251,8 @@ class Attester:
     def _use_allowance(self, attestation: Attestation) -> bool:
         """Return whether other nodes would verify a vote on roots, a heartbeat or an assertion (A14)."""
         height = find_report_height(attestation, self._engine.genesis, self._engine)
-        previous, self._reported[attestation.KIND] = self._reported.get(attestation.KIND), height
+        previous = self._reported.get(attestation.KIND)
+        self._reported[attestation.KIND] = height
         return height not in (None, previous)
 
     def _complete_roots(self, geth: ExecutionSession) -> None:
@@ -256,7 +264,8 @@ class Attester:
 
     def _vote(self, verdict: VerdictAttestation) -> ExecutorVote | None:
         """Sign a verdict unless it equals the latest vote on its bundle or a rate limit applies."""
-        signed, height = self._signed.get(verdict.bundle_id), self._engine.height
+        signed = self._signed.get(verdict.bundle_id)
+        height = self._engine.height
         if signed is not None and signed.vote.attestation.digest == verdict.digest:
             return None
         count = 0 if signed is None or signed.published < height else signed.count
@@ -296,7 +305,10 @@ def pack_votes(votes: Iterable[ExecutorVote]) -> list[PublishExecutorVotes]:
         length = len(encode(vote))
         if current and size + length > MAX_PUBLICATION_BYTES:
             packed.append(PublishExecutorVotes(tuple(current)))
-            current, size = [], 0
+            current = []
+            size = 0
         current.append(vote)
         size += length
-    return [*packed, PublishExecutorVotes(tuple(current))] if current else packed
+    if current:
+        return [*packed, PublishExecutorVotes(tuple(current))]
+    return packed

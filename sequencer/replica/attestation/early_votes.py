@@ -34,9 +34,13 @@ class EarlyVotes:
         self, bundle_id: Digest, vote: ExecutorVote, height: Height, seat_count: int, has_share: bool = True
     ) -> bool:
         """Hold a vote of a seat, and return whether there was room. `seat_count` seats have a reserved share."""
-        seat, weight = (vote.attestation.rollup, vote.executor), _weigh(vote)
+        seat = (vote.attestation.rollup, vote.executor)
+        weight = _weigh(vote)
         share = MAX_EARLY_WEIGHT // (2 * seat_count) if has_share else 0
-        limit = MAX_EARLY_WEIGHT if self._weights[seat] + weight <= share else MAX_EARLY_WEIGHT // 2 + share
+        if self._weights[seat] + weight <= share:
+            limit = MAX_EARLY_WEIGHT
+        else:
+            limit = MAX_EARLY_WEIGHT // 2 + share
         if self.weight + weight > limit:
             return False
         votes = self._bundles.setdefault(bundle_id, (height, {}))[1].setdefault(seat, [])
@@ -50,7 +54,7 @@ class EarlyVotes:
         """Remove and return the votes on a bundle, with those of each seat in the order of their arrival."""
         if bundle_id not in self._bundles:
             return []
-        votes = [vote for each in self._bundles.pop(bundle_id)[1].values() for vote in each]
+        votes = [vote for group in self._bundles.pop(bundle_id)[1].values() for vote in group]
         for vote in votes:
             self._count(vote, -1)
         return votes

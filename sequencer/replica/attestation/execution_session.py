@@ -105,7 +105,9 @@ class ExecutionSession:
     @property
     def final_number(self) -> int | None:
         """geth's last block, or None while geth is unavailable or the rollup is frozen."""
-        return None if self._head is None or not self._is_active else self._head.number
+        if self._head is None or not self._is_active:
+            return None
+        return self._head.number
 
     @property
     def is_ready(self) -> bool:
@@ -128,21 +130,24 @@ class ExecutionSession:
         self._missing: Digest | None = None
         if not self._is_active:
             return
-        sealed, self._cursor = self._cursor.sealed, read_cursor(self._state)
+        sealed = self._cursor.sealed
+        self._cursor = read_cursor(self._state)
         first = max(sealed, self._cursor.certified, self._cursor.sealed - MAX_HELD_BLOCKS) + 1
         self._held |= dict.fromkeys(range(first, self._cursor.sealed + 1), self._state)
         while len(self._held) > MAX_HELD_BLOCKS:
             del self._held[min(self._held)]
-        for bundle_id in [each for each in self._verdicts if self._engine.get_pending(each) is None]:
+        for bundle_id in [verdict for verdict in self._verdicts if self._engine.get_pending(verdict) is None]:
             del self._verdicts[bundle_id]
         self._audit()
 
     def on_predicted(self, vm: VM | None, statuses: Mapping[Digest, Status]) -> None:
         """Note the outcomes that a speculation pass over this scratch VM predicted, and the verdict that it lacked."""
-        self._missing, self._statuses = None, statuses
+        self._missing = None
+        self._statuses = statuses
         if vm is not None:  # The engine replaces the cache when the set of rollups changes.
             assert isinstance(vm, GethVM)
-            self._missing, self._verdicts = vm.missing, vm.verdicts
+            self._missing = vm.missing
+            self._verdicts = vm.verdicts
 
     def on_response(self, response: ExecutionClientResponded) -> None:
         """Process the result of the call in flight, or an error that arrived while there was none."""
@@ -151,9 +156,13 @@ class ExecutionSession:
         self._call = None
         match result := response.result:
             case ExecutionCallError(message):
-                self._head, self._hashes, self.error = None, {}, message
+                self._head = None
+                self._hashes = {}
+                self.error = message
             case GethHead(number, hashes):
-                self._head, self._is_audited, self._accounts = result, False, {}
+                self._head = result
+                self._is_audited = False
+                self._accounts = {}
                 self._hashes.update(enumerate(hashes, number + 1 - len(hashes)))
                 while len(self._hashes) > RECENT_HASHES:
                     del self._hashes[min(self._hashes)]
@@ -164,7 +173,8 @@ class ExecutionSession:
                 self._on_simulated(result)
 
     def _on_simulated(self, result: SimulatedBlock) -> None:
-        receipts, self._missing = iter(result.receipts), None
+        receipts = iter(result.receipts)
+        self._missing = None
         for bundle_id, history, wrapper, refusal in self._questions:
             failure = refusal or judge(wrapper, self._rollup, receipts)
             if self._engine.get_pending(bundle_id) is not None:
@@ -178,7 +188,8 @@ class ExecutionSession:
 
     def _audit(self) -> None:
         """Compare geth's chain with the certified hash, and a new head with the verdicts of its bundles (A12)."""
-        head, cursor = self._head, self._cursor
+        head = self._head
+        cursor = self._cursor
         if head is None or not self._is_active:
             return
         if cursor.certified and self._hashes.get(cursor.certified) not in (None, cursor.certified_hash):
@@ -187,12 +198,13 @@ class ExecutionSession:
             return
         state = self._held.get(head.number, self._state)
         if (block := read_block(state, head.number)) is not None:
-            bundles = [each for each in self._list_wrappers(state, block) if not each[1].is_plain]
-            if (index := find_false_yes([each for _, each in bundles], self._rollup, head.receipts)) is not None:
+            bundles = [wrapper for wrapper in self._list_wrappers(state, block) if not wrapper[1].is_plain]
+            if (index := find_false_yes([bundle for _, bundle in bundles], self._rollup, head.receipts)) is not None:
                 bundle_id = bundles[index][0].id
                 self._freeze(bundle_id, "a false YES", f"bundle 0x{bundle_id.hex()} failed in block {head.number}")
-        self._is_audited, self._wrappers = True, {}
-        self._held = {number: each for number, each in self._held.items() if number > head.number}
+        self._is_audited = True
+        self._wrappers = {}
+        self._held = {number: held for number, held in self._held.items() if number > head.number}
 
     def _freeze(self, subject: Digest, offence: str, problem: str) -> None:
         self.contradiction = f"the execution client contradicts the log: {problem} (A12)"
@@ -217,7 +229,8 @@ class ExecutionSession:
         # geth is ahead if this node has lost recent blocks, which it will download again.
         if self._missing is None or head.number > self._cursor.sealed:
             return None
-        missing, block = self._missing, read_block(self._state, head.number + 1)
+        missing = self._missing
+        block = read_block(self._state, head.number + 1)
         items = [] if block is None else self._list_wrappers(self._state, block)
         if block is None or all(item.id != missing for item, _ in items):
             self._missing = None  # It waits for a later block.
@@ -248,19 +261,22 @@ class ExecutionSession:
         contents = BlockContents(self._rollup, self._accounts, head.next_base_fee, block.timestamp)
         for _, wrapper in items:
             contents.add(wrapper)  # The audit finds a committed bundle that is refused.
-        raws = tuple(each.raw for each in contents.transactions)
+        raws = tuple(transaction.raw for transaction in contents.transactions)
         has_bundles = not all(wrapper.is_plain for _, wrapper in items)
         return SealBlock(head.hash, block.timestamp, block.extra_data, raws, has_bundles)
 
     def _simulate(self, head: GethHead, block: Block, items: list[tuple[Item, Wrapper]]) -> SimulateBlock:
         """Ask for the missing verdicts, assuming that each of those bundles commits."""
         contents = BlockContents(self._rollup, self._accounts, head.next_base_fee, block.timestamp)
-        history, needed, self._questions = read_history(self._state), 0, []
+        history = read_history(self._state)
+        needed = 0
+        self._questions = []
         for item, wrapper in items:
             if item.status is Status.COMMIT:
                 contents.add(wrapper)
                 continue
-            verdicts, aborts = self._verdicts.get(item.id, {}), self._statuses.get(item.id) is Status.ABORT
+            verdicts = self._verdicts.get(item.id, {})
+            aborts = self._statuses.get(item.id) is Status.ABORT
             if history in verdicts and (aborts or verdicts[history]):
                 continue
             refusal = contents.add(wrapper)

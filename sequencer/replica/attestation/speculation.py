@@ -147,7 +147,9 @@ class Speculation:
         """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
         relevant = list_relevant(self._engine.pending, self._rollup)
         if not relevant:
-            self._runs, self.scratch_vm, self.statuses = {}, None, {}
+            self._runs = {}
+            self.scratch_vm = None
+            self.statuses = {}
             return []
         state = SpeculationPass(self._engine.create_vms(), self._runs, certified)
         self._runs, self.scratch_vm, self.statuses = {}, state.vms.get(self._rollup), state.statuses
@@ -200,7 +202,8 @@ class Speculation:
         self, rollup: RollupId, ancestors: AncestorOutcomes, prediction: Prediction, state: SpeculationPass
     ) -> bool:
         """Run a local rollup's legs or reuse the cached run. Return whether that produced a verdict."""
-        key, inputs = (prediction.entry.id, rollup), prediction.get_inputs(rollup)
+        key = (prediction.entry.id, rollup)
+        inputs = prediction.get_inputs(rollup)
         run = state.previous_runs.get(key)
         if run is None or inputs is None or (run.ancestors, run.inputs) != (ancestors, inputs):
             run = self._run(rollup, ancestors, inputs, prediction, state.vms[rollup])
@@ -220,7 +223,8 @@ class Speculation:
         prediction: Prediction,
         vm: VM,
     ) -> SpeculativeRun:
-        bundle, savepoint = prediction.bundle, vm.journal.savepoint()
+        bundle = prediction.bundle
+        savepoint = vm.journal.savepoint()
         evaluation = evaluate(bundle, {rollup: vm}, prediction.context, prediction.outputs)
         self.runs_executed += 1
         outputs = {
@@ -255,7 +259,12 @@ class Speculation:
         result = run.result
         assumption = compute_assumption(run.ancestors, run.inputs)
         return VerdictAttestation(
-            self._rollup, prediction.entry.id, run.result.verdict, result.reason, result.outputs, assumption
+            rollup=self._rollup,
+            bundle_id=prediction.entry.id,
+            verdict=run.result.verdict,
+            reason=result.reason,
+            outputs=result.outputs,
+            assumption=assumption,
         )
 
 

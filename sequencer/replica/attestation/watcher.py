@@ -59,7 +59,9 @@ class Watcher:
     """Follows the assertions of one optimistic rollup after each block."""
 
     def __init__(self, rollup: RollupId, signer: Signer) -> None:
-        self._rollup, self._signer, self._account = rollup, signer, signer.public_key
+        self._rollup = rollup
+        self._signer = signer
+        self._account = signer.public_key
         self._due_since: tuple[int, Height] = (-1, 0)
         """The segment that awaits an assertion, and the first height at which it did."""
         self._parts: list[SignedBundle] = []
@@ -85,7 +87,8 @@ class Watcher:
 
     def on_executed(self, engine: ExecutionEngine) -> Assertion | None:
         """Start an upload if one is due, and return the assertion that the seats are to sign at this height, if any."""
-        log, context = engine.get_step_log(self._rollup), engine.make_security_context(self._rollup)
+        log = engine.get_step_log(self._rollup)
+        context = engine.make_security_context(self._rollup)
         self._executed_height = engine.height
         self._follow_fraud(log, context.progress)
         assertion = self._find_assertion(log, context, engine.height)
@@ -111,7 +114,9 @@ class Watcher:
                 )
             elif fallback is not None and self._shortfall is None:
                 self._upload(engine, AccountAssertion(fallback))
-        return assertion if assertion is not None and self._is_due(assertion) else None
+        if assertion is not None and self._is_due(assertion):
+            return assertion
+        return None
 
     def _follow_fraud(self, log: StepLog, progress: Progress) -> None:
         if self._false_segment is not None and progress.final > self._false_segment:
@@ -127,25 +132,31 @@ class Watcher:
         assertion = log.make_assertion(self._rollup, height, progress.asserted, count)
         if assertion is not None and assertion.start_root != progress.asserted_root:
             self._divergence = f"segment {assertion.segment} starts from a root that differs from this node's state"
-        return None if assertion is None or check_assertion(context, assertion) else assertion
+        if assertion is None or check_assertion(context, assertion):
+            return None
+        return assertion
 
     def _has_upload_ended(self, engine: ExecutionEngine) -> bool:
         """Forget the parts that the log has admitted, and return whether another upload can start."""
         sequence = engine.get_sequence(self._account, NONCE_KEY)
-        self._parts = [each for each in self._parts if each.bundle.sequence >= sequence]
+        self._parts = [part for part in self._parts if part.bundle.sequence >= sequence]
         if self._announcement is not None and self._announcement.bundle.sequence < sequence:
-            self._announcement, self._next_publication = None, 0
+            self._announcement = None
+            self._next_publication = 0
         upload = read_upload(engine.get_system_value, self._account)
         return not self._parts and (upload is None or not upload.is_complete)
 
     def _find_shortfall(self, engine: ExecutionEngine, price: int, is_asserting: bool) -> str | None:
         """Return what the account lacks for any challenge, or for an assertion and the reserved challenges."""
-        parameters, balance = engine.genesis.parameters, engine.get_fee_balance(self._account)
+        parameters = engine.genesis.parameters
+        balance = engine.get_fee_balance(self._account)
         deposit = 0 if read_upload(engine.get_system_value, self._account) else parameters.upload_deposit
-        fee, duty = compute_max_upload_fee(parameters, price), "a challenge"
+        fee = compute_max_upload_fee(parameters, price)
+        duty = "a challenge"
         needed = deposit + fee
         if is_asserting and balance >= needed:
-            needed, duty = needed + RESERVED_CHALLENGES * fee, "an assertion"
+            needed = needed + RESERVED_CHALLENGES * fee
+            duty = "an assertion"
         if balance >= needed:
             return None
         remedy = f"fund 0x{self._account.hex()} with {needed} fee units, using `sequencer account pay`"
@@ -198,15 +209,28 @@ class Watcher:
         They accept every price at which the window clock runs. A higher price is not worth paying, since it also stops
         the window.
         """
-        account, network_id = self._account, engine.genesis.network_id
+        account = self._account
+        network_id = engine.genesis.network_id
         make_legs = make_announced_legs if announces else make_upload_legs
         legs = enumerate(make_legs(content, account), engine.get_sequence(account, NONCE_KEY))
         bundles = [
-            Bundle(network_id, account, NONCE_KEY, sequence, 0, U64_MAX, 0, (), (leg,), max_price=MAX_CHALLENGE_PRICE)
+            Bundle(
+                network_id=network_id,
+                payer=account,
+                nonce_key=NONCE_KEY,
+                sequence=sequence,
+                valid_from=0,
+                valid_until=U64_MAX,
+                decide_within=0,
+                deps=(),
+                legs=(leg,),
+                max_price=MAX_CHALLENGE_PRICE,
+            )
             for sequence, leg in legs
         ]
         self._parts = [SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)) for bundle in bundles]
-        self._announcement, self._next_publication = self._parts[0] if announces else None, 0
+        self._announcement = self._parts[0] if announces else None
+        self._next_publication = 0
 
     def poll(self, height: Height) -> list[PublishItems]:
         """Return the parts to gossip, each in a message of its own. `height` is the network's, not the executed one."""
@@ -216,7 +240,7 @@ class Watcher:
         # A node that lags would see its announcement too late, and the challenge matters more than its reward.
         if self._announcement is not None and height <= self._executed_height + RESEND_HEIGHTS:
             return [PublishItems((self._announcement.item_bytes,))]
-        return [PublishItems((each.item_bytes,)) for each in self._parts]
+        return [PublishItems((part.item_bytes,)) for part in self._parts]
 
 
 def _find_unchecked(log: StepLog, progress: Progress) -> str | None:

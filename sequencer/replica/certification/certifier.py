@@ -108,7 +108,9 @@ class CommitmentCertifier:
     @property
     def signed_height(self) -> Height:
         """The greatest height that has or awaits a certificate."""
-        return self._uncertified[-1] if self._uncertified else self.certified_height
+        if self._uncertified:
+            return self._uncertified[-1]
+        return self.certified_height
 
     @property
     def _signing_floor(self) -> Height:
@@ -136,9 +138,11 @@ class CommitmentCertifier:
         self, committee: Committee, own_index: ValidatorIndex | None, signer: Signer | None, start_height: Height
     ) -> None:
         """Name the epoch that recovery has reached. Call this before `start`. Earlier heights need no vote (E5)."""
-        self._committee, self._own_index = committee, own_index
+        self._committee = committee
+        self._own_index = own_index
         self._signer = signer if self.alarm is None else None
-        self._votes, self._tallies = [{} for _ in committee.validators], {}
+        self._votes = [{} for _ in committee.validators]
+        self._tallies = {}
         self._uncertified = [height for height in self._uncertified if height > start_height]
 
     def stop(self) -> None:
@@ -151,7 +155,8 @@ class CommitmentCertifier:
         Raises:
             InvariantViolation: This validator signed a different commitment for the block.
         """
-        height, digest = executed.header.height, executed.commitment.digest
+        height = executed.header.height
+        digest = executed.commitment.digest
         logged = self._logged.get(height)
         if logged is not None and logged != digest:
             raise InvariantViolation(f"the commitment of replayed block {height} differs from the signed one (D1)")
@@ -181,7 +186,8 @@ class CommitmentCertifier:
     def on_executed(self, executed: ExecutedBlock) -> None:
         """Record an executed block and vote if it is a signed height. The caller persists the block first."""
         self._record_result(executed)
-        height, digest = executed.header.height, executed.commitment.digest
+        height = executed.header.height
+        digest = executed.commitment.digest
         self._compare_ahead()
         # Vote even if the height is already certified. A Byzantine signer may have withheld its vote from other
         # validators, who then need this one for a quorum.
@@ -252,7 +258,9 @@ class CommitmentCertifier:
 
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
         """Return the signer's signatures, possibly unverified, on other commitments at the same height (X6)."""
-        signer, height, conflicts = signed.signer, signed.number, []
+        signer = signed.signer
+        height = signed.number
+        conflicts = []
         if signer < len(self._votes) and height in self._votes[signer]:
             conflicts.append(SignedDigest(_KIND, signed.epoch, signer, height, *self._votes[signer][height]))
         stored = self.certificate

@@ -70,7 +70,8 @@ class EpochEnd:
         Raises:
             PeerError: A needed proof is invalid. The proofs before it take effect.
         """
-        genesis, is_useful = self._config.genesis, False
+        genesis = self._config.genesis
+        is_useful = False
         for change in changes:
             is_awaited = change.epoch == self._committee.epoch and self.change is None
             if change.epoch == self._follower.epoch:
@@ -95,7 +96,9 @@ class EpochEnd:
             self._certifier.on_verified(self.change.certificate)
 
     def _assemble(self, l1_key: bytes | None) -> EpochChange | None:
-        certificate, commitment, l1 = self._certifier.certificate, self._engine.commitment, self._config.genesis.l1
+        certificate = self._certifier.certificate
+        commitment = self._engine.commitment
+        l1 = self._config.genesis.l1
         if certificate is None or certificate.digest != commitment.digest:
             return None
         validators = self._engine.committees.get_committee(self._committee.epoch + 1).validators
@@ -106,4 +109,6 @@ class EpochEnd:
             bridge = self._engine.get_bridge_state()
             self._l1_certifier.start(keccak(encode_l1_checkpoint(l1, commitment, bridge, validators)), bridge, l1_key)
         l1_certificate = self._l1_certifier.assemble()
-        return None if l1_certificate is None else EpochChange(commitment, certificate, validators, l1_certificate)
+        if l1_certificate is None:
+            return None
+        return EpochChange(commitment, certificate, validators, l1_certificate)

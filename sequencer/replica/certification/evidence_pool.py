@@ -216,7 +216,8 @@ class EvidencePool:
 
     def _add(self, evidence: Evidence) -> None:
         key = self._make_key(evidence)
-        self._held[key], public_key = evidence, key[1]
+        self._held[key] = evidence
+        public_key = key[1]
         self._counts[key[:2]] += 1
         self._payload_bytes += _count_payload_bytes(evidence)
         if isinstance(evidence, Equivocation) and public_key not in self._equivocators:
@@ -241,7 +242,8 @@ class EvidencePool:
         """Return whether the evidence is new, from a known epoch and within the limits."""
         if (key := self._find_new_key(evidence)) is None:
             return False
-        is_equivocation, public_key = isinstance(evidence, Equivocation), key[1]
+        is_equivocation = isinstance(evidence, Equivocation)
+        public_key = key[1]
         # A slashed validator serves for up to two more epochs, and its lane must be frozen in each.
         is_needed = is_equivocation and public_key not in self._equivocators
         is_needed |= self._is_current_fork(evidence) and public_key not in self._forked
@@ -265,7 +267,9 @@ class EvidencePool:
             return [Broadcast(signed)]
         # The invalid vote came from its signer. Relaying it would get this node banned (C1, G4).
         is_peer = signed.signer != self._own_index
-        return [BanPeer(signed.signer, f"invalid signature on a vote in view {signed.number}")] if is_peer else []
+        if is_peer:
+            return [BanPeer(signed.signer, f"invalid signature on a vote in view {signed.number}")]
+        return []
 
     def _make_key(self, evidence: Evidence) -> OffenceKey:
         """Identify an offence. The type distinguishes an invalid proposal from a batch with the same number."""
@@ -275,4 +279,6 @@ class EvidencePool:
 
 
 def _count_payload_bytes(evidence: Evidence) -> int:
-    return len(evidence.payload) if isinstance(evidence, InvalidBatch) else 0
+    if isinstance(evidence, InvalidBatch):
+        return len(evidence.payload)
+    return 0

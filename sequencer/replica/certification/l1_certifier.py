@@ -64,4 +64,4 @@ class L1Certifier:
         signers = sorted(self._verified)
         if not self._committee.is_quorum(signers):
             return None
-        return L1Certificate(bridge, encode_signers(signers), tuple(self._verified[each] for each in signers))
+        return L1Certificate(bridge, encode_signers(signers), tuple(self._verified[signer] for signer in signers))

@@ -73,7 +73,7 @@ class ShareExchange:
 
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
-        synced = sum(len(each.shares) for _, shares in self._synced.values() for each in shares)
+        synced = sum(len(share.shares) for _, shares in self._synced.values() for share in shares)
         return {
             "early_shares": (max(self._early_counts.values(), default=0), MAX_EARLY_MESSAGES),
             "early_share_bytes": (max(self._early_bytes.values(), default=0), MAX_EARLY_BYTES),
@@ -85,7 +85,9 @@ class ShareExchange:
         """Release this validator's shares for the next block and add the buffered ones, unless that has been done."""
         if pending is self._round:
             return
-        self._round, self.waiting_since_ms, height = pending, now.mono_ms, self._executed + 1
+        self._round = pending
+        self.waiting_since_ms = now.mono_ms
+        height = self._executed + 1
         self.counters.decryption_rounds += 1
         if may_release and self._own_index is not None:
             self._release(pending, self._own_index)
@@ -97,14 +99,16 @@ class ShareExchange:
 
     def on_executed(self, height: Height) -> None:
         """Discard the shares of the next block, which has been executed."""
-        self._executed, self._round = height, None
+        self._executed = height
+        self._round = None
         self._faulty.clear()
         self._pop_early(height)
         self._synced.pop(height, None)
 
     def on_shares(self, peer: ValidatorIndex, message: DecryptionShares, now: Instant) -> bool:
         """Verify or buffer a member's own shares. Return whether the step loop needs to run."""
-        height, size = message.height, len(message.shares)
+        height = message.height
+        size = len(message.shares)
         if self._is_current(height):
             self._add(self._committee.validators[peer].id, (ValidatorShares(peer, message.shares),), now)
             return self.waiting_since_ms is None or bool(self.effects)
@@ -129,7 +133,7 @@ class ShareExchange:
         if response.first_shares is not None:
             found.append((response.first_shares.height, response.first_shares.shares))
         for height, shares in found:
-            if sum(len(each.shares) for each in shares) > MAX_BLOCK_SHARE_BYTES:
+            if sum(len(share.shares) for share in shares) > MAX_BLOCK_SHARE_BYTES:
                 raise PeerError(f"synced block {height} has too many decryption shares", check="sync.shares")
             if self._is_current(height):
                 self._add(peer, shares, now)
@@ -180,4 +184,4 @@ class ShareExchange:
 
 def _measure(shares: Sequence[ValidatorShares]) -> int:
     """Return the size in bytes, counting each validator once."""
-    return sum({each.validator: len(each.shares) for each in shares}.values())
+    return sum({share.validator: len(share.shares) for share in shares}.values())

@@ -65,7 +65,9 @@ class InboxRelay:
     def position(self) -> InboxPosition:
         """The prefix that this node has executed or read. The host should continue reading from here."""
         last = self._ranges[-1] if self._ranges else None
-        return self._executed if last is None else InboxPosition(last.end_index, last.inbox_hash)
+        if last is None:
+            return self._executed
+        return InboxPosition(last.end_index, last.inbox_hash)
 
     @property
     def executed_count(self) -> int:
@@ -75,14 +77,16 @@ class InboxRelay:
     @property
     def room(self) -> int:
         """The number of further ranges that `on_entries` would accept."""
-        return MAX_RANGES - len(self._ranges) if self.halt_reason is None else 0
+        if self.halt_reason is None:
+            return MAX_RANGES - len(self._ranges)
+        return 0
 
     def list_missing_signers(self) -> list[str]:
         """Return the names of the validators whose votes the next range lacks, or nothing if a quorum has signed."""
         signers = self._verified.get(self._ranges[0].end_index, {}) if self._ranges else {}
         if self._candidate is not None or self._own_index is None:
             return []
-        return [each.name for index, each in enumerate(self._committee.validators) if index not in signers]
+        return [validator.name for index, validator in enumerate(self._committee.validators) if index not in signers]
 
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
@@ -95,8 +99,12 @@ class InboxRelay:
     def rebind(self, committee: Committee, own_index: ValidatorIndex | None, add_to_lane: AddToLane | None) -> None:
         """Switch to the lane of a snapshot or of a new epoch, whose committee must sign the ranges again (R2, E5)."""
         if committee.epoch != self._committee.epoch:
-            self._votes, self._verified, self._candidate = {}, {}, None
-        self._committee, self._own_index, self._is_changed = committee, own_index, True
+            self._votes = {}
+            self._verified = {}
+            self._candidate = None
+        self._committee = committee
+        self._own_index = own_index
+        self._is_changed = True
         self.is_lagging &= own_index is not None
         self._inclusion.rebind(own_index, committee.size, add_to_lane, committee.epoch)
 
@@ -117,7 +125,9 @@ class InboxRelay:
         self.halt_reason = self.halt_reason or reason
         self._ranges.clear()
         self.is_lagging = False
-        self._votes, self._verified, self._candidate = {}, {}, None
+        self._votes = {}
+        self._verified = {}
+        self._candidate = None
 
     def on_vote(self, peer: ValidatorIndex, vote: RangeVote) -> bool:
         """Store a vote of the authenticated `peer`, and return whether it concerns a range that this node holds.
@@ -144,7 +154,7 @@ class InboxRelay:
         self._verified = {end: signatures for end, signatures in self._verified.items() if end > count}
         self._candidate = None
         for votes in self._votes.values():
-            for end_index in [each for each in votes if each <= count]:
+            for end_index in [vote for vote in votes if vote <= count]:
                 del votes[end_index]
         while self._ranges and self._ranges[0].first_index < count:
             inbox_range = self._ranges.popleft()
@@ -183,7 +193,8 @@ class InboxRelay:
         certified = [joined for joined, last in zip(fitting, self._ranges, strict=False) if self._is_certified(last)]
         self.is_lagging = bool(certified) and (len(fitting) < len(self._ranges) or not self.room)
         if certified:
-            validators, verified = self._committee.validators, self._verified[certified[-1].end_index]
+            validators = self._committee.validators
+            verified = self._verified[certified[-1].end_index]
             signatures = [(validators[peer].public_key, verified[peer]) for peer in sorted(verified)]
             item = encode_inbox_item(certified[-1], self._committee.epoch, signatures)
             # Validators may know different ends, so the start of the item decides whose turn it is.
@@ -191,7 +202,8 @@ class InboxRelay:
 
     def _is_certified(self, inbox_range: InboxRange) -> bool:
         """Verify the new votes for the range, and return whether a quorum has signed it."""
-        end, validators = inbox_range.end_index, self._committee.validators
+        end = inbox_range.end_index
+        validators = self._committee.validators
         verified = self._verified.setdefault(end, {})
         for peer, votes in self._votes.items():
             if peer in verified or (vote := votes.get(end)) is None or vote.inbox_hash != inbox_range.inbox_hash:

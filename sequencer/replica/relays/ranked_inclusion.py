@@ -86,7 +86,9 @@ class RankedInclusion:
         self, own_index: ValidatorIndex | None, committee_size: int, add_to_lane: AddToLane | None, epoch: Epoch = 0
     ) -> None:
         """Switch to the lane of a snapshot or of a new epoch. Items in the old lanes become eligible again (R2, E5)."""
-        self._own_index, self._committee_size, self._add_to_lane = own_index, committee_size, add_to_lane
+        self._own_index = own_index
+        self._committee_size = committee_size
+        self._add_to_lane = add_to_lane
         self._epoch = epoch
         self._seen.clear()
         self._turns.clear()
@@ -95,7 +97,8 @@ class RankedInclusion:
         """Replace the tracked candidates and include those that are due at the executed `height`."""
         if self._add_to_lane is None or self._own_index is None:
             return
-        previous, self._turns = self._turns, {}
+        previous = self._turns
+        self._turns = {}
         for candidate in candidates:
             self._track(candidate, previous, height, now)
         self._seen = {subject: seen for subject, seen in self._seen.items() if height < seen + 2 * SEEN_HEIGHTS}

@@ -203,18 +203,27 @@ class BlockSync:
             rotation.on_failure(rotation.peer)  # It has omitted the shares.
         self._is_waiting = has_more and not is_blocked
         pause_ms = MIN_BLOCKED_MS // 4 if is_blocked else 0
-        peer = None if self._is_waiting else rotation.choose(now, pause_ms, self._list_pruned(delivered))
-        return None if peer is None else self._make_request(peer, delivered, now)
+        if self._is_waiting:
+            peer = None
+        else:
+            peer = rotation.choose(now, pause_ms, self._list_pruned(delivered))
+        if peer is None:
+            return None
+        return self._make_request(peer, delivered, now)
 
     def get_timer(self, blocked_since_ms: int | None) -> int | None:
         """Return the monotonic time in milliseconds at which `poll` is next due, if any."""
         if self.rotation is not None and self._pending is None:
             if not self._is_waiting:
                 return self.rotation.get_timer()
-            return None if blocked_since_ms is None else blocked_since_ms + MIN_BLOCKED_MS
+            if blocked_since_ms is None:
+                return None
+            return blocked_since_ms + MIN_BLOCKED_MS
         if self._pending is not None:
             return self._pending.until_ms
-        return None if blocked_since_ms is None else max(blocked_since_ms + MIN_BLOCKED_MS, self._retry_ms)
+        if blocked_since_ms is None:
+            return None
+        return max(blocked_since_ms + MIN_BLOCKED_MS, self._retry_ms)
 
     def verify_response(
         self, peer: ValidatorId, response: SyncResponse, head: BlockHeader, lacks_shares: bool = False
@@ -319,11 +328,9 @@ class BlockSync:
         if self._oldest and (self.lacks_source(delivered) or self._is_weak_quorum(self._list_pruned(delivered))):
             return SnapshotNeed.BLOCKS_PRUNED
         is_first_contact = self.rotation is not None and not knows_heights
-        return (
-            SnapshotNeed.FAR_BEHIND
-            if is_first_contact or self._weak_quorum_reached(delivered + retain_heights)
-            else SnapshotNeed.NONE
-        )
+        if is_first_contact or self._weak_quorum_reached(delivered + retain_heights):
+            return SnapshotNeed.FAR_BEHIND
+        return SnapshotNeed.NONE
 
     def _weak_quorum_reached(self, limit: Height) -> bool:
         """Return whether a weak quorum, and therefore a correct validator, has reached height `limit`."""
@@ -342,7 +349,10 @@ class BlockSync:
         """Return whether a peer has pruned the block after `delivered`, and no other is left that might store it."""
         if not (pruned := self._list_pruned(delivered)):
             return False
-        heights = self._heights if self.rotation is None else dict.fromkeys(self.rotation.connected, delivered + 1)
+        if self.rotation is None:
+            heights = self._heights
+        else:
+            heights = dict.fromkeys(self.rotation.connected, delivered + 1)
         return not any(height > delivered and peer not in pruned for peer, height in heights.items())
 
     def _request_from_next_peer(self, delivered: Height, is_blocked: bool, now: Instant) -> Send | None:
@@ -430,7 +440,8 @@ def _verify_batches(blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> No
                         f"synced block {block.header.height} lacks batch {position} of lane {lane}",
                         check="sync.missing_batch",
                     )
-                expected, digest = expected + 1, batch.header.parent
+                expected = expected + 1
+                digest = batch.header.parent
         if expected != len(block.batches):
             raise PeerError(
                 f"synced block {block.header.height} carries batches that its cut does not add",

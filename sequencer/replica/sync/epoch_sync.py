@@ -35,7 +35,8 @@ class EpochSync:
     def on_disconnected(self, peer: ValidatorId) -> None:
         self._claims.pop(peer, None)
         if self._pending == peer:
-            self._pending, self._next_ms = None, 0
+            self._pending = None
+            self._next_ms = 0
 
     def on_claim(self, peer: ValidatorId, epoch: Epoch) -> None:
         """Record that a peer claims to know the committee of `epoch`."""
@@ -46,7 +47,8 @@ class EpochSync:
     def on_response(self, peer: ValidatorId, is_useful: bool, now: Instant) -> None:
         """Continue at once after a useful response. Otherwise pause, and discard the claim unless it is newer."""
         if peer == self._pending:
-            self._pending, self._next_ms = None, 0 if is_useful else now.mono_ms + POLL_INTERVAL_MS
+            self._pending = None
+            self._next_ms = 0 if is_useful else now.mono_ms + POLL_INTERVAL_MS
             if not is_useful and self._claims[peer] == self._pending_claim:
                 self._claims[peer] = 0
 
@@ -69,7 +71,8 @@ class EpochSync:
         if not candidates or now.mono_ms < self._next_ms:
             return None
         self._pending = self._last_peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
-        self._pending_claim, self._next_ms = self._claims[self._pending], now.mono_ms + RESPONSE_TIMEOUT_MS
+        self._pending_claim = self._claims[self._pending]
+        self._next_ms = now.mono_ms + RESPONSE_TIMEOUT_MS
         return Send(self._pending, GetEpochChanges(first))
 
     def get_timer(self) -> int | None:

@@ -27,7 +27,8 @@ class IncompleteSnapshot:
         self._snapshot = restored.capture_snapshot()
         self._rollup = config.executor.rollup
         (external,) = own.capture_snapshot().external_states
-        self._state, self._audit = external.state, AuditRecord(external.audit.disputes)
+        self._state = external.state
+        self._audit = AuditRecord(external.audit.disputes)
         self._steps = external.audit.steps
         self.requirement: StateRequirement | None = None
         """What to download, or None if the executor's own state is still that of the rollup."""
@@ -52,7 +53,8 @@ class IncompleteSnapshot:
     def _find_requirement(
         self, config: ReplicaConfig, restored: ExecutionEngine, state: StateTree, own_height: int
     ) -> StateRequirement | None:
-        genesis, rollup = restored.genesis, restored.genesis.get_rollup(self._rollup)
+        genesis = restored.genesis
+        rollup = restored.genesis.get_rollup(self._rollup)
         first_height = restored.get_changed_height(rollup.id)
         if rollup.supports.engine_api:
             if own_height < first_height or not is_at_rest(state):
@@ -84,4 +86,4 @@ class RollupRecovery(IncompleteSnapshot):
 
 
 def _has_started(engine: ExecutionEngine, rollup: RollupId) -> bool:
-    return any(each.id == rollup for each in engine.genesis.rollups)
+    return any(known.id == rollup for known in engine.genesis.rollups)

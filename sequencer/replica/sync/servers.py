@@ -73,14 +73,15 @@ class StoreServer:
 
     def on_loaded(self, loaded: LoadedForPeer, paused: tuple[FinalizedBlock, ...] = ()) -> Send | None:
         """Respond to an open request, unless it is for batches that the store lacks."""
-        key, data = (loaded.peer, type(loaded.request)), loaded.data
+        key = (loaded.peer, type(loaded.request))
+        data = loaded.data
         if key not in self.open:
             return None
         self.open.remove(key)
         self.chunks_served += isinstance(data, SnapshotChunk | StateNodes)
-        return (
-            None if isinstance(data, Batches) and not data.batches else Send(loaded.peer, make_response(data, paused))
-        )
+        if isinstance(data, Batches) and not data.batches:
+            return None
+        return Send(loaded.peer, make_response(data, paused))
 
 
 def make_response(data: StoredData, paused: tuple[FinalizedBlock, ...] = ()) -> PeerMessage:
@@ -128,8 +129,19 @@ def make_blocks_response(loaded: StoredBlocks) -> SyncResponse:
     if not blocks:
         return SyncResponse((), None, loaded.oldest, loaded.newest, None, first_shares)
     change = change if blocks[-1].header.is_closing else None
-    head = loaded.head if loaded.head is not None and loaded.head.header.height > blocks[-1].header.height else None
-    return SyncResponse(blocks, loaded.commitment, loaded.oldest, loaded.newest, change, first_shares, head)
+    if loaded.head is not None and loaded.head.header.height > blocks[-1].header.height:
+        head = loaded.head
+    else:
+        head = None
+    return SyncResponse(
+        blocks=blocks,
+        commitment=loaded.commitment,
+        oldest=loaded.oldest,
+        newest=loaded.newest,
+        epoch_change=change,
+        first_shares=first_shares,
+        head=head,
+    )
 
 
 def _link_to_finalization(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...]:
@@ -147,14 +159,15 @@ def _is_proven(block: FinalizedBlock, change: EpochChange | None) -> bool:
 
 
 def _limit_size(blocks: tuple[FinalizedBlock, ...]) -> tuple[FinalizedBlock, ...]:
-    size, count = 0, 0
+    size = 0
+    count = 0
     for block in blocks:
         if block.finalization is None:
             size += _HEADER_BYTES + _TIP_BYTES * len(block.header.cut)
         else:
             size += _BLOCK_OVERHEAD_BYTES + _VALIDATOR_OVERHEAD_BYTES * len(block.header.cut)
         size += sum(len(batch.payload) + _BATCH_OVERHEAD_BYTES for batch in block.batches)
-        size += sum(len(each.shares) + _SHARES_OVERHEAD_BYTES for each in block.shares)
+        size += sum(len(share.shares) + _SHARES_OVERHEAD_BYTES for share in block.shares)
         if size > MAX_RESPONSE_BYTES:
             break
         count += 1

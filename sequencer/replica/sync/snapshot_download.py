@@ -148,7 +148,8 @@ class SnapshotDownload(Download[GetSnapshotChunk]):
 
     def describe(self) -> str:
         """Return a progress message."""
-        received, count = len(self._chunks), len(self.manifest.chunks)
+        received = len(self._chunks)
+        count = len(self.manifest.chunks)
         return f"fetching the snapshot of height {self.manifest.height}: {received} of {count} chunks"
 
     def on_chunk(self, peer: ValidatorId, chunk: SnapshotChunk) -> int:
@@ -173,7 +174,9 @@ class SnapshotDownload(Download[GetSnapshotChunk]):
         return b"".join(self._chunks[index] for index in range(len(self.manifest.chunks)))
 
     def _take_request(self) -> GetSnapshotChunk | None:
-        return GetSnapshotChunk(self.manifest.height, self._missing.popleft()) if self._missing else None
+        if not self._missing:
+            return None
+        return GetSnapshotChunk(self.manifest.height, self._missing.popleft())
 
     def _requeue(self, request: GetSnapshotChunk) -> None:
         self._missing.appendleft(request.index)

@@ -231,16 +231,19 @@ class StateSync:
                     self.output.bans.append(BanPeer(peer, str(error)))
 
     def _verify_offer(self, peer: ValidatorId, manifest: SnapshotManifest, now: Instant) -> None:
-        state, epoch = self._peers[peer], manifest.header.epoch
+        state = self._peers[peer]
+        epoch = manifest.header.epoch
         if self.first_trusted_epoch is None or epoch < self.first_trusted_epoch:
-            state.has_responded, state.unverified = True, None
+            state.has_responded = True
+            state.unverified = None
             return
         try:
             committee = self.committee if self._committees is None else self._committees.get_committee(epoch)
         except UnknownEpochError:
             state.unverified = manifest
             return
-        state.has_responded, state.unverified = True, None
+        state.has_responded = True
+        state.unverified = None
         try:
             manifest.verify(self._genesis_hash, committee, self._verifier)
         except PeerError as error:
@@ -284,7 +287,8 @@ class StateSync:
         providers = [peer for peer in fetched.providers if peer in self._peers and not self._is_excluded(peer, now)]
         self._earlier_ms += 0 if self._download is None else self._download.age_ms
         self._download = TreeDownload(fetched.manifest, providers, now.mono_ms, self._timeout_factor, missing)
-        self._phase, self._fetched = StateSyncPhase.CHUNKS, fetched
+        self._phase = StateSyncPhase.CHUNKS
+        self._fetched = fetched
         self._trees.append(missing)
         return self._download.poll(now.mono_ms)
 
@@ -293,7 +297,9 @@ class StateSync:
         self.counters.snapshots_installed += 1
         if self._download is not None:
             self._ban_conflicting_offers(self._download.manifest, now)
-        self._pause_ms, self._timeout_factor, self._last_failure = MIN_ROUND_PAUSE_MS, 1, None
+        self._pause_ms = MIN_ROUND_PAUSE_MS
+        self._timeout_factor = 1
+        self._last_failure = None
         self._end_round(now.mono_ms)
 
     def on_unneeded(self, now: Instant) -> None:
@@ -326,7 +332,9 @@ class StateSync:
     def poll(self, delivered: Height, need: SnapshotNeed, now: Instant) -> list[Send]:
         """Advance the round and return the requests to send. `delivered` is the node's current height."""
         if self._phase is StateSyncPhase.IDLE and need is not SnapshotNeed.NONE and now.mono_ms >= self._next_round_ms:
-            return self._request_offers(delivered, now) if self._has_enough_peers(now) else []
+            if self._has_enough_peers(now):
+                return self._request_offers(delivered, now)
+            return []
         if self._phase is StateSyncPhase.OFFERS:
             self._choose_offer(delivered, need, now)
         if self._phase is StateSyncPhase.CHUNKS and self._download is not None:
@@ -340,13 +348,17 @@ class StateSync:
         if self._phase is StateSyncPhase.IDLE:
             excluded_until = [self._faulty[peer].until_ms if peer in self._faulty else 0 for peer in self._peers]
             connect_ms = self._connect_deadline_ms or 0
-            return max(self._next_round_ms, connect_ms, min(excluded_until)) if excluded_until else None
+            if not excluded_until:
+                return None
+            return max(self._next_round_ms, connect_ms, min(excluded_until))
         if self._phase is StateSyncPhase.OFFERS:
             return self._deadline_ms
         if self._phase is StateSyncPhase.CHUNKS and (download := self._download) is not None:
             timer_ms = min(download.deadline_ms, download.get_timer())
             pause_ms = MAX_BLOCK_SYNC_PAUSE_MS - self._earlier_ms  # Block sync may resume then.
-            return min(timer_ms, download.started_ms + pause_ms) if download.age_ms < pause_ms else timer_ms
+            if download.age_ms < pause_ms:
+                return min(timer_ms, download.started_ms + pause_ms)
+            return timer_ms
         return None
 
     def _has_enough_peers(self, now: Instant) -> bool:
@@ -367,7 +379,8 @@ class StateSync:
             return []
         self.counters.rounds += 1
         self.has_requested = True
-        self._phase, self._deadline_ms = StateSyncPhase.OFFERS, now.mono_ms + OFFER_TIMEOUT_MS * self._timeout_factor
+        self._phase = StateSyncPhase.OFFERS
+        self._deadline_ms = now.mono_ms + OFFER_TIMEOUT_MS * self._timeout_factor
         for peer in candidates:
             self._peers[peer] = _Peer(is_requested=True)
         return [Send(peer, GetSnapshot(delivered)) for peer in candidates]
@@ -433,12 +446,18 @@ class StateSync:
         self._timeout_factor = min(2 * self._timeout_factor, MAX_TIMEOUT_FACTOR)
 
     def _end_round(self, next_round_ms: int) -> None:
-        self._phase, self._download = StateSyncPhase.IDLE, None
-        self._fetched, self._trees, self._earlier_ms = None, [], 0
+        self._phase = StateSyncPhase.IDLE
+        self._download = None
+        self._fetched = None
+        self._trees = []
+        self._earlier_ms = 0
         self.output.fetched.clear()
         self._next_round_ms = next_round_ms
         for state in self._peers.values():
-            state.is_requested, state.has_responded, state.manifest, state.unverified = False, False, None, None
+            state.is_requested = False
+            state.has_responded = False
+            state.manifest = None
+            state.unverified = None
 
     def _get_power(self, peers: Iterable[ValidatorId]) -> int:
         return self.committee.get_power(self.committee.select_members(peers))

@@ -52,7 +52,8 @@ class MissingNodes:
 
     def take(self) -> tuple[NodeId, ...]:
         """Remove the nodes for one request. Pass them to `receive` even if it fails."""
-        taken, self._wanted = self._wanted[:MAX_STATE_NODES], self._wanted[MAX_STATE_NODES:]
+        taken = self._wanted[:MAX_STATE_NODES]
+        self._wanted = self._wanted[MAX_STATE_NODES:]
         return tuple(taken)
 
     def receive(self, requested: Sequence[NodeId], preimages: Sequence[bytes]) -> StoreStateNodes:
@@ -60,7 +61,9 @@ class MissingNodes:
 
         Keep this object until the write is complete. Otherwise, the nodes' parents could be pruned before it.
         """
-        if [sha256(each).digest() for each in preimages] != [digest for _, digest in requested[: len(preimages)]]:
+        if [sha256(preimage).digest() for preimage in preimages] != [
+            digest for _, digest in requested[: len(preimages)]
+        ]:
             raise PeerError(f"a node of the state of namespace {self.namespace} does not match its digest")
         received = tuple(zip(requested, preimages, strict=False))
         for (path, _), preimage in reversed(received):
@@ -128,11 +131,15 @@ class TreeDownload(Download[GetStateNodes]):
 
     def get_timer(self) -> int:
         has_work = self._missing.can_search or self.is_complete
-        return self.started_ms + self.age_ms + 1 if has_work else super().get_timer()
+        if has_work:
+            return self.started_ms + self.age_ms + 1
+        return super().get_timer()
 
     def _take_request(self) -> GetStateNodes | None:
         nodes = self._missing.take()
-        return GetStateNodes(self.manifest.height, self._missing.namespace, nodes) if nodes else None
+        if not nodes:
+            return None
+        return GetStateNodes(self.manifest.height, self._missing.namespace, nodes)
 
     def _requeue(self, request: GetStateNodes) -> None:
         self._missing.receive(request.nodes, ())

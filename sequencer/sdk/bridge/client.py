@@ -187,7 +187,8 @@ class Bridge:
         """Force the item that `sign` returns, or the one that the journal has for `step` from an earlier call."""
 
         async def identify() -> Signed:
-            item, rules = await sign(), self.client.genesis.item_rules
+            item = await sign()
+            rules = self.client.genesis.item_rules
             return Signed(compute_item_id(item, check_forced_item(item, rules, verify_ed25519)), item)
 
         journal = self.journal
@@ -228,7 +229,8 @@ class Bridge:
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
         if escape:
             target.require("escapes")
-        journal, sender = self.journal, owner.address if isinstance(owner, Account) else get_address(owner)
+        journal = self.journal
+        sender = owner.address if isinstance(owner, Account) else get_address(owner)
         step = f"withdraw/{rollup}/{sender.hex()}/{payee.hex()}/{gwei}"
         if not journal.get(step):
             await self.check_trust()
@@ -240,7 +242,9 @@ class Bridge:
             return await VaultClient.for_rollup(self.client, target, journal).withdraw(owner, payee, gwei, step)
         try:
             if isinstance(owner, Account):
-                receipt = await self._withdraw_asset(journal, step, owner, rollup, payee, gwei, escape)
+                receipt = await self._withdraw_asset(
+                    journal=journal, step=step, owner=owner, rollup=rollup, payee=payee, gwei=gwei, escape=escape
+                )
             else:
                 return await self._withdraw_from_evm(journal, step, owner, rollup, payee, gwei)
         except (RejectedError, DroppedError, RevertedError):
@@ -279,7 +283,8 @@ class Bridge:
     async def _withdraw_from_evm(
         self, journal: PaymentJournal, step: str, key: bytes, rollup: str, payee: bytes, gwei: int
     ) -> Height:
-        evm, is_resumed = EvmClient(self.client), bool(journal.get(step))
+        evm = EvmClient(self.client)
+        is_resumed = bool(journal.get(step))
 
         async def sign() -> Signed:
             item = await evm.sign_transaction(await evm.make_withdrawal(rollup, gwei, key=key, payee=payee))
@@ -322,7 +327,7 @@ class Bridge:
         poller = Poller()
         while True:
             status = await self.client.get_status()
-            if any(each.name == rollup.name and (each.final_height or 0) >= height for each in status.rollups):
+            if any(listed.name == rollup.name and (listed.final_height or 0) >= height for listed in status.rollups):
                 return status.height
             await poller.sleep()
 

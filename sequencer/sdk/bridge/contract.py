@@ -176,9 +176,21 @@ class SettlementContract:
         epochs = await self.count_anchored(block)
         height, count, consumed, paid, frozen = [await self.read(f"{n}()(uint64)", block=block) for n in names]
         _, deposited = await self.read("inboxAt(uint64)(bytes32,uint64)", count, block=block)
-        deadline = None if frozen or count == consumed else await self.read("freezableAt()(uint256)", block=block)
+        if frozen or count == consumed:
+            deadline = None
+        else:
+            deadline = await self.read("freezableAt()(uint256)", block=block)
         return ContractStatus(
-            header.number, header.timestamp, epochs, height, count, consumed, deposited, paid, bool(frozen), deadline
+            block_number=header.number,
+            block_time=header.timestamp,
+            anchored_epochs=epochs,
+            anchored_height=height,
+            inbox_count=count,
+            consumed_count=consumed,
+            deposited=deposited,
+            paid=paid,
+            is_frozen=bool(frozen),
+            freezable_at=deadline,
         )
 
     async def get_unpaid(self, claim: Claim) -> int:
@@ -193,16 +205,18 @@ class SettlementContract:
 
     async def iterate_refundable(self, sender: bytes) -> AsyncGenerator[InboxRecord, None]:
         """Yield the deposits of an L1 address that no checkpoint covers and that have not been refunded."""
-        index, count = await self.read("consumedCount()(uint64)"), await self.read("inboxCount()(uint64)")
+        index = await self.read("consumedCount()(uint64)")
+        count = await self.read("inboxCount()(uint64)")
         inbox_hash, _ = await self.read("inboxAt(uint64)(bytes32,uint64)", index)
         while index < count:
             # A long scan outlasts the state of any one block.
             page = await self.scanner.read_page(index, inbox_hash, count, (await self.l1.get_head()).number)
-            for position, entry in enumerate((decode_entry(each) for block in page for each in block.entries), index):
+            for position, entry in enumerate((decode_entry(entry) for block in page for entry in block.entries), index):
                 is_own = isinstance(entry, Deposit) and entry.sender == sender
                 if is_own and not await self.read("isRefunded(uint64)(bool)", position):
                     yield InboxRecord(position, entry)
-            index, inbox_hash = page[-1].end_index, page[-1].inbox_hash
+            index = page[-1].end_index
+            inbox_hash = page[-1].inbox_hash
 
     async def prepare_deposit(self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int) -> Transaction:
         """Run the checks of `deposit`, and return its signed transaction without sending it."""
@@ -237,13 +251,15 @@ class SettlementContract:
         """Like `post_checkpoint`, but return the signed transaction without sending it. See `prepare_transaction`."""
         if (certificate := change.l1_certificate) is None:
             raise LocalError(f"the end of epoch {change.epoch} has no L1 certificate")
-        commitment, bridge = change.commitment, certificate.bridge
+        commitment = change.commitment
+        bridge = certificate.bridge
         checkpoint = (
             *(commitment.epoch, commitment.height, commitment.digest),
             *(bridge.ether_root, bridge.ether_total, bridge.inbox_count, bridge.inbox_hash),
             compute_l1_committee_hash(change.next_validators),
         )
-        signers, signatures = int.from_bytes(certificate.signer_bitmap, "little"), b"".join(certificate.signatures)
+        signers = int.from_bytes(certificate.signer_bitmap, "little")
+        signatures = b"".join(certificate.signatures)
         arguments = checkpoint, encode_l1_committee(validators), signers, signatures
         return await self._prepare(key, encode_call("postCheckpoint" + _CHECKPOINT, *arguments), replacing=replacing)
 
@@ -323,7 +339,7 @@ def _list_errors() -> dict[str, str]:
     errors = {}
     for entry in load_contract("Settlement").abi:
         if entry["type"] == "error":
-            signature = f"{entry['name']}({','.join(each['type'] for each in entry['inputs'])})"
+            signature = f"{entry['name']}({','.join(parameter['type'] for parameter in entry['inputs'])})"
             errors[to_hex(keccak(signature.encode())[:4])] = entry["name"]
     return errors
 

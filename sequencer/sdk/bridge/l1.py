@@ -180,7 +180,9 @@ class L1Client(AsyncResource):
             VerificationError: No endpoint serves the right chain.
             SequencerError: The attempts failed in another way. The message has the latest cause of each endpoint.
         """
-        started, delay, count = anyio.current_time(), MIN_RETRY_SECONDS, len(self._endpoints)
+        started = anyio.current_time()
+        delay = MIN_RETRY_SECONDS
+        count = len(self._endpoints)
         errors: list[SequencerError] = []
         while True:
             used = self._current
@@ -232,7 +234,9 @@ class L1Client(AsyncResource):
 
         def clean(text: str, is_data: bool = False) -> str:
             text = remove_secrets(text, self._urls[index])
-            return text if is_data and re.fullmatch("0x[0-9a-fA-F]*", text) else text[:MAX_MESSAGE_LENGTH]
+            if is_data and re.fullmatch("0x[0-9a-fA-F]*", text):
+                return text
+            return text[:MAX_MESSAGE_LENGTH]
 
         try:
             return from_json(await endpoint.call(method, parameters), result)

@@ -137,7 +137,9 @@ class Relayer:
                 found = await client.request(methods.GET_EPOCH_CHANGES, methods.EpochChangesParams(epoch, 1))
             finally:
                 client.switch_endpoint()  # Taking turns keeps one node from withholding a change.
-            return decode(found[0].bytes, EpochChange, "epoch_change") if found else None
+            if not found:
+                return None
+            return decode(found[0].bytes, EpochChange, "epoch_change")
 
         return cls(
             contract,
@@ -189,7 +191,8 @@ class Relayer:
         return await self._contract.count_anchored()
 
     async def _post(self, change: EpochChange, validators: Sequence[Validator]) -> L1Receipt | None:
-        l1, epoch = self._contract.l1, change.epoch
+        l1 = self._contract.l1
+        epoch = change.epoch
         if self._turn is not None and self._turn[0] == epoch and anyio.current_time() < self._turn[1]:
             return None
         head = await l1.get_head()
@@ -227,7 +230,8 @@ class Relayer:
 
     async def _wait(self, data: bytes, epoch: Epoch) -> L1Receipt | None:
         """Wait for a receipt, but not for one that a reorganization or another relayer has made useless."""
-        poller, offers = Poller(), [offer for offer in self._offers if offer.data == data]
+        poller = Poller()
+        offers = [offer for offer in self._offers if offer.data == data]
         while True:
             is_expected = await self._get_epoch() == epoch
             if (receipt := await find_receipt(self._contract.l1, offers)) is not None:
@@ -248,14 +252,18 @@ class Relayer:
         delay = poll_seconds
         while True:
             try:
-                posted, self.problem, delay = await self.step(), None, poll_seconds
+                posted = await self.step()
+                self.problem = None
+                delay = poll_seconds
             except SequencerError as error:
-                previous, self.problem = self.problem, str(error)
+                previous = self.problem
+                self.problem = str(error)
                 if isinstance(error, L1Error) and error.reason == "Frozen":
                     raise
                 if self.problem != previous:
                     report(error)
-                posted, delay = None, max(poll_seconds, min(2 * delay, MAX_FAILURE_DELAY_SECONDS))
+                posted = None
+                delay = max(poll_seconds, min(2 * delay, MAX_FAILURE_DELAY_SECONDS))
             if posted is not None:
                 report(posted)
             else:

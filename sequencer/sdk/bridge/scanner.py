@@ -77,7 +77,8 @@ class InboxScanner:
                 is_too_wide = classify_failure(error) is Failure.REFUSED or str(error).endswith("timed out")
                 if not is_too_wide or end <= start:
                     raise
-                self.range_blocks, self._queries_until_probe = (end - start + 1) // 2, PROBE_AFTER_QUERIES
+                self.range_blocks = (end - start + 1) // 2
+                self._queries_until_probe = PROBE_AFTER_QUERIES
                 if classify_failure(error) is not Failure.REFUSED:
                     raise
         if self._queries_until_probe:
@@ -97,9 +98,12 @@ def _group_by_block(logs: list[Log], index: int, inbox_hash: Digest) -> Iterator
     end = index
     while end in by_index:
         end += 1
-    for number, group in groupby((by_index[each] for each in range(index, end)), key=lambda log: log.block_number):
+    for number, group in groupby(
+        (by_index[position] for position in range(index, end)), key=lambda log: log.block_number
+    ):
         entries = tuple(decode_result("()(bytes,bytes32)", log.data)[0] for log in group)
         for entry in entries:
             decode_entry(entry)
         yield number, InboxRange(index, inbox_hash, entries)
-        index, inbox_hash = index + len(entries), extend_inbox_hash(inbox_hash, entries)
+        index = index + len(entries)
+        inbox_hash = extend_inbox_hash(inbox_hash, entries)

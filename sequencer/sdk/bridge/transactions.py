@@ -90,7 +90,8 @@ async def prepare_transaction(
         ResponseError: The call would revert.
         L1Error: The sender cannot pay for it.
     """
-    sender, head = get_address(key), await l1.get_head()
+    sender = get_address(key)
+    head = await l1.get_head()
     balance = await l1.get_balance(sender, head.number)
     _check_balance(sender, balance, value + 1)
     call = {"from": sender, "data": data, "value": hex(value)} | ({"to": to} if to else {})
@@ -125,7 +126,8 @@ async def broadcast(l1: L1Client, transaction: Transaction) -> bool:
         try:
             await l1.query_once(Data, "eth_sendRawTransaction", transaction.raw)
         except SequencerError as error:
-            failure, text = classify_failure(error), get_cause(error)
+            failure = classify_failure(error)
+            text = get_cause(error)
             if isinstance(error, ResponseError) and failure is not Failure.RATE_LIMIT:
                 if _KNOWN.search(text):
                     return None
@@ -159,10 +161,13 @@ async def wait_for_receipt(
         L1Error: The transaction failed with the reason `reverted`, or another one took its nonce, which is `replaced`.
             The reason is `outcome_unknown` if the nonce was used so long ago that the receipt may have been pruned.
     """
-    poller, resend_at, problem = Poller(), FIRST_RESEND_SECONDS, f" after {seconds:g} s"
+    poller = Poller()
+    resend_at = FIRST_RESEND_SECONDS
+    problem = f" after {seconds:g} s"
     with anyio.move_on_after(seconds):
         while True:
-            receipt, loss = None, None
+            receipt = None
+            loss = None
             try:
                 receipt = await find_receipt(l1, transactions)
                 if receipt is None and poller.elapsed >= resend_at:
@@ -192,7 +197,8 @@ async def find_receipt(l1: L1Client, transactions: Sequence[Transaction]) -> L1R
 
 async def _check_nonce(l1: L1Client, transactions: Sequence[Transaction]) -> str | None:
     """Return a key of `_LOSSES` if no receipt will appear. A missing receipt alone may be due to a server's lag."""
-    sender, nonce = transactions[0].sender, transactions[0].nonce
+    sender = transactions[0].sender
+    nonce = transactions[0].nonce
     used = (await l1.get_head()).number
     if await l1.get_nonce(sender, used) <= nonce:
         return None
@@ -207,7 +213,9 @@ async def _check_nonce(l1: L1Client, transactions: Sequence[Transaction]) -> str
         middle = (unused + used) // 2
         unused, used = (unused, middle) if await l1.get_nonce(sender, middle) > nonce else (middle, used)
     mined = (await l1.get_block(used)).transactions
-    return None if any(each.hash in mined for each in transactions) else "replaced"
+    if any(transaction.hash in mined for transaction in transactions):
+        return None
+    return "replaced"
 
 
 async def transact(
@@ -227,13 +235,15 @@ async def transact(
     """
     signings = 0
     while True:
-        versions, is_stale = [decode_transaction(raw) for raw in journal.get(step)], False
+        versions = [decode_transaction(raw) for raw in journal.get(step)]
+        is_stale = False
         try:
             if versions:
                 with suppress(SequencerError):
                     await _resume(l1, key, versions, journal, step)
             else:
-                versions, signings = [await prepare()], signings + 1
+                versions = [await prepare()]
+                signings = signings + 1
                 if await _is_mined(l1, versions[0]):
                     raise L1Error(f"{l1.url} lags behind and reports a nonce that is used; try again", "stale_nonce")
                 journal.add(step, Signed(versions[0].hash, versions[0].raw))
@@ -260,7 +270,8 @@ async def _is_mined(l1: L1Client, transaction: Transaction) -> bool:
 
 async def _resume(l1: L1Client, key: bytes, versions: list[Transaction], journal: PaymentJournal, step: str) -> None:
     """Send a recorded transaction again. Append a replacement to `versions` if the base fee has outgrown it."""
-    head, last = await l1.get_head(), versions[-1]
+    head = await l1.get_head()
+    last = versions[-1]
     if await l1.get_nonce(last.sender, head.number) > last.nonce:
         return
     if last.max_fee_per_gas < head.base_fee_per_gas:

@@ -158,9 +158,10 @@ class VaultClient:
         needed = value + LEG_GAS * lock_fee
         if (balance := await self._evm.get_balance(source.name, sender)) < needed:
             problem = f"{to_hex(sender)} has {balance} wei on {source.name}, but needs {needed} wei, including gas"
-            remedy = (
-                "withdraw less" if source is self.rollup else "wait for lower fees, or deposit the difference there"
-            )
+            if source is self.rollup:
+                remedy = "withdraw less"
+            else:
+                remedy = "wait for lower fees, or deposit the difference there"
             raise L1Error(f"{problem}; {remedy}", "insufficient_funds")
         lock = encode_call(LOCK_SIGNATURE, advance, destination.chain_id, transfer.recipient, transfer.id)
         release = encode_call(RELEASE_SIGNATURE, advance, source.chain_id, transfer.recipient, transfer.id)

@@ -117,11 +117,11 @@ class EvmClient(AsyncResource):
 
     def get_rollup(self, rollup: str | int) -> Rollup:
         """Return the embedded or external EVM rollup with this name or chain id, or raise `LocalError`."""
-        rollups = [each for each in self.client.genesis.rollups if each.chain_id]
+        rollups = [rollup for rollup in self.client.genesis.rollups if rollup.chain_id]
         for each in rollups:
             if rollup in (each.name, each.chain_id):
                 return each
-        known = ", ".join(f"{each.name} ({each.chain_id})" for each in rollups)
+        known = ", ".join(f"{known.name} ({known.chain_id})" for known in rollups)
         known = known or f"none; {explain_missing_rollups()}"
         raise LocalError(f"{rollup!r} is not an EVM rollup; this network has {known}")
 
@@ -155,7 +155,7 @@ class EvmClient(AsyncResource):
 
     def _list_endpoints(self, path: str) -> list[Endpoint]:
         """Start with the executor that answered last, because only it knows the submissions that are in flight."""
-        return sorted(self.client.endpoints, key=lambda each: each is not self._executors.get(path))
+        return sorted(self.client.endpoints, key=lambda endpoint: endpoint is not self._executors.get(path))
 
     async def get_balance(self, rollup: str | int, address: bytes) -> int:
         """Return an account's latest balance."""
@@ -227,7 +227,7 @@ class EvmClient(AsyncResource):
     async def _choose_deadline(self, calls: Sequence[Call]) -> int:
         """A test control can set the clock of embedded rollups ahead, and their block 0 can be much older."""
         timestamp = 0
-        for call in [each for each in calls if not self.get_rollup(each.rollup).executors][:1]:
+        for call in [call for call in calls if not self.get_rollup(call.rollup).executors][:1]:
             block = await self.request(call.rollup, "eth_getBlockByNumber", "latest", False)
             timestamp = read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$")
         return max(timestamp, int(time.time())) + DEFAULT_VALID_SECONDS
@@ -261,19 +261,31 @@ class EvmClient(AsyncResource):
         is_secret: bool = False,
     ) -> Callable[[AccountResponse], SignedItem]:
         """Return a function that signs with the next sequence number of the first signer, who pays."""
-        genesis, calls = self.client.genesis, [part for part in parts if isinstance(part, Call)]
+        genesis = self.client.genesis
+        calls = [part for part in parts if isinstance(part, Call)]
         if is_secret:
-            limits, messages = _list_secret_limits(calls), []
+            limits = _list_secret_limits(calls)
+            messages = []
         else:
             report = await self._simulate(calls)
-            limits, messages = _choose_limits(calls, report), list(map(list_messages, report.legs))
-        transactions, keys = iter(await self._complete(calls, limits)), list(map(_require_key, calls))
+            limits = _choose_limits(calls, report)
+            messages = list(map(list_messages, report.legs))
+        transactions = iter(await self._complete(calls, limits))
+        keys = list(map(_require_key, calls))
         completed = [next(transactions) if isinstance(part, Call) else part for part in parts]
         deadline = await self._choose_deadline(calls) if valid_until is None else valid_until
 
         def sign(payer: AccountResponse) -> SignedItem:
             header = BundleHeader(genesis.network_id, signers[0].address, 0, payer.pending_sequences[0], 0, 0)
-            draft = draft_wrapper(genesis, header.payer, completed, keys, deadline, messages, header)
+            draft = draft_wrapper(
+                genesis=genesis,
+                payer=header.payer,
+                parts=completed,
+                keys=keys,
+                valid_until=deadline,
+                messages=messages,
+                header=header,
+            )
             wrapper = structs.replace(draft.build(header.sequence, payer.height), no_wait=is_secret)
             return replace(
                 draft.item, wrapper=sign_bundle(with_suggested_price(wrapper, genesis, payer.prices), signers)
@@ -294,7 +306,8 @@ class EvmClient(AsyncResource):
 
     async def submit(self, item: SignedItem) -> None:
         """Hand an item to a node without waiting for its outcome. Raise `ResponseError` if the node refuses it."""
-        chain_id, raws = item.transactions[0].chain_id or 0, [transaction.raw for transaction in item.transactions]
+        chain_id = item.transactions[0].chain_id or 0
+        raws = [transaction.raw for transaction in item.transactions]
         try:
             if item.wrapper is not None:
                 await self.client.send(item.wrapper)
@@ -316,7 +329,7 @@ class EvmClient(AsyncResource):
         """
         if item.wrapper is not None:
             return await self._describe_wrapper(item, await self.client.wait_for_final(item.id, seconds))
-        if self._needs_wrapper(each.chain_id for each in item.transactions):
+        if self._needs_wrapper(transaction.chain_id for transaction in item.transactions):
             return await self._wait_for_gateway(item, seconds)
         return await self._fetch_outcome(item, await self.client.wait_for_final(item.id, seconds))
 
@@ -325,12 +338,16 @@ class EvmClient(AsyncResource):
             check_covers(receipt, item.hashes)
         self._newest_outcome_height = max(self._newest_outcome_height, receipt.height)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
-        legs = () if report is None else tuple(map(LegReport.to_result, from_json(report, BundleReport).legs))
+        if report is None:
+            legs = ()
+        else:
+            legs = tuple(map(LegReport.to_result, from_json(report, BundleReport).legs))
         return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
 
     async def _describe_wrapper(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
         """Add the legs to a proven outcome. After a commit, wait a while for the blocks that executors seal later."""
-        legs, is_committed = list[LegReport](), receipt.status is Status.COMMIT
+        legs = list[LegReport]()
+        is_committed = receipt.status is Status.COMMIT
         with anyio.move_on_after(EXECUTOR_BLOCK_SECONDS):
             while True:
                 found = await self.client.call("seq_getRawBundle", [receipt.bundle_id])
@@ -432,7 +449,8 @@ class EvmClient(AsyncResource):
         bundle.
         """
         calls = [part for part in parts if isinstance(part, Call)]
-        has_builders, is_external = len(calls) < len(parts), self._needs_wrapper(call.rollup for call in calls)
+        has_builders = len(calls) < len(parts)
+        is_external = self._needs_wrapper(call.rollup for call in calls)
         if has_builders and payer is None:
             raise LocalError("payer: a bundle with legs on other rollups needs one")
         if (has_builders or is_external) and conditions:
@@ -462,7 +480,9 @@ class EvmClient(AsyncResource):
         async def sign(account: AccountResponse) -> SignedBundle | EncryptedItem:
             sent.append(item := sign_wrapper(account))
             assert item.wrapper is not None
-            return await self.client.encrypt(item.wrapper, signers[0]) if encrypt else item.wrapper
+            if encrypt:
+                return await self.client.encrypt(item.wrapper, signers[0])
+            return item.wrapper
 
         async with self._lock_senders([part for part in parts if isinstance(part, Call)]):
             sign_wrapper = await self._prepare_wrapper(parts, signers, valid_until, encrypt)
@@ -479,8 +499,10 @@ class EvmClient(AsyncResource):
         *,
         is_bundle: bool = True,
     ) -> Outcome:
-        limits, keys = [gas + MARKER_GAS for gas in _list_secret_limits(calls)], list(map(_require_key, calls))
-        network_id, sent = self.client.genesis.network_id, list[tuple[SignedItem, EncryptedItem]]()
+        limits = [gas + MARKER_GAS for gas in _list_secret_limits(calls)]
+        keys = list(map(_require_key, calls))
+        network_id = self.client.genesis.network_id
+        sent = list[tuple[SignedItem, EncryptedItem]]()
         valid_until = ENCRYPTED_VALID_UNTIL if valid_until is None else valid_until
         if valid_until < (await self.client.get_committees()).time_ms // 1_000:
             raise LocalError(f"valid_until: {valid_until} has passed; choose a later timestamp or omit it")
@@ -497,13 +519,13 @@ class EvmClient(AsyncResource):
             else:
                 item = SignedItem((sign_transaction(marked[0], keys[0]),))
             encrypted = encrypt_item(
-                item.item_bytes,
-                header,
-                payer,
-                self.client.genesis,
-                verified,
-                sum(limits),
-                suggest_max_price(account.prices),
+                item=item.item_bytes,
+                header=header,
+                payer=payer,
+                genesis=self.client.genesis,
+                verified=verified,
+                gas=sum(limits),
+                max_price=suggest_max_price(account.prices),
             )
             assert isinstance(encrypted.plaintext, EvmBundle)
             self._check_balances(encrypted.plaintext, senders)
@@ -516,7 +538,7 @@ class EvmClient(AsyncResource):
             # The encrypted bundle pays for congestion, so the lowest base fee is always enough (H8).
             fees = (call.max_fee_per_gas or MIN_BASE_FEE + call.max_priority_fee_per_gas for call in calls)
             priced = [replace(call, max_fee_per_gas=fee) for call, fee in zip(calls, fees, strict=True)]
-            transactions = await self._complete(priced, limits, {key: each.nonce for key, each in senders.items()})
+            transactions = await self._complete(priced, limits, {key: sender.nonce for key, sender in senders.items()})
             receipt = await self.client.transact_with(sign, payer.address, seconds=seconds)
             ((item, encrypted),) = sent
             return replace(await self._fetch_outcome(item, receipt), encrypted=encrypted).require_commit()
@@ -528,16 +550,20 @@ class EvmClient(AsyncResource):
         wait is needed because a plaintext runs first in its block, and could overtake a pending transaction.
         """
         first_calls = {self._get_sender(call): call for call in reversed(calls)}
-        accounts, deadline = {}, anyio.current_time() + seconds
+        accounts = {}
+        deadline = anyio.current_time() + seconds
         for sender, call in first_calls.items():
             if call.nonce is not None:
                 continue
-            rollup, key, backoff = self.get_rollup(call.rollup).name, make_account_key(call.sender), Backoff()
+            rollup = self.get_rollup(call.rollup).name
+            key = make_account_key(call.sender)
+            backoff = Backoff()
             pending = await self.get_nonce(rollup, call.sender)
             while True:
                 if self.get_rollup(rollup).id in self.client.genesis.pins:  # No proof covers an upstream (A56).
                     nonce = int(await self.request(rollup, "eth_getTransactionCount", call.sender, "latest"), 16)
-                    accounts[sender], is_recent = EvmAccount(nonce, await self.get_balance(rollup, call.sender)), True
+                    accounts[sender] = EvmAccount(nonce, await self.get_balance(rollup, call.sender))
+                    is_recent = True
                 else:
                     proof = await self.client.get_state_proof("state", rollup=rollup, key=key)
                     accounts[sender] = read_account({key: proof.value}, call.sender)
@@ -609,7 +635,7 @@ class EvmClient(AsyncResource):
 
     async def fetch_proof(self, item: SignedItem) -> bytes:
         """Return a decided item's receipt file, after checking it with `verify_proof`."""
-        if item.wrapper is not None or self._needs_wrapper(each.chain_id for each in item.transactions):
+        if item.wrapper is not None or self._needs_wrapper(transaction.chain_id for transaction in item.transactions):
             raise LocalError("this item is proven through its wrapper; fetch the receipt of its outcome's wrapper_id")
         proof = (await self.client.get_receipt(item.id)).proof
         if proof is None:
@@ -631,14 +657,16 @@ class EvmClient(AsyncResource):
     ) -> list[Transaction]:
         """Return unsigned transactions with consecutive nonces per sender, starting from `nonces` or the node's."""
         transactions: list[Transaction] = []
-        following, suggested = dict(nonces or {}), dict[int, tuple[int, int]]()
+        following = dict(nonces or {})
+        suggested = dict[int, tuple[int, int]]()
         for call, gas in zip(calls, limits, strict=True):
             chain_id, sender = self._get_sender(call)
             nonce = following.get((chain_id, sender)) if call.nonce is None else call.nonce
             if nonce is None:
                 nonce = await self.get_nonce(chain_id, sender)
             following[chain_id, sender] = nonce + 1
-            fee, tip = call.max_fee_per_gas, call.max_priority_fee_per_gas
+            fee = call.max_fee_per_gas
+            tip = call.max_priority_fee_per_gas
             if fee is None:
                 if chain_id not in suggested:
                     priority_fee = read_quantity(await self.request(chain_id, "eth_maxPriorityFeePerGas"), "$")

@@ -56,7 +56,9 @@ class Call:
 
     @property
     def sender(self) -> bytes:
-        return bytes(ADDRESS_BYTES) if self.key is None else get_address(self.key)
+        if self.key is None:
+            return bytes(ADDRESS_BYTES)
+        return get_address(self.key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +81,9 @@ class SignedItem:
         """The bundle hash, or the hash of a plain transaction, or the id of the sender's own wrapper."""
         if self.wrapper is not None:
             return self.wrapper.id
-        return compute_evm_bundle_id(self.hashes) if self.valid_until else self.hashes[0]
+        if self.valid_until:
+            return compute_evm_bundle_id(self.hashes)
+        return self.hashes[0]
 
     @property
     def item_bytes(self) -> bytes:

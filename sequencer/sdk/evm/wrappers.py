@@ -63,7 +63,9 @@ def draft_wrapper(
             abort. That raises each gas limit by the cost of the marker.
     """
     rollups = {chain_id: rollup for rollup, chain_id in genesis.item_rules.chain_ids.items()}
-    legs, deps, transactions = list[Leg](), list[Digest](), dict[int, Transaction]()
+    legs = list[Leg]()
+    deps = list[Digest]()
+    transactions = dict[int, Transaction]()
     for part in parts:
         if isinstance(part, Transaction):
             marked = header and add_payer_marker(structs.replace(part, gas=part.gas + MARKER_GAS), header)
@@ -73,7 +75,20 @@ def draft_wrapper(
             legs += [_shift_references(leg, len(legs)) for leg in part.legs]
             deps += part.deps
     # The binding covers the other legs, so their access sets must be final by then.
-    declared = declare_access(Bundle(genesis.network_id, payer, 0, 0, 0, 0, 0, (), tuple(legs)), genesis).legs
+    declared = declare_access(
+        Bundle(
+            network_id=genesis.network_id,
+            payer=payer,
+            nonce_key=0,
+            sequence=0,
+            valid_from=0,
+            valid_until=0,
+            decide_within=0,
+            deps=(),
+            legs=tuple(legs),
+        ),
+        genesis,
+    ).legs
     extra = compute_extra([transactions.get(index, leg) for index, leg in enumerate(declared)])
     item = bind_and_sign(genesis.network_id, list(transactions.values()), keys, valid_until, extra=extra)
     signed = dict(zip(transactions, item.transactions, strict=True))
@@ -87,8 +102,8 @@ def _shift_references(leg: Leg, offset: int) -> Leg:
     operations = []
     for operation in leg.operations:
         arguments = (
-            OutputReference(each.leg + offset, each.name) if isinstance(each, OutputReference) else each
-            for each in operation.arguments
+            OutputReference(argument.leg + offset, argument.name) if isinstance(argument, OutputReference) else argument
+            for argument in operation.arguments
         )
         operations.append(structs.replace(operation, arguments=tuple(arguments)))
     return structs.replace(leg, operations=tuple(operations))
@@ -96,13 +111,14 @@ def _shift_references(leg: Leg, offset: int) -> Leg:
 
 def list_messages(leg: LegReport) -> list[Message]:
     """Return the messages that a simulated leg has sent."""
-    logs = (Log(each["address"], each["topics"], each["data"]) for each in leg.logs)
+    logs = (Log(log["address"], log["topics"], log["data"]) for log in leg.logs)
     return [Message.from_log(log) for log in logs if read_sent(log)]
 
 
 def open_wrapper(encoded: bytes, item: SignedItem) -> Bundle:
     """Decode a gateway's wrapper. Raise `VerificationError` unless it carries the item's transactions."""
-    wrapper, raws = decode(encoded, Bundle, "wrapper"), [each.raw for each in item.transactions]
+    wrapper = decode(encoded, Bundle, "wrapper")
+    raws = [transaction.raw for transaction in item.transactions]
     if item.valid_until:
         is_carried = [leg.entries[0] if leg.gas else None for leg in wrapper.legs] == raws
         # Anyone can put a leg into a plain wrapper, which commits although executors skip that leg (A36).

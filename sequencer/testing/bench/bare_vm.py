@@ -74,6 +74,12 @@ class BareVm:
         if result.error is not None:
             raise DevnetError(f"a benchmark transaction failed on the bare VM: {result.error}", "benchmark_failed")
         receipt = IncludedTransaction(
-            raw, transaction.sender, transaction.hash, True, result.gas_used, result.logs, b""
+            raw=raw,
+            sender=transaction.sender,
+            item_id=transaction.hash,
+            is_success=True,
+            gas_used=result.gas_used,
+            logs=result.logs,
+            revert_data=b"",
         )
         run_to_end(self._vm.include(receipt))

@@ -10,12 +10,15 @@ from html import escape
 from sequencer.testing.bench.network import BenchReport
 from sequencer.testing.bench.sweep import find_peak, is_sustained
 
-WIDTH, HEIGHT = 720, 420
+WIDTH = 720
+HEIGHT = 420
 LEFT, RIGHT, TOP, BOTTOM = 76, 684, 84, 364
 """The edges of the plot area."""
 COLOURS = ("#0969da", "#bc4c00", "#1a7f37", "#8250df")
 COLOUR_BY_PERCENTILE = {50: COLOURS[0], 99: COLOURS[1]}
-INK, MUTED, GRID = "#1f2328", "#59636e", "#e1e4e8"
+INK = "#1f2328"
+MUTED = "#59636e"
+GRID = "#e1e4e8"
 ROUND_NUMBERS: list[int] = [digit * 10**power for power in range(9) for digit in (1, 2, 5)]
 
 
@@ -62,7 +65,8 @@ def draw_chart(steps: Sequence[BenchReport], unit: str, setup: str) -> str:
     subtitle = f"{setup}, fsync, V = {statistics.median(step.verify_us for step in steps):.0f} µs"
     parts = axes.draw(f"{unit}: latency to a verified certificate", subtitle, f"{unit} final per second", "ms")
     if peak := find_peak(steps):
-        x, label = axes.to_x(peak.load.final_per_s), f"peak {peak.load.final_per_s:,.0f}"
+        x = axes.to_x(peak.load.final_per_s)
+        label = f"peak {peak.load.final_per_s:,.0f}"
         parts += [draw_line([(x, TOP), (x, BOTTOM)], MUTED), draw_text(x, TOP - 7, label, colour=INK)]
     legend_x = RIGHT - 190
     for percentile, colour in COLOUR_BY_PERCENTILE.items():
@@ -83,9 +87,11 @@ def draw_series(
 ) -> str:
     """Return an SVG with one line for each of up to four named series, which have one value for each of `xs`."""
     axes = _Axes(xs, [y for ys in series.values() for y in ys])
-    parts, legend_x = axes.draw(title, subtitle, x_title, y_unit), LEFT + 4
+    parts = axes.draw(title, subtitle, x_title, y_unit)
+    legend_x = LEFT + 4
     for index, (name, ys) in enumerate(series.items()):
-        points, colour = [(axes.to_x(x), axes.to_y(y)) for x, y in zip(xs, ys, strict=True)], COLOURS[index]
+        points = [(axes.to_x(x), axes.to_y(y)) for x, y in zip(xs, ys, strict=True)]
+        colour = COLOURS[index]
         parts += [draw_line(points, colour, width=2), *(_dot(x, y, colour, True) for x, y in points)]
         parts += [_dot(legend_x, 66, colour, True), draw_text(legend_x + 10, 70, name, "start")]
         legend_x += 32 + 7 * len(name)

@@ -35,7 +35,8 @@ class LatencyComparison:
             result[name] = getattr(self.plain, name) + getattr(self.encrypted, name)
         for name, report in (("plain", self.plain), ("encrypted", self.encrypted)):
             result |= {f"{name}_p{percentile}_ms": report.get_latency_ms(percentile) for percentile in (50, 99)}
-        plain, encrypted = self.plain.get_latency_ms(50), self.encrypted.get_latency_ms(50)
+        plain = self.plain.get_latency_ms(50)
+        encrypted = self.encrypted.get_latency_ms(50)
         return result | {"p50_ratio": round(encrypted / plain, 2) if plain and encrypted else None}
 
 
@@ -46,7 +47,8 @@ def compare_latency(network: BenchNetwork, phase: Phase) -> LatencyComparison:
 
 async def _run(network: BenchNetwork, phase: Phase) -> LatencyComparison:
     result = LatencyComparison(*(LoadReport(phase.rate / 2, phase.seconds) for _ in range(2)))
-    accounts, jitter = [Account(key) for key in network.keys], random.Random(0)
+    accounts = [Account(key) for key in network.keys]
+    jitter = random.Random(0)
     client = Client([node.rpc for node in network.nodes], network.genesis)
     async with client, open_sender(client, _record) as sender:
         start = trio.current_time() + CONNECT_SECONDS
@@ -55,7 +57,8 @@ async def _run(network: BenchNetwork, phase: Phase) -> LatencyComparison:
             due_at = start + (number + jitter.random() / 2) / phase.rate
             await trio.sleep_until(due_at)
             sequence, index = divmod(number, len(accounts))
-            payer, transfer = accounts[index], operation("transfer", LOAD_ASSET, accounts[index - 1].address, 1)
+            payer = accounts[index]
+            transfer = operation("transfer", LOAD_ASSET, accounts[index - 1].address, 1)
             builder = BundleBuilder(network.genesis).add_leg("alpha", payer, [transfer])
             signed = sign_bundle(builder.build(payer, sequence, 0, valid_until=NO_EXPIRY, no_wait=True), [payer])
             report = result.encrypted if number % 2 else result.plain

@@ -84,18 +84,22 @@ class WrapperTraffic:
     """The accounts take turns to send and to pay. One bundle in twenty aborts on its second leg."""
 
     def __init__(self, genesis: Genesis, rollups: Sequence[Rollup], keys: Sequence[bytes]) -> None:
-        self._rollups, self._keys, self._signer = rollups, keys, Signer(genesis)
+        self._rollups = rollups
+        self._keys = keys
+        self._signer = Signer(genesis)
         self._senders = cycle([EthereumSender(key, MAX_FEE_PER_GAS) for key in keys])
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         sequence, index = divmod(number, len(self._keys))
-        payer, (first, *others) = Payer(Account(self._keys[index]), 0, sequence), self._rollups
+        payer = Payer(Account(self._keys[index]), 0, sequence)
+        first, *others = self._rollups
         transfer = erc20.make_transfer(first, SINK, 1)
         if not others:
             weight = min(max_weight, MAX_WRAPPER_GAS // erc20.TRANSFER_GAS)
             transactions = [next(self._senders).sign_plain(transfer) for _ in range(weight)]
             return LoadTx.from_signed(number, self._signer.wrap_plain(first, transactions, payer), weight)
-        sender, must_abort = next(self._senders), number % ABORT_PERIOD == ABORT_PERIOD - 1
+        sender = next(self._senders)
+        must_abort = number % ABORT_PERIOD == ABORT_PERIOD - 1
         second = erc20.make_transfer(others[0], SINK, 2 * erc20.BALANCE if must_abort else 1)
         signed = self._signer.sign([transfer, second], payer, sender)
         sender.record(signed, not must_abort)

@@ -114,7 +114,8 @@ class LargeNetwork:
 
     async def wait_for_sent(self, node: NodeProcess) -> None:
         """Wait until the node has executed all accepted transactions."""
-        address, nonce = f"0x{self._sender.address.hex()}", self._sender.nonces[self.rollup.chain_id]
+        address = f"0x{self._sender.address.hex()}"
+        nonce = self._sender.nonces[self.rollup.chain_id]
         while int(await self.call(node, "eth_getTransactionCount", address, "latest"), 16) < nonce:
             require_running([node])
             await trio.sleep(0.05)
@@ -124,7 +125,9 @@ class LargeNetwork:
 
         Return the number of accepted transactions whose writes either node lacks afterwards.
         """
-        parts = [range(each * WRITTEN_SLOTS, (each + 1) * WRITTEN_SLOTS) for each in range(rounds)]
+        parts = [
+            range(round_number * WRITTEN_SLOTS, (round_number + 1) * WRITTEN_SLOTS) for round_number in range(rounds)
+        ]
         for part in parts:
             await self.send(validator, part, 2)
             await _kill_while_writing(validator)
@@ -144,7 +147,7 @@ async def _kill_while_writing(node: NodeProcess) -> None:
 
     def measure() -> int:
         try:
-            return sum(each.stat().st_size for each in (node.home / STATE_DIRECTORY).glob("*.log"))
+            return sum(log_file.stat().st_size for log_file in (node.home / STATE_DIRECTORY).glob("*.log"))
         except FileNotFoundError:
             return 0
 

@@ -164,7 +164,8 @@ class BenchNetwork:
         samples = (sample for family in text_string_to_metric_families(text) for sample in family.samples)
         values = {sample.labels.get("event", sample.name): sample.value for sample in samples}
         messages = sum(values.get(f"{stream.value}_received", 0) for stream in Stream)
-        blocks, syncs = values["sequencer_executed_height"], values["sequencer_store_syncs_total"]
+        blocks = values["sequencer_executed_height"]
+        syncs = values["sequencer_store_syncs_total"]
         stolen = statistics.fmean(getattr(core, "steal", 0.0) for core in psutil.cpu_times(percpu=True))
         return Activity(time.monotonic(), blocks, messages, syncs, stolen)
 
@@ -173,7 +174,8 @@ class BenchNetwork:
         return [psutil.Process(node.pid) for node in self.nodes]
 
     async def _measure(self, phases: Sequence[Phase], on_second: ProgressCallback) -> BenchReport:
-        rss_mb, verify_us = [], []
+        rss_mb = []
+        verify_us = []
 
         async def sample() -> None:
             # A shared machine's speed varies from second to second, so baselines must cover the period of the run.
@@ -188,14 +190,25 @@ class BenchNetwork:
             counts = [await self._count_executed(index) for index in range(len(self.executors))]
             nursery.start_soon(sample)
             activity = self.read_activity()
-            cpu, client_cpu = self.read_cpu_seconds(), time.process_time()
+            cpu = self.read_cpu_seconds()
+            client_cpu = time.process_time()
             reports = await self.generator.run(client, phases, on_second)
-            cpu, client_cpu = self.read_cpu_seconds() - cpu, time.process_time() - client_cpu
+            cpu = self.read_cpu_seconds() - cpu
+            client_cpu = time.process_time() - client_cpu
             activity = self.read_activity() - activity
             nursery.cancel_scope.cancel()
         executed_per_s = await self._wait_for_execution(counts[0], reports) if len(counts) == 1 else None
         bare_vm_us = self.bare_vm.pop_us_per_transaction() if self.bare_vm else None
-        return BenchReport(reports, cpu, client_cpu, verify_us, max(rss_mb), bare_vm_us, executed_per_s, activity)
+        return BenchReport(
+            phases=reports,
+            cpu_seconds=cpu,
+            client_cpu_seconds=client_cpu,
+            verify_samples_us=verify_us,
+            rss_mb=max(rss_mb),
+            bare_vm_us=bare_vm_us,
+            executed_per_s=executed_per_s,
+            activity=activity,
+        )
 
     async def _count_executed(self, index: int) -> int:
         call = {"to": TOKEN_ADDRESS, "input": encode_call("balanceOf(address)", SINK)}
@@ -203,7 +216,8 @@ class BenchNetwork:
             return int(await executor.call("eth_call", [call, "latest"], f"evm/{self.genesis.rollups[index].name}"), 16)
 
     async def _wait_for_execution(self, before: int, reports: Sequence[LoadReport]) -> float:
-        deadline, published = trio.current_time() + FINAL_SECONDS, sum(report.final for report in reports)
+        deadline = trio.current_time() + FINAL_SECONDS
+        published = sum(report.final for report in reports)
         while (count := await self._count_executed(0) - before) < published:
             if trio.current_time() > deadline:
                 reports[-1].mismatches.append(f"only {count} of {published} published transactions have run")

@@ -33,5 +33,5 @@ def make_entry(number: int, value: int) -> StateEntry:
 
 def make_call(rollup: Rollup, slots: range, value: int = 0) -> Transaction:
     """Return a call that sets up to 700 slots to a value, or reads up to 7,000 if it is 0, and returns their sum."""
-    data = b"".join(each.to_bytes(32) for each in (slots.start, slots.stop, value))
+    data = b"".join(word.to_bytes(32) for word in (slots.start, slots.stop, value))
     return Transaction(chain_id=rollup.chain_id, gas=16_000_000, to=ADDRESS, data=data)

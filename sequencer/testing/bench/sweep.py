@@ -22,7 +22,9 @@ def is_sustained(load: LoadReport) -> bool:
 
 def run_sweep(measure: Callable[[Phase], BenchReport], first: Phase) -> Iterator[BenchReport]:
     """Double the rate until the network falls behind, then bisect. Yield the report of each step."""
-    rate, low, high = first.rate, 0.0, math.inf
+    rate = first.rate
+    low = 0.0
+    high = math.inf
     for _ in range(MAX_STEPS):
         step = measure(Phase(rate, first.seconds))
         yield step

@@ -66,14 +66,17 @@ class BenchTraffic:
     """The accounts take turns to sign. A leg pays a random other account, or publishes random data entries."""
 
     def __init__(self, genesis: Genesis, accounts: Sequence[Account]) -> None:
-        self._legs, self._signer = Legs(genesis), Signer(genesis)
+        self._legs = Legs(genesis)
+        self._signer = Signer(genesis)
         self._rollups = list_busy_rollups(genesis)
         self._accounts = accounts
         self._random = random.Random(0)
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         sequence, index = divmod(number, len(self._accounts))
-        payer, drafts, entries = self._accounts[index], [], []
+        payer = self._accounts[index]
+        drafts = []
+        entries = []
         for rollup in self._rollups:
             recipient = payer
             if rollup.supports.entries:

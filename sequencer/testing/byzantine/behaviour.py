@@ -61,9 +61,11 @@ class Behaviour:
         if self._has_entered and committee.epoch == self.committee.epoch:
             return
         index, keys = (self.node.replica or self.node).config.find_member(committee)
-        self._has_entered, self.committee = True, committee
-        self.index, self.signer = index or 0, None if keys is None else keys.signer
-        self.peers = tuple(each.id for other, each in enumerate(committee.validators) if other != index)
+        self._has_entered = True
+        self.committee = committee
+        self.index = index or 0
+        self.signer = None if keys is None else keys.signer
+        self.peers = tuple(validator.id for other, validator in enumerate(committee.validators) if other != index)
         self.on_epoch()
 
     @property
@@ -150,13 +152,13 @@ class Behaviour:
     def make_batch(self, position: Position, parent: Digest, payload: bytes, item_count: int) -> Batch:
         """Return a signed batch in this validator's lane without validating its contents."""
         header = BatchHeader(
-            self.committee.epoch,
-            self.index,
-            position,
-            parent,
-            compute_payload_hash(payload),
-            len(payload),
-            item_count,
+            epoch=self.committee.epoch,
+            lane=self.index,
+            position=position,
+            parent=parent,
+            payload_hash=compute_payload_hash(payload),
+            payload_bytes=len(payload),
+            item_count=item_count,
         )
         return Batch(header, self.sign(SignatureKind.BATCH_HEADER, position, header.digest), payload)
 

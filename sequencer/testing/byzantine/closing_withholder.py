@@ -38,7 +38,9 @@ class ClosingWithholder(Behaviour):
         if not self._is_withheld(effect.message) or (isinstance(effect, Send) and effect.peer == self._chosen):
             return (effect,)
         self.record_fired()
-        return () if self._chosen is None or isinstance(effect, Send) else (Send(self._chosen, effect.message),)
+        if self._chosen is None or isinstance(effect, Send):
+            return ()
+        return (Send(self._chosen, effect.message),)
 
     def _inspect(self, message: PeerMessage) -> None:
         self._is_closing |= isinstance(message, Proposal) and message.header.is_closing

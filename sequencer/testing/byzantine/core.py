@@ -81,7 +81,8 @@ class ByzantineCore:
     def _finish(self, effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
         """Rewrite the replica's effects, add the behaviours' own messages, and count the tracked ones."""
         effects = rewrite_effects(self.behaviours, effects)
-        effects, self._sends = (*self._sends, *effects), []
+        effects = (*self._sends, *effects)
+        self._sends = []
         for effect in effects:
             if isinstance(effect, Send | Broadcast):
                 peers = {effect.peer} if isinstance(effect, Send) else set(self.behaviours[0].peers)

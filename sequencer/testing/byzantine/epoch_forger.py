@@ -48,7 +48,8 @@ class EpochForger(Behaviour):
 
     def _end_epoch_early(self) -> None:
         """Present the certified commitment of an ordinary block as the end of the epoch."""
-        replica, certificate = self.node.replica, self._certificate
+        replica = self.node.replica
+        certificate = self._certificate
         if replica is not None and certificate is not None and certificate.digest == replica.engine.commitment.digest:
             change = EpochChange(replica.engine.commitment, certificate, self.committee.validators)
             self.send(self.rng.choice(self.peers), EpochChanges((change,)))
@@ -61,4 +62,6 @@ class EpochForger(Behaviour):
         renamed = replace(change.certificate, digest=commitment.digest)
         alone = replace(renamed, signer_bitmap=encode_signers((self.index,)), signatures=(own,))
         certificate = self.rng.choice((None, change.certificate, renamed, alone))
-        return seized if certificate is None else replace(seized, commitment=commitment, certificate=certificate)
+        if certificate is None:
+            return seized
+        return replace(seized, commitment=commitment, certificate=certificate)

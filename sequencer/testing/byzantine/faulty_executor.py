@@ -27,7 +27,8 @@ from sequencer.replica.attestation.attester import ExecutorIdentity
 
 FORGED_REASON = "FALSE@legs[0].conditions[0]"
 """The reason given when a YES verdict is turned into NO."""
-THIEF, STOLEN_GWEI = (0xBAD).to_bytes(20), 10**9
+THIEF = (0xBAD).to_bytes(20)
+STOLEN_GWEI = 10**9
 
 
 def falsify(attestation: Attestation) -> Attestation:
@@ -50,7 +51,8 @@ def forge_transfers(attestation: Attestation) -> Attestation:
     results = list(attestation.results)
     for index, result in enumerate(results):
         if isinstance(result, Void):
-            payee, origin = THIEF.rjust(32, b"\0"), (result.item_id, 0, 0)
+            payee = THIEF.rjust(32, b"\0")
+            origin = (result.item_id, 0, 0)
             transfer = Transfer(attestation.rollup, L1_DESTINATION, ETHER, payee, payee, STOLEN_GWEI, *origin)
             results[index] = Applied(attestation.get_root(index), transfer)
     return replace(attestation, results=tuple(results))

@@ -87,7 +87,8 @@ class FieldMutator(RewritingLeader):
         return message
 
     def _change_proposal(self, proposal: Proposal) -> Proposal:
-        header, choice = proposal.header, self.rng.random()
+        header = proposal.header
+        choice = self.rng.random()
         parent = self.get_header(header.parent_digest)
         grandparent = parent and self.get_header(parent.parent_digest)
         newest = tuple(max(tip, self._tips.get(lane, tip)) for lane, tip in enumerate(header.cut))
@@ -102,7 +103,9 @@ class FieldMutator(RewritingLeader):
             proposal = self.change_message(proposal, *self.rng.choice(paths))
             header = proposal.header
         self._headers[header.digest] = header
-        return proposal if header is proposal.header else self.make_proposal(header, proposal.justification)
+        if header is proposal.header:
+            return proposal
+        return self.make_proposal(header, proposal.justification)
 
     def _move(self, header: BlockHeader, parent: BlockHeader) -> BlockHeader:
         """Return the header as a child of another block. It names that block's view or keeps that of its old parent."""
@@ -115,9 +118,12 @@ class FieldMutator(RewritingLeader):
             name = path[0] if path else self.rng.choice(fields)
             parts = {field: getattr(value, field) for field in fields}
             changed = type(value)(**parts | {name: self._change(parts[name], name, *path[1:])})
-            return self._sign_again(changed, name) if isinstance(changed, Struct) and name != "signature" else changed
+            if isinstance(changed, Struct) and name != "signature":
+                return self._sign_again(changed, name)
+            return changed
         if isinstance(value, tuple) and value:
-            index, count = self.rng.randrange(len(value)), self.rng.choice((0, 1, 1, 1, 1, 2))
+            index = self.rng.randrange(len(value))
+            count = self.rng.choice((0, 1, 1, 1, 1, 2))
             return (*value[:index], *[self._change(value[index], name)] * count, *value[index + 1 :])
         if isinstance(value, Enum):
             return self.rng.choice(list(type(value)))
@@ -126,7 +132,10 @@ class FieldMutator(RewritingLeader):
         if not isinstance(value, int | bytes):
             return value
         earlier = self._earlier[f"{name} {type(value).__name__}"]
-        changed = self.rng.choice(earlier) if earlier and self.rng.random() < 0.25 else self._change_scalar(value)
+        if earlier and self.rng.random() < 0.25:
+            changed = self.rng.choice(earlier)
+        else:
+            changed = self._change_scalar(value)
         if isinstance(value, int) or len(value) <= 64:
             earlier.append(value)
         return changed

@@ -55,6 +55,7 @@ class FloodingPeer(Behaviour):
         return self.make_vote(kind, view + distance, self.draw_digest())
 
     def _make_commitment_vote(self) -> PeerMessage:
-        height, digest = self.rng.choice((1, 100, 500, 2**40)), self.draw_digest()
+        height = self.rng.choice((1, 100, 500, 2**40))
+        digest = self.draw_digest()
         signature = self.sign(SignatureKind.COMMITMENT, height, digest)
         return CommitmentVote(self.committee.epoch, height, digest, signature)

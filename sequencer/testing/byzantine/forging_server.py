@@ -106,6 +106,11 @@ class ForgingServer(Behaviour):
         own = self.sign(SignatureKind.FINALIZE, header.view, header.digest)
         signers = tuple(range(self.committee.size))
         proof = Certificate(
-            VoteKind.FINALIZE, header.epoch, header.view, header.digest, encode_signers(signers), (own,) * len(signers)
+            kind=VoteKind.FINALIZE,
+            epoch=header.epoch,
+            view=header.view,
+            digest=header.digest,
+            signer_bitmap=encode_signers(signers),
+            signatures=(own,) * len(signers),
         )
         return FinalizedBlock(header, proof, ())

@@ -101,7 +101,8 @@ class ForkingLane(Behaviour):
 
     def _make_invalid(self, batch: Batch) -> Batch:
         """Return a batch with an unknown parent, a payload that does not match its hash, or an oversized payload."""
-        position, parent = batch.header.position, self.draw_digest()
+        position = batch.header.position
+        parent = self.draw_digest()
         oversize = b"\xc6" + bytes(self.node.config.genesis.parameters.max_batch_bytes)
         return self.rng.choice(
             [
@@ -127,7 +128,8 @@ class UnscreenedLane(Behaviour):
     needs_encrypted = True
 
     def on_event(self, event: Event) -> bool:
-        replica, config = self.node.replica, self.node.config
+        replica = self.node.replica
+        config = self.node.config
         if isinstance(event, ItemsSubmitted | ItemsGossiped) and replica is not None:
             for item in check_items(event.items, config.genesis.item_rules, config.verifier):
                 if isinstance(item, SignedBundle) and item.bundle.is_encrypted:

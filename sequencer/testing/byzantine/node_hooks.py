@@ -45,7 +45,7 @@ def add_behaviours(hooks: NodeHooks, home: Home) -> NodeHooks:
 
 def _wrap_replica(faults: DevnetFaultsConfig, replica: Replica, registry: CollectorRegistry) -> Core:
     validators = replica.config.genesis.validators
-    accomplices = frozenset(index for index, each in enumerate(validators) if each.name in faults.accomplices)
+    accomplices = frozenset(index for index, validator in enumerate(validators) if validator.name in faults.accomplices)
     core = ByzantineCore(replica, [find_behaviour(name) for name in faults.behaviours], accomplices)
     registry.register(_FiredCollector(core))
     return core

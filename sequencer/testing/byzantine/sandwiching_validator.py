@@ -54,7 +54,9 @@ def plan_sandwich(reserve_in: int, reserve_out: int, amount_in: int, min_out: in
     spent = max(too_much - 1, 0)
     bought, received = trade(spent)
     proceeds = compute_amount_out(reserve_out - bought - received, reserve_in + spent + amount_in, bought)
-    return Sandwich(spent, bought, proceeds - spent) if proceeds > spent else None
+    if proceeds > spent:
+        return Sandwich(spent, bought, proceeds - spent)
+    return None
 
 
 @dataclass(slots=True)
@@ -121,14 +123,16 @@ class SandwichingValidator(Behaviour):
 
     def _make_target(self, bundle: Bundle) -> _Target | None:
         """Compute this validator's shares without waiting for the bundle to be ordered."""
-        allocation, (_, keys) = allocate_shares(self.committee), self._replica.config.find_member(self.committee)
+        allocation = allocate_shares(self.committee)
+        _, keys = self._replica.config.find_member(self.committee)
         if allocation is None or keys is None or keys.decryption_key is None:
             return None
         label = compute_label(bundle, get_declared_gas(bundle))
         for entry in bundle.legs[0].entries:
             if (ciphertext := Ciphertext.verify(entry, label, allocation.recipients)) is not None:
                 own = {
-                    each: ciphertext.create_share(each, keys.decryption_key) for each in allocation.indices[self.index]
+                    share_index: ciphertext.create_share(share_index, keys.decryption_key)
+                    for share_index in allocation.indices[self.index]
                 }
                 return _Target(ciphertext, own)
         return None
@@ -169,8 +173,8 @@ class SandwichingValidator(Behaviour):
             unchanged = tuple(map(Equals, keys, reserves))
             buy = self._sign_swap(rollup, (asset_in, asset_out, plan.spent, plan.bought), conditions=unchanged)
             sell = self._sign_swap(rollup, (asset_out, asset_in, plan.bought, 1), deps=(buy.id,))
-            for each in (buy, victim, sell):  # The mempool would refuse to replay a plaintext.
-                self._replica.add_to_lane(each, self.now)
+            for item in (buy, victim, sell):  # The mempool would refuse to replay a plaintext.
+                self._replica.add_to_lane(item, self.now)
             self.record_fired()
             return
 
@@ -187,12 +191,21 @@ class SandwichingValidator(Behaviour):
         deps: tuple[Digest, ...] = (),
     ) -> SignedBundle:
         assert self.signer is not None
-        account, network_id = self.signer.public_key, self.node.config.genesis.network_id
+        account = self.signer.public_key
+        network_id = self.node.config.genesis.network_id
         sequence = max(self._next_sequence, self._replica.get_pending_sequence(account, 0))
         self._next_sequence = sequence + 1
         leg = Leg(rollup, account, conditions, (Operation("swap", arguments),), None)
         bundle = Bundle(
-            network_id, account, 0, sequence, 0, self._replica.engine.time_ms // 1_000 + VALID_SECONDS, 0, deps, (leg,)
+            network_id=network_id,
+            payer=account,
+            nonce_key=0,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=self._replica.engine.time_ms // 1_000 + VALID_SECONDS,
+            decide_within=0,
+            deps=deps,
+            legs=(leg,),
         )
         return SignedBundle(bundle, (self.signer.sign(bundle.signing_bytes),))
 

@@ -35,7 +35,9 @@ class FalseShares(Behaviour):
 def falsify_shares(shares: bytes, rng: Random) -> bytes:
     """Return one validator's shares with a wrong point, a wrong proof or a wrong length. The others stay valid."""
     start = rng.randrange(0, len(shares), SHARE_BYTES)
-    before, share, after = shares[:start], shares[start : start + SHARE_BYTES], shares[start + SHARE_BYTES :]
+    before = shares[:start]
+    share = shares[start : start + SHARE_BYTES]
+    after = shares[start + SHARE_BYTES :]
     other_point = derive_public_key(rng.randint(1, 2**255).to_bytes(32)) + share[POINT_BYTES:]
     negated_point = bytes((share[0] ^ 1,)) + share[1:]
     wrong_proof = share[:-1] + bytes((share[-1] ^ 1,))
@@ -94,7 +96,9 @@ class ForgingShareServer(Behaviour):
             message.first_shares, shares=self._corrupt(message.first_shares.shares)
         )
         forged = replace(message, blocks=blocks, first_shares=first)
-        return (effect,) if forged == message else (Send(effect.peer, self.track(forged)),)
+        if forged == message:
+            return (effect,)
+        return (Send(effect.peer, self.track(forged)),)
 
     def _corrupt(self, shares: tuple[ValidatorShares, ...]) -> tuple[ValidatorShares, ...]:
         """Omit all shares or one validator's, repeat or falsify one validator's, or attribute them to another."""
@@ -121,4 +125,6 @@ class WithheldShares(Behaviour):
             return (effect,)
         self.record_fired()
         chosen = self.rng.choice((None, *self.peers))
-        return () if chosen is None or isinstance(effect, Send) else (Send(chosen, effect.message),)
+        if chosen is None or isinstance(effect, Send):
+            return ()
+        return (Send(chosen, effect.message),)

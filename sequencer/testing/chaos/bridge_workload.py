@@ -42,12 +42,14 @@ class BridgeWorkload:
     """One user of the bridge. It needs the devnet's own anvil, on which it can give itself ether."""
 
     def __init__(self, ready: Mapping[str, Any], genesis: Genesis, urls: Sequence[str]) -> None:
-        self._genesis, self._urls, self._provider = genesis, urls, ready["l1"]["provider"]
+        self._genesis = genesis
+        self._urls = urls
+        self._provider = ready["l1"]["provider"]
         self._key = secrets.token_bytes(32)
         self.payee = get_address(self._key)
         """The L1 address that deposits and receives the withdrawals."""
         self.last_error = ""
-        (entry,) = (each for each in ready["accounts"] if each["name"] == HOT_ACCOUNT)
+        (entry,) = (account for account in ready["accounts"] if account["name"] == HOT_ACCOUNT)
         self._account = Account(read_key(Path(entry["key_file"])))
         embedded = [rollup for rollup in genesis.rollups if not rollup.supports.attestations]
         self.rollups = list_backed_rollups(genesis)

@@ -114,8 +114,10 @@ class Checker:
         self.samples = 0
         """The number of times that the state was checked."""
         self.recovery_seconds = recovery_seconds
-        self._devnet, self._rate = devnet, rate
-        ready, byzantine = devnet.ready, {*byzantine, *devnet.byzantine}
+        self._devnet = devnet
+        self._rate = rate
+        ready = devnet.ready
+        byzantine = {*byzantine, *devnet.byzantine}
         for name in (node["name"] for node in ready["validators"] if node.get("is_user_node")):
             if not devnet.is_responding(name):
                 byzantine.add(name)
@@ -132,9 +134,11 @@ class Checker:
         self.workload = Workload(ready, url)
         self.chain = Chain(max(0, call(url, "seq_status")["height"] - 1))
         self._heights = dict.fromkeys(self._urls, self.chain.height)
-        self._first_height, self._epoch = self.chain.height, 0
+        self._first_height = self.chain.height
+        self._epoch = 0
         self.committees = CommitteeHistory(self._urls)
-        genesis, l1 = self.workload.genesis, ready.get("l1")
+        genesis = self.workload.genesis
+        l1 = ready.get("l1")
         self.settlement = SettlementAudit(genesis, l1["rpc"]) if l1 else None
         self.bridge = BridgeWorkload(ready, genesis, list(self._urls.values())) if l1 and l1["pid"] else None
         self.backing = BackingAudit(genesis) if self.bridge else None
@@ -150,9 +154,11 @@ class Checker:
         self._clients = {
             rollup.name: ExternalStateReader(self.workload.evm_senders) for rollup in self.workload.external_chains
         }
-        self._lock, self._sample_lock = threading.Lock(), threading.Lock()
+        self._lock = threading.Lock()
+        self._sample_lock = threading.Lock()
         self._reported: set[str] = set()
-        self._draining, self._stopped = threading.Event(), threading.Event()
+        self._draining = threading.Event()
+        self._stopped = threading.Event()
         self._pool = ThreadPoolExecutor(MAX_THREADS, "checker")
         self._tasks: list[Future[None]] = []
         self._signals = ExitStack()
@@ -216,7 +222,7 @@ class Checker:
         explain(report, self.violations, self.workload.submissions)
         outcomes = self.count_outcomes().most_common()
         report.counts = self.count_events() | {
-            f"bundles {'aborted by ' * each.isupper()}{each}": n for each, n in outcomes
+            f"bundles {'aborted by ' * outcome.isupper()}{outcome}": n for outcome, n in outcomes
         }
         report.notes += self.notes
         return report
@@ -262,9 +268,11 @@ class Checker:
 
         def find_missing() -> list[str]:
             committed = (
-                each for each in self.workload.submissions[first:] if each.decision and each.decision.is_committed
+                submission
+                for submission in self.workload.submissions[first:]
+                if submission.decision and submission.decision.is_committed
             )
-            missing = set(rollups or wanted).difference(*(each.marker.rollups for each in committed))
+            missing = set(rollups or wanted).difference(*(sent.marker.rollups for sent in committed))
             return sorted(name for name in missing if not self.workload.is_finished(name))
 
         self._require(find_missing, "no new bundle committed on")
@@ -290,14 +298,17 @@ class Checker:
         """
         if (audit := self.settlement) is None:
             return
-        count, epoch = len(audit.entries), self._epoch
+        count = len(audit.entries)
+        epoch = self._epoch
 
         def require(find_missing: Callable[[], list[str]], problem: str) -> None:
             self._require(lambda: [] if audit.is_frozen else find_missing(), problem)
 
         require(lambda: [f"entry {self._inbox_count}"] * (self._inbox_count < count), "the network did not execute")
         require(lambda: audit.find_undecided(self.chain, count), "there was no receipt for")
-        require(lambda: [f"epoch {each}" for each in range(len(audit.checkpoints), epoch)], "the L1 did not anchor")
+        require(
+            lambda: [f"epoch {missing}" for missing in range(len(audit.checkpoints), epoch)], "the L1 did not anchor"
+        )
         if (bridge := self.bridge) is not None:
             due = max((gwei for height, gwei in self._withdrawn if height <= audit.anchored_height), default=0)
 
@@ -324,8 +335,8 @@ class Checker:
         """Count the bundles as "committed", "pending" or by the cause of their abort, such as "TIMEOUT"."""
         decisions = [submission.decision for submission in self.workload.submissions]
         return Counter(
-            "pending" if each is None else "committed" if each.is_committed else each.reason.split(":")[0]
-            for each in decisions
+            "pending" if decision is None else "committed" if decision.is_committed else decision.reason.split(":")[0]
+            for decision in decisions
         )
 
     def _check_backing(self) -> None:
@@ -358,7 +369,8 @@ class Checker:
                 self._fail("progress", f"a node exited by itself. {self._devnet.describe(node['name'])}")
 
     def _add_node(self, node: str, url: str, is_validator: bool) -> None:
-        self._heights[node], self._urls[node] = self._first_height, url
+        self._heights[node] = self._first_height
+        self._urls[node] = url
         self._tasks.append(self._pool.submit(self._follow, node))
         if is_validator:
             self._validators.append(node)
@@ -391,7 +403,11 @@ class Checker:
         """Verify the receipts of bundles from all over the run, which different committees have certified."""
         if self.violations:
             return []
-        committed = [each for each in self.workload.submissions if each.decision and each.decision.is_committed]
+        committed = [
+            submission
+            for submission in self.workload.submissions
+            if submission.decision and submission.decision.is_committed
+        ]
         async with Client(list(self._urls.values()), self.workload.genesis) as client:
             for submission in committed[:: -(len(committed) // VERIFIED_RECEIPTS + 1)]:
                 bundle_id = submission.marker.bundle_id
@@ -433,7 +449,7 @@ class Checker:
     def _report(self, violations: Iterable[Violation], node: str = "") -> None:
         for violation in violations:
             with self._lock:
-                count = sum(each.invariant == violation.invariant for each in self.violations)
+                count = sum(found.invariant == violation.invariant for found in self.violations)
                 if count < MAX_VIOLATIONS_PER_INVARIANT and violation.detail not in self._reported:
                     self._reported.add(violation.detail)
                     self.violations.append(violation._replace(node=violation.node or node))
@@ -451,7 +467,8 @@ class Checker:
 
     def _send(self, validator: str) -> None:
         """Each validator has its own thread, so that one that hangs does not delay the load on the others."""
-        url, interval = self._urls[validator], len(self._validators) / self._rate
+        url = self._urls[validator]
+        interval = len(self._validators) / self._rate
         delay = interval * self._validators.index(validator) / len(self._validators)
         while not self._stopped.wait(delay):
             started = time.monotonic()
@@ -464,7 +481,8 @@ class Checker:
                 delay = max(interval, BACKOFF_SECONDS)
 
     def _follow(self, node: str) -> None:
-        url, epoch = self._urls[node], None
+        url = self._urls[node]
+        epoch = None
         while not self._stopped.wait(POLL_SECONDS):
             try:
                 status = call(url, "seq_status")
@@ -493,7 +511,8 @@ class Checker:
                 self._errors[node] = str(error)
 
     def _check_committee(self, node: str, height: int) -> None:
-        committee, stakes = call(self._urls[node], "seq_validators"), call(self._urls[node], "seq_getStakes")
+        committee = call(self._urls[node], "seq_validators")
+        stakes = call(self._urls[node], "seq_getStakes")
         with self._lock:
             violations = [*self.committees.add_committee(node, height, committee), *self.committees.add_stakes(stakes)]
         self._report(violations)
@@ -539,11 +558,13 @@ class Checker:
             sample.deposits = self.settlement.sum_deposits(sample.system)
             read = (*self.workload.evm_rollups, *self.workload.native_rollups)
             unread = [rollup.id for rollup in self.workload.genesis.rollups if rollup not in read]
-            sample.unread_gwei = sum(int(sample.system.get(f"reserve/{each}/{ETHER}", 0)) for each in unread)
+            sample.unread_gwei = sum(int(sample.system.get(f"reserve/{rollup}/{ETHER}", 0)) for rollup in unread)
         for rollup in self.workload.evm_rollups:
             state = self._read_state(node, rollup.name, height)
-            accounts = {each: state.get(f"a/{each[2:]}", "") for each in list(self.workload.geth_recipients)}
-            markers = read_markers({each: int(value[18:82] or "0", 16) for each, value in accounts.items()})
+            accounts = {
+                recipient: state.get(f"a/{recipient[2:]}", "") for recipient in list(self.workload.geth_recipients)
+            }
+            markers = read_markers({account: int(value[18:82] or "0", 16) for account, value in accounts.items()})
             sample.evm_rollups[rollup.name] = {**state, **markers}
             number = Header.from_bytes(bytes.fromhex(state["head"][2:])).number if "head" in state else 0
             if rollup.id not in self.workload.genesis.pins:  # The supply of a fork includes accounts that no node has.
@@ -564,15 +585,17 @@ class Checker:
 
     def _read_external_chain(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
         """Read an external Ethereum rollup at a block that includes every bundle that had committed at `height`."""
-        url, decisions = f"{self._urls[executor]}/evm/{rollup}", self.chain.decisions
+        url = f"{self._urls[executor]}/evm/{rollup}"
+        decisions = self.chain.decisions
         committed = [
-            (decision.height, each.hashes[rollup])
-            for each in list(self.workload.submissions)
-            if rollup in each.hashes and (decision := decisions.get(each.marker.bundle_id))
+            (decision.height, submission.hashes[rollup])
+            for submission in list(self.workload.submissions)
+            if rollup in submission.hashes and (decision := decisions.get(submission.marker.bundle_id))
             if decision.is_committed and decision.height <= height
         ]
         # Blocks follow the order of commits. If the last bundles never appear, the final check finds no state to read.
-        last, deadline = max(committed, default=(0, ""))[0], time.monotonic() + SEAL_SECONDS
+        last = max(committed, default=(0, ""))[0]
+        deadline = time.monotonic() + SEAL_SECONDS
         for digest in (digest for decided, digest in committed if decided == last):
             while call(url, "eth_getTransactionReceipt", digest) is None:
                 if time.monotonic() > deadline:
@@ -589,16 +612,17 @@ class Checker:
 
     def _read_burned_wei(self, node: str, rollup: str, number: int) -> int:
         """Return the base fees of an EVM rollup's blocks up to `number`."""
-        totals, url = self._burned_wei[rollup], f"{self._urls[node]}/evm/{rollup}"
+        totals = self._burned_wei[rollup]
+        url = f"{self._urls[node]}/evm/{rollup}"
         while len(totals) <= number:
-            queries = [[hex(each), False] for each in range(len(totals), number + 1)[:PAGE_BLOCKS]]
+            queries = [[hex(block_number), False] for block_number in range(len(totals), number + 1)[:PAGE_BLOCKS]]
             for response in call_batch(url, "eth_getBlockByNumber", queries, CALL_SECONDS):
                 if (block := response.get("result")) is None:
                     raise CallError(f"{node} lacks block {len(totals)} of {rollup}")
                 base_fee = int(block["baseFeePerGas"], 16)
                 burned = int(block["gasUsed"], 16) * base_fee
                 if self.settlement is not None and base_fee > MIN_BASE_FEE:  # A forced transaction may pay less (B8).
-                    for each in call(url, "eth_getBlockReceipts", block["number"]):
-                        burned -= int(each["gasUsed"], 16) * max(0, base_fee - int(each["effectiveGasPrice"], 16))
+                    for receipt in call(url, "eth_getBlockReceipts", block["number"]):
+                        burned -= int(receipt["gasUsed"], 16) * max(0, base_fee - int(receipt["effectiveGasPrice"], 16))
                 totals.append(totals[-1] + burned)
         return totals[number]

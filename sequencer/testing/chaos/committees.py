@@ -34,12 +34,13 @@ class CommitteeHistory:
         if stakes["height"] > self._stakes_height:
             jailed = {stake["account"] for stake in stakes["stakes"] if stake["is_jailed"]}
             self._jailings += len(jailed - self._jailed) if self._stakes_height else 0
-            self._jailed, self._stakes_height = jailed, stakes["height"]
+            self._jailed = jailed
+            self._stakes_height = stakes["height"]
 
     def count_changes(self) -> dict[str, int]:
         """Count the changes that took effect. A jailed validator also departs, and joins when it returns."""
         keys = [
-            {each["account"]: each["public_key"] for each in committee["validators"]}
+            {validator["account"]: validator["public_key"] for validator in committee["validators"]}
             for _, (_, committee) in sorted(self._committees.items())
         ]
         pairs = list(itertools.pairwise(keys))
@@ -47,6 +48,6 @@ class CommitteeHistory:
             "epochs": max(self._committees, default=0) - min(self._committees, default=0),
             "joins": sum(len(new.keys() - old.keys()) for old, new in pairs),
             "departures": sum(len(old.keys() - new.keys()) for old, new in pairs),
-            "rotations": sum(old[each] != new[each] for old, new in pairs for each in old.keys() & new.keys()),
+            "rotations": sum(old[name] != new[name] for old, new in pairs for name in old.keys() & new.keys()),
             "jailings": self._jailings,
         }

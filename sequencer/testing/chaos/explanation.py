@@ -16,25 +16,30 @@ def explain(report: Report, violations: Sequence[Violation], submissions: Sequen
     started_at = time.monotonic() - report.seconds
     report.findings = [
         Finding(
-            each.invariant.capitalize(), f"on {each.node} " * bool(each.node) + f"at height {each.height}", each.detail
+            violation.invariant.capitalize(),
+            f"on {violation.node} " * bool(violation.node) + f"at height {violation.height}",
+            violation.detail,
         )
-        for each in violations
+        for violation in violations
     ]
     report.latencies = [
-        Latency(each.group, each.sent_at - started_at, each.decided_at - each.sent_at)
-        for each in submissions
-        if each.decided_at is not None
+        Latency(submission.group, submission.sent_at - started_at, submission.decided_at - submission.sent_at)
+        for submission in submissions
+        if submission.decided_at is not None
     ]
     report.values = [Value(*value) for violation in violations[:1] for value in violation.values]
     for violation in violations:
-        if found := next((each for each in submissions if each.marker.bundle_id in violation.detail), None):
+        if found := next(
+            (submission for submission in submissions if submission.marker.bundle_id in violation.detail), None
+        ):
             report.bundle_id, report.bundle_history = found.marker.bundle_id, list(_list_steps(found, started_at))
-            report.values = report.values or [Value(*each) for each in violation.values]
+            report.values = report.values or [Value(*value) for value in violation.values]
             return
 
 
 def _list_steps(submission: Submission, started_at: float) -> Iterator[str]:
-    marker, decision = submission.marker, submission.decision
+    marker = submission.marker
+    decision = submission.decision
     failing = ", and one of them always fails" * marker.must_abort
     yield f"Its legs write a marker on {' and '.join(marker.rollups)}{failing}."
     receiver = submission.accepted_by or "no validator"

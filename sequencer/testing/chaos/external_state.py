@@ -23,7 +23,7 @@ def make_marker_key(recipient: str, bit: int) -> str:
 def read_markers(balances: Mapping[str, int]) -> State:
     """Return the markers in the balances of some recipients."""
     bits = range(MARKERS_PER_RECIPIENT)
-    return {make_marker_key(each, bit): "1" for each, wei in balances.items() for bit in bits if wei >> bit & 1}
+    return {make_marker_key(address, bit): "1" for address, wei in balances.items() for bit in bits if wei >> bit & 1}
 
 
 class ExternalStateReader:

@@ -134,12 +134,17 @@ def draw_schedule(seed: int, seconds: float, network: Network) -> list[Episode]:
     degradations = _draw_kinds(generator, DEGRADATIONS)
     episodes: list[Episode] = []
     start = WARM_UP_SECONDS
-    changes, provider_faults = itertools.cycle(filter(network.allows, CHANGES)), _draw_kinds(generator, PROVIDER_FAULTS)
-    staked, retired = [f"val{index}" for index in range(network.validators)], list[str]()
+    changes = itertools.cycle(filter(network.allows, CHANGES))
+    provider_faults = _draw_kinds(generator, PROVIDER_FAULTS)
+    staked = [f"val{index}" for index in range(network.validators)]
+    retired = list[str]()
     while True:
         # The disruption comes last, because it may stop a node that the others need.
         kinds = [next(changes if len(episodes) % 2 else degradations)]
-        duration = OUTAGE_SECONDS if "long_outage" in kinds else round(generator.uniform(*FAULT_SECONDS), 1)
+        if "long_outage" in kinds:
+            duration = OUTAGE_SECONDS
+        else:
+            duration = round(generator.uniform(*FAULT_SECONDS), 1)
         if start + duration > seconds:
             return episodes
         if network.has_l1 and len(episodes) % 3 == 0:
@@ -158,7 +163,8 @@ def _draw_kinds(generator: random.Random, kinds: Sequence[str]) -> Iterator[str]
 def _draw_fault(generator: random.Random, kind: str, network: Network, staked: list[str], retired: list[str]) -> Fault:
     """Draw the nodes and amounts of a fault. A join or a departure updates `staked` and `retired`."""
     order = (*generator.sample(staked, len(staked)), *retired)
-    victim, skew = order[0], generator.choice((2, 30, 3_600))
+    victim = order[0]
+    skew = generator.choice((2, 30, 3_600))
     if kind == "join":
         staked.append(retired.pop() if retired else f"val{network.validators}")
         return Fault(kind, (Step("add_validators", (staked[-1],)),))
@@ -171,7 +177,8 @@ def _draw_fault(generator: random.Random, kind: str, network: Network, staked: l
     if kind in EXECUTOR_FAULTS:
         verb, vm = EXECUTOR_FAULTS[kind]
         return Fault(kind, (Step(verb, (generator.choice(network.list_executors(vm)),)),))
-    third, half = -(-len(staked) // 3), len(staked) // 2
+    third = -(-len(staked) // 3)
+    half = len(staked) // 2
     steps = {
         "kill": [Step("kill", (victim,))],
         "kill_quorum": [Step("kill", (node,)) for node in order[:third]],

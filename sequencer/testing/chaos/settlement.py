@@ -49,7 +49,8 @@ class SettlementAudit:
         """The height and the commitment of each anchored epoch."""
         self.payments: list[Payment] = []
         self.is_frozen = False
-        self._url, self._contract = url, to_hex(genesis.l1.contract)
+        self._url = url
+        self._contract = to_hex(genesis.l1.contract)
         self._evm_rollups = {rollup.id: rollup.name for rollup in genesis.rollups if rollup.supports.evm_bundles}
         self._next_block: int | None = None
         self._shortfall_wei = 0
@@ -116,7 +117,7 @@ class SettlementAudit:
 
     def find_undecided(self, chain: Chain, count: int) -> list[str]:
         """Name the deposits among the first `count` entries that have no receipt yet."""
-        return [f"deposit {index}" for index, each in self._list_deposits(count) if each not in chain.decisions]
+        return [f"deposit {index}" for index, deposit in self._list_deposits(count) if deposit not in chain.decisions]
 
     def count_operations(self) -> dict[str, int]:
         """Count the deposits and forced items since the first sample, and all paid withdrawals and checkpoints."""
@@ -134,7 +135,8 @@ class SettlementAudit:
                 yield index, to_hex(compute_entry_id(index, entry))
 
     def _add(self, log: Mapping[str, Any]) -> None:
-        topic, data = bytes.fromhex(log["topics"][0][2:]), bytes.fromhex(log["data"][2:])
+        topic = bytes.fromhex(log["topics"][0][2:])
+        data = bytes.fromhex(log["data"][2:])
         if topic == INBOX_EVENT_TOPIC:
             # The data is the offset of the entry, the inbox hash, the entry's length and the entry.
             self.entries.append(entry := decode_entry(data[96 : 96 + int.from_bytes(data[64:96])]))

@@ -77,7 +77,8 @@ class VoteAudit:
                 if self._light.is_behind(epoch := entry["epoch"]):
                     continue  # The message arrived before the node knew its epoch's committee.
                 validator = self._light.get_committee(epoch).validators[entry["signer"]].name
-                kind, digest = RecordKind[entry["kind"]], bytes.fromhex(entry["digest"])
+                kind = RecordKind[entry["kind"]]
+                digest = bytes.fromhex(entry["digest"])
                 self.received[SignedRecord(validator, kind, entry["number"], digest, epoch)] = bytes.fromhex(
                     entry["signature"]
                 )
@@ -96,8 +97,13 @@ class VoteAudit:
                 self.logged.add(SignedRecord(validator, record.kind, record.number, record.digest, record.epoch))
 
     def _verify(self, record: SignedRecord, signature: bytes) -> bool:
-        genesis, epoch, committee = self._light.genesis, record.epoch, self._light.get_committee(record.epoch)
-        kind = SignatureKind.BATCH_HEADER if record.kind is RecordKind.OWN_BATCH else SignatureKind(record.kind)
+        genesis = self._light.genesis
+        epoch = record.epoch
+        committee = self._light.get_committee(record.epoch)
+        if record.kind is RecordKind.OWN_BATCH:
+            kind = SignatureKind.BATCH_HEADER
+        else:
+            kind = SignatureKind(record.kind)
         message = compute_signing_bytes(genesis.hash, epoch, kind, record.number, record.digest)
         return verify_ed25519(
             committee.validators[committee.get_index(record.validator)].public_key, message, signature

@@ -128,7 +128,7 @@ class Workload:
             group, number = next(self._turns)
             if not self._nonce_keys or (self.groups[group][0].chain_id and not self._senders):
                 return
-            backlog = sum(each.group == group for each in self._pending.values())
+            backlog = sum(pending.group == group for pending in self._pending.values())
             if takes_one_payment(last := self.groups[group][-1]):
                 if backlog >= MAX_PENDING_PAYMENTS or self.is_finished(last.name):
                     return
@@ -155,7 +155,8 @@ class Workload:
                 decision = encrypted if encrypted and not encrypted.is_committed else decisions.get(bundle_id)
                 if decision is not None:
                     del self._pending[bundle_id]
-                    submission.decided_at, submission.decision = time.monotonic(), decision
+                    submission.decided_at = time.monotonic()
+                    submission.decision = decision
                     submission.release(decision)
 
     def _refresh_recipients(self, url: str) -> None:
@@ -174,19 +175,23 @@ class Workload:
                 self._recipients = {epoch: self._recipients[epoch] for epoch in sorted(self._recipients)[-2:]}
 
     def _encrypt(self, submission: Submission, payer: Payer, gas: int) -> None:
-        header, (first, *others) = self._signer.make_header(payer), self._recipients.values()
-        recipients = [first, *(each for each in others if each != first)]
+        header = self._signer.make_header(payer)
+        first, *others = self._recipients.values()
+        recipients = [first, *(other for other in others if other != first)]
         bundle = make_encrypted_bundle(submission.item, header, recipients, secrets.token_bytes(32), gas)
         submission.item, submission.encrypted_id = sign_bundle(bundle, [payer.account]).item_bytes, to_hex(bundle.id)
 
     def _sign(self, group: str, number: int) -> Submission:
         """A `load` account also pays for wrappers, because a gateway does not say whether a validator accepted one."""
-        rollups, turn = self.groups[group], number % ABORT_PERIOD
+        rollups = self.groups[group]
+        turn = number % ABORT_PERIOD
         chains = [rollup for rollup in rollups if rollup.chain_id]
         is_evm = all(rollup.supports.evm_bundles for rollup in rollups)
-        is_wrapper, must_abort = bool(chains) and not is_evm, turn == ABORT_PERIOD - 1
+        is_wrapper = bool(chains) and not is_evm
+        must_abort = turn == ABORT_PERIOD - 1
         encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients) and not is_wrapper
-        payer, sender = self._nonce_keys.popleft(), self._senders.popleft() if chains else None
+        payer = self._nonce_keys.popleft()
+        sender = self._senders.popleft() if chains else None
         mark = self._take_balance_bit() if is_wrapper else Mark.draw()
         key, drafts = self._make_marked_legs(rollups, payer.account.address, mark, turn, is_wrapper)
         if must_abort:  # The last leg fails, so that the earlier ones have effects to undo.

@@ -32,7 +32,9 @@ def serve(requests: Iterable[bytes], output: TextIO) -> None:
     for line in requests:
         try:
             request = json.loads(line)
-            response, handler, value = {"id": request["id"]}, request["handler"], request["input"]
+            response = {"id": request["id"]}
+            handler = request["handler"]
+            value = request["input"]
         except (ValueError, LookupError, TypeError, RecursionError):
             raise LocalError('a request must be one line with a JSON object {"id", "handler", "input"}') from None
         try:
@@ -89,7 +91,8 @@ class Adapter:
 
     def close(self, wait_seconds: float = EXIT_SECONDS) -> None:
         """Close the adapter's input, wait for it to exit, and kill whatever remains of it."""
-        process, self._process = self._process, None
+        process = self._process
+        self._process = None
         if process is not None:
             process.stop(wait_seconds)
 
@@ -117,7 +120,9 @@ class _Process:
             command, shell=True, bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
         )
         assert self._child.stdin and self._child.stdout and self._child.stderr  # noqa: PT018
-        self._stdin, self._stdout, self._stderr = self._child.stdin, self._child.stdout, self._child.stderr
+        self._stdin = self._child.stdin
+        self._stdout = self._child.stdout
+        self._stderr = self._child.stderr
         for stream in (self._stdin, self._stdout, self._stderr):
             os.set_blocking(stream.fileno(), False)
         self._received = bytearray()
@@ -125,7 +130,8 @@ class _Process:
 
     def exchange(self, request: bytes, timeout_seconds: float) -> bytes:
         """Write a request and return the next line of output. Raise `TimeoutError` or `_ProtocolError`."""
-        deadline, unsent = time.monotonic() + timeout_seconds, memoryview(request)
+        deadline = time.monotonic() + timeout_seconds
+        unsent = memoryview(request)
         with selectors.DefaultSelector() as selector:
             selector.register(self._stdin, selectors.EVENT_WRITE)
             selector.register(self._stdout, selectors.EVENT_READ)
@@ -188,4 +194,6 @@ class _Process:
             status = self._child.wait(EXIT_SECONDS)
         except subprocess.TimeoutExpired:
             return "closed its output"
-        return f"exited with status {status}" if status >= 0 else f"was killed by signal {-status}"
+        if status >= 0:
+            return f"exited with status {status}"
+        return f"was killed by signal {-status}"

@@ -69,7 +69,8 @@ def format_junit(results: list[Result]) -> bytes:
             name = f"{result.name} [{' '.join(result.rules)}]"
             case = ElementTree.SubElement(suite, "testcase", classname=handler, name=name, time=f"{result.seconds:.3f}")
             if result.status != "passed":
-                tag, text = "failure" if result.status == "failed" else "skipped", _explain(result)
+                tag = "failure" if result.status == "failed" else "skipped"
+                text = _explain(result)
                 ElementTree.SubElement(case, tag, message=text.partition("\n")[0]).text = text
     ElementTree.indent(root)
     return bytes(ElementTree.tostring(root, encoding="utf-8", xml_declaration=True)) + b"\n"

@@ -126,14 +126,25 @@ def run_check(check: Check) -> Result:
     """Run a check. An unexpected exception is a failure, since a malformed answer can cause any error."""
     started = time.monotonic()
     status: Status = "failed"
-    message, difference = "", None
+    message = ""
+    difference = None
     try:
         check.run()
         status = "passed"
     except CaseSkipped as skip:
-        status, message = "skipped", str(skip)
+        status = "skipped"
+        message = str(skip)
     except CaseFailed as failure:
-        message, difference = str(failure), failure.difference
+        message = str(failure)
+        difference = failure.difference
     except Exception as error:  # noqa: BLE001
         message = "".join(traceback.format_exception(error, limit=-2)).strip()
-    return Result(check.handler, check.name, check.rules, status, time.monotonic() - started, message, difference)
+    return Result(
+        handler=check.handler,
+        name=check.name,
+        rules=check.rules,
+        status=status,
+        seconds=time.monotonic() - started,
+        message=message,
+        difference=difference,
+    )

@@ -33,4 +33,6 @@ def explain_changes(case: VectorCase, output: Json, path: str) -> str | None:
         divergence = find_divergence(expected["height"], wanted, found, genesis)
     except (AttributeError, KeyError, TypeError, SequencerError):
         return None  # The changes are malformed, which the path and the two values show.
-    return None if divergence is None else f"block {expected['height']} breaks {divergence.rule}: {divergence.detail}"
+    if divergence is None:
+        return None
+    return f"block {expected['height']} breaks {divergence.rule}: {divergence.detail}"

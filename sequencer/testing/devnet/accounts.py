@@ -78,4 +78,6 @@ def make_development_contracts() -> dict[str, bytes]:
 def make_evm_state(has_public_keys: bool = True) -> dict[str, bytes]:
     """Return the entries of the preinstalled contracts and, if requested, of the mnemonic's funded accounts."""
     state = make_standard_contracts()
-    return state | FundedAccounts().make_entries() if has_public_keys else state
+    if has_public_keys:
+        return state | FundedAccounts().make_entries()
+    return state

@@ -169,11 +169,12 @@ class Devnet:
 
     def make_report(self) -> Report:
         """Return a report with the heights and the faults of each node so far, unless the devnet does not respond."""
-        report, nodes = Report("The run on a devnet", 0), dict[str, NodeHistory]()
+        report = Report("The run on a devnet", 0)
+        nodes = dict[str, NodeHistory]()
         with suppress(OSError, KeyError, DevnetError):
             (reply,) = call_batch(f"{self.ready['control']}/timeline", "timeline", [{}], MAX_STOP_SECONDS)
             report.seconds, histories = msgspec.convert(reply["result"], tuple[float, list[NodeHistory]])
-            others = {each.name: each for each in histories}
+            others = {history.name: history for history in histories}
             for node in self.control("fault_list")["nodes"]:
                 name = node["name"]
                 nodes[name] = others.pop(name, NodeHistory(name))
@@ -475,14 +476,14 @@ class Devnet:
         for name in names:
             self.wait_until_synced(name, running[:1], MAX_CONTROL_SECONDS)
         self._candidates += new
-        bond_candidates([self.get_home(name) for name in names], [self.get_url(each) for each in running])
+        bond_candidates([self.get_home(name) for name in names], [self.get_url(name) for name in running])
         self._retired.difference_update(names)
 
     def retire_validators(self, *names: str) -> None:
         """Unbond validators' stakes. They keep running, and serve for at least the current and the next epoch."""
         from sequencer.testing.devnet.candidates import unbond_validators
 
-        urls = [self.get_url(each) for each in self._list_responding_validators()]
+        urls = [self.get_url(validator) for validator in self._list_responding_validators()]
         unbond_validators([self.get_home(name) for name in names], urls)
         self._retired.update(names)
 
@@ -490,7 +491,7 @@ class Devnet:
         """Register new signing keys for validators. They apply two epochs later at the earliest."""
         from sequencer.testing.devnet.candidates import rotate_validator_keys
 
-        urls = [self.get_url(each) for each in self._list_responding_validators()]
+        urls = [self.get_url(validator) for validator in self._list_responding_validators()]
         rotate_validator_keys([self.get_home(name) for name in names], urls)
 
     def get_jailed(self) -> list[str]:
@@ -503,7 +504,7 @@ class Devnet:
         """Let validators that were jailed for being offline be elected again. Raise `DevnetError` for any other."""
         from sequencer.testing.devnet.candidates import unjail_validators
 
-        urls = [self.get_url(each) for each in self._list_responding_validators()]
+        urls = [self.get_url(validator) for validator in self._list_responding_validators()]
         unjail_validators([self.get_home(name) for name in names], urls)
 
     def get_committee(self, node: str | None = None) -> list[str]:
@@ -537,7 +538,9 @@ class Devnet:
         command += ["--home", str(self.directory / "home"), "--ready-file", str(ready_file), *self._arguments]
         command.append("--stop-when-stdin-closes")  # The pipe closes when this process exits, even by SIGKILL.
         environment = dict(os.environ)
-        if any(":" in each for each in self.byzantine.values()):  # The nodes must find the modules that we can import.
+        if any(
+            ":" in behaviour for behaviour in self.byzantine.values()
+        ):  # The nodes must find the modules that we can import.
             environment["PYTHONPATH"] = os.pathsep.join(sys.path)
         with (self.directory / "devnet.log").open("ab") as log:
             process = subprocess.Popen(

@@ -49,7 +49,8 @@ def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home
     if not NAME_PATTERN.match(name) or (directory / name).exists():
         raise DevnetError(f"name: expected an unused name from [a-z0-9-], got {name!r}", "usage")
     homes = [read_home(path) for path in others]
-    template, count = homes[0], len(homes[0].genesis.validators)
+    template = homes[0]
+    count = len(homes[0].genesis.validators)
     (address,) = find_free_addresses(1, len(VALIDATOR_HOSTS) + 1)
     settings = {
         "p2p.listen": address,
@@ -82,7 +83,8 @@ def bond_candidates(paths: Sequence[Path], urls: Sequence[str]) -> None:
     """Fund each candidate's stake account from the faucet, register its keys and bond one unit of voting power."""
 
     async def bond(client: Client, home: Home) -> None:
-        account, unit = _read_account(home.path), home.genesis.parameters.stake_unit
+        account = _read_account(home.path)
+        unit = home.genesis.parameters.stake_unit
         await request_funds(client, account.address, fee_amount=FEE_AMOUNT + unit, asset_amount=0)
         _check("set_keys", await client.set_keys(account, make_home_registration(home, account.address)))
         _check("bond", await client.bond(account, unit))

@@ -251,7 +251,8 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
     if options.port is not None or not all(port and is_port_free(port) for port in ports):
         ports = choose_rpc_ports(len(configs), options.port, excluded=taken)
     evm_ports = _assign_evm_ports(configs, genesis, options.evm_port, ports)
-    changed, executors = [], _list_executors(configs, ports, options.host)
+    changed = []
+    executors = _list_executors(configs, ports, options.host)
     spares = find_free_addresses(len(configs), excluded={*taken, *ports})
     for config, port, spare in zip(configs, ports, spares, strict=True):
         listen = HostPort(options.host or config.rpc.listen.host, port)
@@ -322,7 +323,9 @@ def _list_fellow_executors(
         for other, port in zip(configs, ports, strict=True)
         if other is not config and config.executor.rollup and other.executor.rollup == config.executor.rollup
     )
-    return tuple(f"http://{HostPort('127.0.0.1', each.port) if each.is_wildcard else each}" for each in addresses)
+    return tuple(
+        f"http://{HostPort('127.0.0.1', address.port) if address.is_wildcard else address}" for address in addresses
+    )
 
 
 def _list_executors(configs: Sequence[NodeConfig], ports: Sequence[int], host: str | None) -> tuple[str, ...]:
@@ -414,7 +417,8 @@ def parse_behaviours(entries: Sequence[str], genesis: Genesis) -> dict[str, dict
     Raises:
         LocalError: A node is unknown, or a behaviour does not exist for the node's role.
     """
-    validators, executors = [validator.name for validator in genesis.validators], get_executor_rollups(genesis)
+    validators = [validator.name for validator in genesis.validators]
+    executors = get_executor_rollups(genesis)
     chosen: dict[str, tuple[str, ...]] = {}
     for entry in entries:
         name, _, listed = entry.partition("=")

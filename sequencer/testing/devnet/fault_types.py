@@ -70,13 +70,13 @@ def get_node_faults(
     own = [fault for fault in faults if name in fault.nodes]
     unreachable = {other for fault in own for other in fault.list_unreachable(name)}
     return NodeFaults(
-        frozenset(peer_id for other in unreachable for peer_id in peer_ids[other]),
-        sum(fault.milliseconds or 0 for fault in own) / 1000,
-        sum(fault.fraction or 0 for fault in own),
-        sum(fault.bytes_per_second or 0 for fault in own),
-        sum(fault.seconds or 0 for fault in own),
-        any(fault.kind == "disk_errors" for fault in own),
-        tuple(_get_inbound_faults(sender, name, faults, peer_ids) for sender in user_nodes),
+        unreachable_peer_ids=frozenset(peer_id for other in unreachable for peer_id in peer_ids[other]),
+        delay_seconds=sum(fault.milliseconds or 0 for fault in own) / 1000,
+        loss=sum(fault.fraction or 0 for fault in own),
+        bytes_per_second=sum(fault.bytes_per_second or 0 for fault in own),
+        clock_skew_seconds=sum(fault.seconds or 0 for fault in own),
+        has_disk_errors=any(fault.kind == "disk_errors" for fault in own),
+        inbound=tuple(_get_inbound_faults(sender, name, faults, peer_ids) for sender in user_nodes),
     )
 
 
@@ -84,7 +84,8 @@ def _get_inbound_faults(
     sender: str, receiver: str, faults: Sequence[Fault], peer_ids: Mapping[str, Iterable[str]]
 ) -> tuple[frozenset[str], NodeFaults]:
     """The receivers cannot share the sender's bandwidth, so each gets an equal part."""
-    own, ids = get_node_faults(sender, faults, peer_ids), frozenset(peer_ids[sender])
+    own = get_node_faults(sender, faults, peer_ids)
+    ids = frozenset(peer_ids[sender])
     blocked = frozenset() if own.unreachable_peer_ids.isdisjoint(peer_ids[receiver]) else ids
     return ids, NodeFaults(blocked, own.delay_seconds, own.loss, math.ceil(own.bytes_per_second / (len(peer_ids) - 1)))
 
@@ -109,12 +110,12 @@ def get_provider_faults(faults: Sequence[Fault]) -> ProviderFaults:
     """Combine the faults that affect the L1 provider."""
     by_kind = defaultdict(lambda: Fault("l1_outage", ()), {fault.kind: fault for fault in faults})
     return ProviderFaults(
-        by_kind["l1_errors"].fraction or 0.0,
-        by_kind["l1_log_limit"].blocks or 0,
-        by_kind["l1_loss"].fraction or 0.0,
-        by_kind["l1_loss"].method or "",
-        by_kind["l1_lag"].blocks or 0,
-        any(fault.kind == "l1_outage" for fault in faults),
+        error_rate=by_kind["l1_errors"].fraction or 0.0,
+        max_log_blocks=by_kind["l1_log_limit"].blocks or 0,
+        loss_rate=by_kind["l1_loss"].fraction or 0.0,
+        lost_method=by_kind["l1_loss"].method or "",
+        lag_blocks=by_kind["l1_lag"].blocks or 0,
+        is_down=any(fault.kind == "l1_outage" for fault in faults),
     )
 
 

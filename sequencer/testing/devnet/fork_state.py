@@ -41,7 +41,10 @@ class Fork(NamedTuple):
     def continue_settings(self, settings: ChainSettings, has_own_gas_limit: bool) -> ChainSettings:
         """Return settings with which the base fee and the gas limit continue the pin's, unless an option sets them."""
         pin = self.pin
-        base_fee = (pin.number, pin.base_fee) if settings.base_fee is None else (pin.number + 1, settings.base_fee[1])
+        if settings.base_fee is None:
+            base_fee = (pin.number, pin.base_fee)
+        else:
+            base_fee = (pin.number + 1, settings.base_fee[1])
         gas_limit = None if has_own_gas_limit else min(pin.gas_limit, MAX_GAS_LIMIT)
         return settings._replace(base_fee=base_fee, gas_limit=gas_limit)
 

@@ -67,7 +67,8 @@ class _PinnedBlock(UpstreamBlock, rename="camel"):
 
 def parse_fork_options(urls: Sequence[str], blocks: Sequence[str], rollups: str) -> ForkOptions:
     """Parse the `NAME=URL` and `NAME=NUMBER` entries, or raise `LocalError`. No message repeats an entry."""
-    names, options = [each.name for each in parse_rollups(rollups) if each.supports.controls], ForkOptions({}, {})
+    names = [rollup.name for rollup in parse_rollups(rollups) if rollup.supports.controls]
+    options = ForkOptions({}, {})
     for name, url in _split_entries("--fork", "URL", urls, names).items():
         try:
             resolve_urls(url)
@@ -133,7 +134,9 @@ async def _get_block(provider: Provider, head: UpstreamBlock, number: int) -> Up
 
 async def _find_block_at(provider: Provider, head: UpstreamBlock, time: int) -> UpstreamBlock:
     """Return the last block up to a time. The search starts at the head, because old blocks may be pruned."""
-    found, later, step = head, head.number + 1, 1
+    found = head
+    later = head.number + 1
+    step = 1
     while found.timestamp > time:
         if found.number == 0:
             raise ProviderError(provider.rollup, "the chain began after the other pin; give it a --fork-block too")
@@ -196,7 +199,9 @@ async def _load_accounts(provider: Provider, pin: Pin, addresses: Iterable[bytes
 def adopt_chain_ids(rollups: str, forks: Mapping[str, Fork]) -> str:
     """Return the `--rollups` option with the upstream's chain id for each fork that names none."""
     entries = rollups.split(",")
-    taken = {each.chain_id for each, text in zip(parse_rollups(rollups), entries, strict=True) if ":chain_id=" in text}
+    taken = {
+        rollup.chain_id for rollup, text in zip(parse_rollups(rollups), entries, strict=True) if ":chain_id=" in text
+    }
     for index, entry in enumerate(entries):
         if (name := entry.partition(":")[0]) in forks and ":chain_id=" not in entry:
             if (chain_id := forks[name].pin.chain_id) in taken:
@@ -209,7 +214,8 @@ def adopt_chain_ids(rollups: str, forks: Mapping[str, Fork]) -> str:
 
 def create_caches(directory: Path, genesis: Genesis, kept: Iterable[str]) -> None:
     """Create the caches of a new devnet. Those of the `kept` rollups are links to the user's cache directory."""
-    local, shared = directory / FORK_CACHE_NAME, get_cache_directory() / FORK_CACHE_NAME
+    local = directory / FORK_CACHE_NAME
+    shared = get_cache_directory() / FORK_CACHE_NAME
     for pin in {genesis.pins[genesis.get_rollup_by_name(name).id] for name in kept}:
         create_cache(shared, pin)
         local.mkdir(exist_ok=True)
@@ -223,7 +229,10 @@ def check_resumed_forks(directory: Path, genesis: Genesis, options: ForkOptions)
     pins = {genesis.get_rollup(rollup).name: pin for rollup, pin in genesis.pins.items()}
     for name in (*options.urls, *options.blocks):
         if name not in pins or options.blocks.get(name) not in (None, pins[name].number):
-            created = f"with --fork-block {name}={pins[name].number}" if name in pins else f"without --fork {name}"
+            if name in pins:
+                created = f"with --fork-block {name}={pins[name].number}"
+            else:
+                created = f"without --fork {name}"
             remedy = "omit the option to resume it, or choose another --home"
             raise DevnetError(f"{directory} was created {created}; {remedy}", "conflicting_option")
     for pin in pins.values():

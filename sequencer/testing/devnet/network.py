@@ -115,7 +115,15 @@ def generate_network(
     # The state of a fork already includes its files.
     state_files = [entry for entry in config.state_files if entry.partition("=")[0] not in forks]
     network = create_network(
-        NetworkConfig(config.name, rollups, config.allocations, state_files, parameters, payers, states),
+        NetworkConfig(
+            name=config.name,
+            rollups=rollups,
+            allocations=config.allocations,
+            state_files=state_files,
+            parameters=parameters,
+            payers=payers,
+            states=states,
+        ),
         [f"val{index}" for index in range(config.validators)],
         seed=config.seed,
         services=[HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS))],
@@ -163,7 +171,8 @@ def _make_state(
 
 def _scale_timing(validators: int) -> dict[str, int]:
     """Return longer intervals for a larger devnet, in which each validator has less CPU and more messages."""
-    defaults, scale = Parameters(), max(1, validators / DEFAULT_TIMING_VALIDATORS)
+    defaults = Parameters()
+    scale = max(1, validators / DEFAULT_TIMING_VALIDATORS)
     names = (
         "view_timeout_base_ms",
         "max_view_timeout_ms",

@@ -92,7 +92,9 @@ class NodeProcess:
         """The state according to the operating system, which also reflects signals that others have sent."""
         if not self.is_running:
             return "dead"
-        return "paused" if psutil.Process(self.pid).status() == psutil.STATUS_STOPPED else "running"
+        if psutil.Process(self.pid).status() == psutil.STATUS_STOPPED:
+            return "paused"
+        return "running"
 
     def _signal(self, number: int) -> None:
         if self.is_user_node:
@@ -122,7 +124,8 @@ class NodeProcess:
             self._write_faults()
 
     def _write_faults(self) -> None:
-        line, written = msgspec.json.encode(self.faults) + b"\n", 0
+        line = msgspec.json.encode(self.faults) + b"\n"
+        written = 0
         with suppress(BlockingIOError, BrokenPipeError):
             written = os.write(self._stdin_writer, line)
         if written < len(line):
@@ -328,4 +331,6 @@ def read_log_tail(home: Path) -> str:
     """Format the last lines of a node's log for an error message."""
     log = home / LOG_FILE
     lines = log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:] if log.exists() else []
-    return "\n".join(["last log lines:", *lines]) if lines else "its log is empty"
+    if lines:
+        return "\n".join(["last log lines:", *lines])
+    return "its log is empty"

@@ -30,7 +30,8 @@ def make_ready(
     from sequencer.node.home.home import GENESIS_FILE
     from sequencer.testing.devnet.directory import read_config
 
-    genesis, ethereum = homes[0].genesis, read_config(directory).accounts
+    genesis = homes[0].genesis
+    ethereum = read_config(directory).accounts
     nodes = [(home, _describe(home, child)) for home, child in zip(homes, children, strict=True)]
     return {
         "rpc": children[0].rpc,
@@ -40,7 +41,7 @@ def make_ready(
         "profile": "development" if genesis.is_development else "public",
         "is_exposed": not all(home.config.rpc.listen.is_loopback for home in homes),
         "genesis": str(directory / GENESIS_FILE),
-        "rollups": [_describe_rollup(each, homes, children) for each in genesis.rollups],
+        "rollups": [_describe_rollup(rollup, homes, children) for rollup in genesis.rollups],
         "validators": [node for home, node in nodes if home.keys.is_validator],
         "executors": [
             {**node, "rollup": home.config.executor.rollup} for home, node in nodes if home.config.executor.rollup
@@ -68,7 +69,8 @@ def make_ready(
 def _describe_rollup(rollup: Rollup, homes: Sequence[Home], children: Sequence[NodeProcess]) -> dict[str, object]:
     # Only a rollup's executors can answer for it, so its endpoint is on the first of them.
     index = next((index for index, home in enumerate(homes) if home.config.executor.rollup == rollup.name), 0)
-    rpc, port = children[index].rpc, homes[index].config.rpc.evm_ports.get(rollup.name)
+    rpc = children[index].rpc
+    port = homes[index].config.rpc.evm_ports.get(rollup.name)
     url = f"{rpc.rpartition(':')[0]}:{port}" if port else f"{rpc}/evm/{rollup.name}"
     ethereum = {"chain_id": rollup.chain_id, "eth_rpc": url} if rollup.chain_id else {}
     if (pin := homes[0].genesis.pins.get(rollup.id)) is not None:

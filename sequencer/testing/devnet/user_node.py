@@ -65,7 +65,8 @@ def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
             continue
         if home.config.devnet.behaviours:
             raise DevnetError(f"--node: {name} cannot also have --misbehave; remove one of the options", "usage")
-        keys, signing = home.keys, home.keys.key_sets[-1]
+        keys = home.keys
+        signing = home.keys.key_sets[-1]
         secrets = {"votes": keys.votes, "data": keys.data, "open": keys.open}
         secrets |= {"consensus": signing.consensus, "l1": signing.l1, "encryption": signing.encryption}
         description = {
@@ -83,8 +84,12 @@ def assign_seats(homes: Sequence[Home], commands: dict[str, list[str]]) -> None:
 
 
 def _list_addresses(home: Home) -> dict[str, str]:
-    peer_ids, addresses = compute_peer_ids(home.keys), get_p2p_addresses(home)
-    return {role: f"{each.multiaddress.partition('/p2p/')[0]}/p2p/{peer_ids[role]}" for role, each in addresses.items()}
+    peer_ids = compute_peer_ids(home.keys)
+    addresses = get_p2p_addresses(home)
+    return {
+        role: f"{address.multiaddress.partition('/p2p/')[0]}/p2p/{peer_ids[role]}"
+        for role, address in addresses.items()
+    }
 
 
 def run_user_node(home: Path) -> int:
@@ -100,7 +105,8 @@ def run_user_node(home: Path) -> int:
         remedy = "a script must start with a #! line that names an installed interpreter"
         _report(error="node_failed", message=f"cannot run {command[0]}: {error.strerror}; {remedy}")
         return 1
-    deadline, is_listening = time.monotonic() + START_SECONDS, False
+    deadline = time.monotonic() + START_SECONDS
+    is_listening = False
     while program.poll() is None and (is_listening or time.monotonic() < deadline):
         if not is_listening and (is_listening := _accepts_connections(host, int(port))):
             _report(rpc=description["rpc"])

@@ -102,7 +102,8 @@ class LoadGenerator:
         return reports
 
     async def _run_phase(self, sender: Sender, phase: Phase, report: LoadReport, on_second: ProgressCallback) -> None:
-        count, max_weight = phase.count, phase.max_tx_weight
+        count = phase.count
+        max_weight = phase.max_tx_weight
         second = 0
         tick_at = -math.inf
         woke_at = -math.inf

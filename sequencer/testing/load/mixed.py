@@ -71,9 +71,10 @@ class _Route(enum.Enum):
 
 def _list_ordered_groups(legs: Legs) -> list[list[Rollup]]:
     """Let only one external rollup share bundles with an embedded EVM rollup, because two could overtake each other."""
-    others = {rollup.id for rollup in [each for each in legs.rollups if each.supports.gateway][1:]}
+    others = {rollup.id for rollup in [rollup for rollup in legs.rollups if rollup.supports.gateway][1:]}
     return [
-        [each for each in group if not (each.supports.evm_bundles and group[0].id in others)] for group in legs.groups
+        [rollup for rollup in group if not (rollup.supports.evm_bundles and group[0].id in others)]
+        for group in legs.groups
     ]
 
 
@@ -102,9 +103,13 @@ class MixedTraffic:
             raise LocalError(f"--bundles: expected a fraction between 0 and 1, got {bundle_share:g}")
         if not sequences or HOT_ACCOUNT not in accounts:
             raise LocalError("the node does not serve load test accounts; start a network with `sequencer devnet`")
-        self._legs, self._signer, self._bundle_share = Legs(genesis), Signer(genesis, height), bundle_share
+        self._legs = Legs(genesis)
+        self._signer = Signer(genesis, height)
+        self._bundle_share = bundle_share
         self._groups = _list_ordered_groups(self._legs)
-        self._plain_rollups = [each for each in self._legs.rollups if not takes_one_payment(each)] or self._legs.rollups
+        self._plain_rollups = [
+            rollup for rollup in self._legs.rollups if not takes_one_payment(rollup)
+        ] or self._legs.rollups
         self._hot = accounts[HOT_ACCOUNT]
         self._payers = [
             Payer(accounts[name], nonce_key, sequences[name][nonce_key])
@@ -117,7 +122,8 @@ class MixedTraffic:
         """The (rollup, key) markers of every bundle signed so far, by bundle id."""
 
     def make(self, number: int, max_weight: int) -> LoadTx:
-        kind, bundles = get_kind(number, self._bundle_share), int(number * self._bundle_share)
+        kind = get_kind(number, self._bundle_share)
+        bundles = int(number * self._bundle_share)
         if kind is TxKind.PLAIN:
             turn, index = divmod(number - bundles, len(self._plain_rollups))
             return LoadTx.from_signed(number, self._sign_plain(self._plain_rollups[index], turn))
@@ -138,13 +144,13 @@ class MixedTraffic:
 
     def _sign_bundle(self, rollups: Sequence[Rollup], kind: TxKind) -> ClientItem:
         payer, sender = self._take_accounts(rollups)
-        address, drafts, markers = payer.account.address, [], []
+        address = payer.account.address
+        drafts = []
+        markers = []
         for rollup in rollups:
             # A wrapper that waited for the hot account could be overtaken by the one with the next nonce.
-            mark, is_hot = (
-                Mark.draw(),
-                kind is TxKind.HOT and not rollups[0].chain_id and self._legs.has_transfers(rollup),
-            )
+            mark = Mark.draw()
+            is_hot = kind is TxKind.HOT and not rollups[0].chain_id and self._legs.has_transfers(rollup)
             further = [operation("transfer", LOAD_ASSET, address, 1)] if is_hot else []
             drafts.append(self._legs.make_marked(rollup, self._hot.address if is_hot else address, mark, further))
             if not rollup.supports.entries:

@@ -63,7 +63,9 @@ class LoadReport:
     @property
     def duplicates_pct(self) -> float:
         """The percentage of the ordered transactions that had been ordered before."""
-        return round(100 * self.duplicates / self.ordered, 2) if self.ordered else 0.0
+        if self.ordered:
+            return round(100 * self.duplicates / self.ordered, 2)
+        return 0.0
 
     @property
     def is_clean(self) -> bool:
@@ -126,7 +128,8 @@ class TxTracker:
         """Count a new transaction, or a rejected one that fills another slot of the schedule."""
         record = _Record(report, scheduled_at, tx.weight, tx.expected)
         if previous := self._records.get(tx.id):
-            record.is_ordered, record.status = previous.is_ordered, previous.status
+            record.is_ordered = previous.is_ordered
+            record.status = previous.status
         self._records[tx.id] = record
         report.sent += tx.weight
 
@@ -146,7 +149,8 @@ class TxTracker:
             record = self._records.get(transaction.item_id)
             if record is None:
                 continue
-            report, status = record.report, transaction.status
+            report = record.report
+            status = transaction.status
             if transaction.index is not None:
                 report.ordered += record.weight
                 report.duplicates += record.weight * record.is_ordered

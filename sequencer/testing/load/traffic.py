@@ -33,7 +33,16 @@ class LoadTx(Struct, frozen=True, gc=False):
     @classmethod
     def from_signed(cls, number: int, signed: ClientItem, weight: int = 1, expected: Status = Status.COMMIT) -> LoadTx:
         (payer, nonce_key), sequence = signed.nonces[0]
-        return cls(number, signed.item_bytes, signed.id, payer, nonce_key, sequence, weight, expected)
+        return cls(
+            number=number,
+            item_bytes=signed.item_bytes,
+            id=signed.id,
+            payer=payer,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            weight=weight,
+            expected=expected,
+        )
 
 
 class Traffic(Protocol):

@@ -10,8 +10,13 @@ from html import escape
 
 from sequencer.testing.reports.model import Report, Span
 
-WIDTH, LEFT, RIGHT = 1_000, 170, 950
-NODE_HEIGHT, MESSAGE_HEIGHT, PLOT_HEIGHT, AXIS_HEIGHT = 46, 26, 120, 24
+WIDTH = 1_000
+LEFT = 170
+RIGHT = 950
+NODE_HEIGHT = 46
+MESSAGE_HEIGHT = 26
+PLOT_HEIGHT = 120
+AXIS_HEIGHT = 24
 LABEL_WIDTH = 470
 MAX_POINTS = 400
 MAX_MESSAGES = 120
@@ -23,7 +28,9 @@ def draw_nodes(report: Report, faults: Sequence[Span]) -> str:
     highest = max((height for node in report.nodes for _, height in node.heights), default=0) or 1
     parts = []
     for row, node in enumerate(report.nodes):
-        top, bottom, label_x = row * NODE_HEIGHT, (row + 1) * NODE_HEIGHT, 0.0
+        top = row * NODE_HEIGHT
+        bottom = (row + 1) * NODE_HEIGHT
+        label_x = 0.0
         parts += ['<g class="node">', _line([(0, bottom), (WIDTH, bottom)], "grid"), _text(0, top + 20, node.name)]
         parts.append(_text(0, top + 35, node.role[:MAX_ROLE_LENGTH], "muted"))
         for span in sorted(node.faults):
@@ -31,7 +38,8 @@ def draw_nodes(report: Report, faults: Sequence[Span]) -> str:
             parts += [_shade(report, span, top, NODE_HEIGHT), _text(label_x, top + 12, faults.index(span) + 1, "muted")]
         points: list[tuple[float, float]] = []
         for seconds, height in node.heights:
-            x, y = _to_x(report, seconds), bottom - 3 - (NODE_HEIGHT - 8) * height / highest
+            x = _to_x(report, seconds)
+            y = bottom - 3 - (NODE_HEIGHT - 8) * height / highest
             points += [(x, points[-1][1] if points else y), (x, y)]
         if points:
             parts += [_line([*points, (RIGHT, points[-1][1])]), _text(WIDTH, top + 28, node.heights[-1][1], "end")]
@@ -42,17 +50,20 @@ def draw_nodes(report: Report, faults: Sequence[Span]) -> str:
 def draw_messages(report: Report) -> str:
     """Draw a sequence diagram with a column for each node and a row for each message."""
     messages = report.messages[:MAX_MESSAGES]
-    involved = {name for each in messages for name in (each.sender, *each.arrivals)}
+    involved = {name for message in messages for name in (message.sender, *message.arrivals)}
     names = [node.name for node in report.nodes if node.name in involved]
     columns = {name: LABEL_WIDTH + (WIDTH - LABEL_WIDTH) * (at + 0.5) / len(names) for at, name in enumerate(names)}
-    height, parts = MESSAGE_HEIGHT * (len(messages) + 1) + 8, []
+    height = MESSAGE_HEIGHT * (len(messages) + 1) + 8
+    parts = []
     for name, x in columns.items():
         parts += [_text(x, 14, name, "middle"), _line([(x, 20), (x, height)], "grid")]
     for row, (sent_at, sender, label, arrivals) in enumerate(messages, 1):
-        start, y = columns[sender], MESSAGE_HEIGHT * row + 16
+        start = columns[sender]
+        y = MESSAGE_HEIGHT * row + 16
         parts += ['<g class="message">', _text(0, y + 4, f"{sent_at:.3f} s", "muted"), _text(60, y + 4, label)]
         for name, arrived_at in arrivals.items():
-            x, back = columns[name], -7 if columns[name] > start else 7
+            x = columns[name]
+            back = -7 if columns[name] > start else 7
             parts.append(_line([(start, y), (x, y), (x + back, y - 4), (x, y), (x + back, y + 4)]))
             parts.append(_text(x + 3 * back, y - 4, round(1_000 * (arrived_at - sent_at)), "muted middle"))
         parts.append(f'<circle cx="{start:.0f}" cy="{y}" r="4"/></g>')
@@ -62,7 +73,8 @@ def draw_messages(report: Report) -> str:
 def draw_latency(report: Report, group: str) -> str:
     """Plot the latency of one group of rollups. All plots share a logarithmic axis, and shade the faults."""
     highest = max(1_000 * latency.seconds for latency in report.latencies)
-    low, high = 1, max(3, math.ceil(math.log10(max(1.0, highest))))
+    low = 1
+    high = max(3, math.ceil(math.log10(max(1.0, highest))))
 
     def to_y(milliseconds: float) -> float:
         return 10 + (PLOT_HEIGHT - 10) * (high - math.log10(max(10**low, milliseconds))) / (high - low)

@@ -101,8 +101,8 @@ class Report:
         if self.bundle_id:
             lines += [
                 f"This is the history of bundle {self.bundle_id}:",
-                *(f"  {each}" for each in self.bundle_history),
+                *(f"  {event}" for event in self.bundle_history),
             ]
-        wrong = [each for each in self.values if each.expected != each.actual][:MAX_VALUES_PRINTED]
+        wrong = [value for value in self.values if value.expected != value.actual][:MAX_VALUES_PRINTED]
         lines += [f"{subject} should be {expected}, but is {actual}." for subject, expected, actual in wrong]
         return "\n".join([*lines, *self.notes])

@@ -26,7 +26,7 @@ polyline.maximum { stroke: var(--red) } circle { fill: var(--blue) } rect { fill
 def render_page(report: Report) -> str:
     """Return the page. It omits the sections for which the report has nothing."""
     title = escape(f"{report.title} {'failed' if report.findings else 'found no violations'}")
-    findings = [f'<p class="finding">{escape(str(each))}</p>' for each in report.findings]
+    findings = [f'<p class="finding">{escape(str(finding))}</p>' for finding in report.findings]
     if further := findings[MAX_FINDINGS_OPEN:]:
         findings[MAX_FINDINGS_OPEN:] = [f"<details><summary>{len(further)} more</summary>", *further, "</details>"]
     parts = [

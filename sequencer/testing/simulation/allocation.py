@@ -59,7 +59,7 @@ class GenesisAllocation:
 
     def _make_rollup(self, scheme: SimulatedScheme, rollup: RollupId, name: str, vm: str, executors: int) -> Rollup:
         names = (f"{name}-{index}" for index in range(executors))
-        members = tuple(GenesisExecutor(each, scheme.make_signer(each).public_key, self.accounts[0]) for each in names)
+        members = tuple(GenesisExecutor(name, scheme.make_signer(name).public_key, self.accounts[0]) for name in names)
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
         return Rollup(rollup, name, vm, kind, tuple(sorted(make_state(vm, self.accounts))), members)
 

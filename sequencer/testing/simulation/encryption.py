@@ -92,7 +92,8 @@ class EncryptingClients(Observer):
 
     def start(self, nodes: Sequence[SimulatedNode], register: Callable[[Bundle], None], stop_us: int) -> None:
         """Schedule the submissions that are never resent. `register` makes a bundle known to the checkers."""
-        self._nodes, self._register = nodes, register
+        self._nodes = nodes
+        self._register = register
         time_us = 0
         while (time_us := time_us + self._rng.randint(1, RACE_INTERVAL_US)) < stop_us:
             self._scheduler.call_at(time_us, self._rng.choice((self._race, self._replay)))
@@ -101,7 +102,8 @@ class EncryptingClients(Observer):
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         if block.header.height <= self._height:
             return
-        self._height, self._timestamp = block.header.height, block.header.time_ms // 1_000
+        self._height = block.header.height
+        self._timestamp = block.header.time_ms // 1_000
         self._revealed += block.plaintexts
         if block.header.is_closing and node.replica is not None:
             committees = node.replica.engine.committees
@@ -124,7 +126,8 @@ class EncryptingClients(Observer):
     def encrypt_transactions(self, item: bytes, header: BundleHeader, gas: int) -> SignedBundle:
         """Return a correct encrypted bundle for an item of Ethereum transactions."""
         bundle = make_encrypted_bundle(item, header, self._recipients, self._rng.randbytes(32), gas)
-        self.submissions[bundle.id], self.secrets[bundle.id] = Submission(bundle, item, item), item
+        self.submissions[bundle.id] = Submission(bundle, item, item)
+        self.secrets[bundle.id] = item
         return self._workload.sign_bundle(bundle)
 
     def _encrypt(self, signed: SignedBundle, defect: str = "") -> Bundle:
@@ -135,8 +138,11 @@ class EncryptingClients(Observer):
         return submission.bundle
 
     def _make_submission(self, signed: SignedBundle, defect: str) -> Submission:
-        rng, bundle = self._rng, signed.bundle
-        item, secret, reason = signed.item_bytes, encode(bundle), ""
+        rng = self._rng
+        bundle = signed.bundle
+        item = signed.item_bytes
+        secret = encode(bundle)
+        reason = ""
         recipients = rng.choice((self._recipients, self._recipients, self._recipients[::-1], self._recipients[:1]))
         if defect == "other_recipients":
             recipients = [replace(recipients[0], threshold=recipients[0].threshold - 1)]
@@ -147,10 +153,13 @@ class EncryptingClients(Observer):
             item = SignedBundle(bundle, (rng.randbytes(64),) * len(signed.signatures)).item_bytes
             reason = "BAD_PLAINTEXT:BAD_SIGNATURE"
         elif defect == "replayed" and self._revealed:
-            item, secret, reason = rng.choice(self._revealed), b"", "BAD_PLAINTEXT:BAD_BINDING"
+            item = rng.choice(self._revealed)
+            secret = b""
+            reason = "BAD_PLAINTEXT:BAD_BINDING"
         elif defect == "expired":
             expired = self._workload.sign_bundle(replace(bundle, valid_from=0, valid_until=0))
-            item, secret = expired.item_bytes, encode(expired.bundle)
+            item = expired.item_bytes
+            secret = encode(expired.bundle)
         if bundle.is_system:
             reason = "BAD_PLAINTEXT:"
             secret = secret if defect == "garbage" else b""  # The workload draws from only a few payments.
@@ -163,11 +172,13 @@ class EncryptingClients(Observer):
 
     def _damage(self, encrypted: Bundle, defect: str, recipients: Sequence[pvss.Recipients]) -> tuple[bytes, ...]:
         """Return ciphertexts that cannot be decrypted."""
-        rng, label, entries = self._rng, compute_label(encrypted, 0), encrypted.legs[0].entries
+        rng = self._rng
+        label = compute_label(encrypted, 0)
+        entries = encrypted.legs[0].entries
         if defect == "bad_padding":
-            return tuple(pvss.encrypt(bytes(512), label, each, rng.randbytes(32)) for each in recipients)
+            return tuple(pvss.encrypt(bytes(512), label, recipient, rng.randbytes(32)) for recipient in recipients)
         if defect == "wrong_key":
-            return tuple(self._deal_random(label, each) for each in recipients)
+            return tuple(self._deal_random(label, recipient) for recipient in recipients)
         if defect == "copied":  # This would reveal another client's bundle if the label did not bind the ciphertext.
             for victim in reversed(self.submissions.values()):
                 if victim.has_valid_proof and compute_label(victim.bundle, 0) != label:
@@ -195,7 +206,8 @@ class EncryptingClients(Observer):
 
     def _overspend(self) -> None:
         """Send each node three bundles of the poor account on a nonce key of its own: too early, expired and timely."""
-        genesis, payer = self._workload.genesis, self._poor.public_key
+        genesis = self._workload.genesis
+        payer = self._poor.public_key
         leg = Leg(genesis.rollups[0].id, payer, (), (Operation("set", ("kv/poor", 1)),), None)
         for nonce_key, node in enumerate(self._nodes):
             for window in ((FOREVER, FOREVER), (0, 0), (0, FOREVER)):

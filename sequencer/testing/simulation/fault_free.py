@@ -49,7 +49,13 @@ class FaultFreeNetwork:
         """The validator that received each transfer, and the time."""
         self._network = SimulatedNetwork(scheduler, f"{seed}/network", validators, DelayProfile(0, 0, 0))
         environment = Environment(
-            scheduler, f"{seed}/nodes", self._network, observer, lambda *_: None, genesis.time_ms, self._check_item
+            scheduler=scheduler,
+            seed=f"{seed}/nodes",
+            network=self._network,
+            observer=observer,
+            publish=lambda *_: None,
+            wall_base_ms=genesis.time_ms,
+            check_item=self._check_item,
         )
         self.nodes: list[SimulatedNode] = []
         for index, validator in enumerate(genesis.validators):
@@ -82,7 +88,17 @@ class FaultFreeNetwork:
         payer = self._payers[index]
         transfer = Operation("transfer", ("USD", payer.public_key, 1))
         leg = Leg(1, payer.public_key, (), (transfer,), None)
-        bundle = Bundle(self._genesis.network_id, payer.public_key, 0, sequence, 0, FOREVER, 0, (), (leg,))
+        bundle = Bundle(
+            network_id=self._genesis.network_id,
+            payer=payer.public_key,
+            nonce_key=0,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=FOREVER,
+            decide_within=0,
+            deps=(),
+            legs=(leg,),
+        )
         signed = SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
         self.submitted_us[signed.id] = index, self._scheduler.now_us
         self.nodes[index].submit(sequence + 1, (signed.item_bytes,))

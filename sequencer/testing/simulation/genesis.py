@@ -59,11 +59,13 @@ def make_genesis(
         votes, data, open_host = (encode_peer_id(host.public_key) for host in make_hosts(scheme, index))
         validators.append(GenesisValidator(f"val{index}", keys[index], power, votes, data, open_host))
     if options.has("l1", seed):
-        validators = [replace(each, l1_address=get_address(make_l1_key(i))) for i, each in enumerate(validators)]
+        validators = [
+            replace(validator, l1_address=get_address(make_l1_key(i))) for i, validator in enumerate(validators)
+        ]
     balances = [(key, FEE_BALANCE) for key in keys] if options.has("epochs", seed) else []
     if options.has("encrypted", seed):
-        for index, each in enumerate(validators):
-            validators[index] = replace(each, encryption_key=derive_public_key(make_decryption_key(index)))
+        for index, validator in enumerate(validators):
+            validators[index] = replace(validator, encryption_key=derive_public_key(make_decryption_key(index)))
         balances.append((scheme.make_signer("poor").public_key, POOR_BALANCE))
     rng = random.Random(f"{seed}/parameters")
     parameters = options.parameters or draw_parameters(
@@ -112,7 +114,9 @@ def make_genesis(
         genesis = add_hostile_registrant(genesis, scheme)
     if options.has("paying_attacker", seed):
         genesis = add_paying_attacker(genesis, scheme)
-    return _use_init_economics(genesis) if options.has("init_economics", seed) else genesis
+    if options.has("init_economics", seed):
+        return _use_init_economics(genesis)
+    return genesis
 
 
 def _use_init_economics(genesis: Genesis) -> Genesis:

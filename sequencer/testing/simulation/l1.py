@@ -134,7 +134,8 @@ class SimulatedL1(Observer):
 
     def _draw_entries(self) -> list[Entry]:
         """Return the entries of the next block. What a reorganization has removed is derived again from the chain."""
-        rng, earlier = self._rng, [decode_entry(entry) for block in self._blocks for entry in block.entries]
+        rng = self._rng
+        earlier = [decode_entry(entry) for block in self._blocks for entry in block.entries]
         chains = self._history.genesis.item_rules.evm_rollups
         # The first entries fit one range, so all EVM users have their ether before any of them sends a transaction.
         users = [get_address(key).rjust(32, b"\0") for key in (*FUNDED_KEYS, FORCING_KEY) if chains and not earlier]
@@ -145,7 +146,10 @@ class SimulatedL1(Observer):
             entries.append(Deposit(_SENDER, RHO, self._recipients[-1], BALANCE // WEI_PER_GWEI))
         if not earlier and OPTIMISTIC_ROLLUP in self._history.genesis.item_rules.securities:
             is_evm = OPTIMISTIC_ROLLUP in self._history.genesis.item_rules.chain_ids
-            users = [get_address(key).rjust(32, b"\0") for key in USER_KEYS] if is_evm else [self._recipients[-1]]
+            if is_evm:
+                users = [get_address(key).rjust(32, b"\0") for key in USER_KEYS]
+            else:
+                users = [self._recipients[-1]]
             entries += [Deposit(_SENDER, OPTIMISTIC_ROLLUP, user, BALANCE // WEI_PER_GWEI) for user in users]
         epoch = sum(isinstance(entry, AcceptedCheckpoint) for entry in earlier)
         if epoch in self._changes:
@@ -166,7 +170,8 @@ class SimulatedL1(Observer):
 
     def _make_forced_bundle(self, sequence: int) -> bytes:
         """Return a bundle that moves some ether from one rollup to another and withdraws a part of it."""
-        user, amount = self._user.public_key, self._rng.randint(2, 300)
+        user = self._user.public_key
+        amount = self._rng.randint(2, 300)
         arrival = (Operation("mint", (ETHER, user, amount)), Operation("withdraw", (_SENDER, amount // 2)))
         legs = (Leg(1, user, (), (Operation("burn", (ETHER, amount)),), None), Leg(2, user, (), arrival, None))
         window = (FORCED_ONLY_HEIGHT, FORCED_ONLY_HEIGHT)
@@ -175,10 +180,12 @@ class SimulatedL1(Observer):
 
     def _make_forced_transaction(self, chain_id: int, nonce: int) -> bytes:
         """Return an Ethereum transaction that writes a marker on its own chain, or on the other if its nonce is odd."""
-        to, data = MARKER_CONTRACT, self._rng.randbytes(MARKER_BYTES)
+        to = MARKER_CONTRACT
+        data = self._rng.randbytes(MARKER_BYTES)
         if nonce % 2:
             (other,) = self._history.genesis.item_rules.evm_rollups.keys() - {chain_id}
-            to, data = CALLS_ADDRESS, encode_crossing(other, data)
+            to = CALLS_ADDRESS
+            data = encode_crossing(other, data)
         transaction = Transaction(
             chain_id=chain_id, nonce=nonce, max_fee_per_gas=GENEROUS_FEE, gas=MAX_FORCED_GAS, to=to, data=data
         )

@@ -109,7 +109,9 @@ class LatencyOptions:
     @property
     def interval_us(self) -> int:
         """Mean time between two transfers of one client: about one batch per lane and block."""
-        return SECOND if self.delay_ms is None else 2 * self.delay_ms * MILLISECOND
+        if self.delay_ms is None:
+            return SECOND
+        return 2 * self.delay_ms * MILLISECOND
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,7 +237,9 @@ class _LatencyRun:
             if self._last_encoded[0] is not message:  # A broadcast passes the same object once per peer.
                 self._last_encoded = (message, len(encode_message(message)))
             self._sent_bytes[source] += self._last_encoded[1]
-        return get_delay_us(source, target) if self.options.delay_ms is None else self.options.delay_ms * MILLISECOND
+        if self.options.delay_ms is None:
+            return get_delay_us(source, target)
+        return self.options.delay_ms * MILLISECOND
 
 
 def _get_percentile(values: Sequence[int], percent: int) -> float:

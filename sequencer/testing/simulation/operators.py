@@ -61,7 +61,7 @@ class Operators:
         self._client = client
         self._nodes = client.nodes
         self._unit = history.genesis.parameters.stake_unit
-        self._powers = [each.power for each in history.genesis.validators]
+        self._powers = [validator.power for validator in history.genesis.validators]
         self._sequences: Counter[Address] = Counter()
 
     def start(self, roles: Roles) -> None:
@@ -117,7 +117,8 @@ class Operators:
 
     def _register(self, owner: int, index: int) -> None:
         """Give the node `index` new keys, and register them and its hosts for the account of `owner`."""
-        node, name = self._nodes[index], f"val{owner} on node {index}"
+        node = self._nodes[index]
+        name = f"val{owner} on node {index}"
         signer = self._scheme.make_signer(name)
         secrets = [sha256(f"{name} {use}".encode()).digest() for use in ("l1", "decryption")]
         is_recorded = isinstance(node.config.keys[0].signer, RecordingSigner)
@@ -125,7 +126,8 @@ class Operators:
         self._history.owners[signer.public_key] = index
         node.config = replace(node.config, keys=(*node.config.keys, keys))
         node.handle(KeysAdded(keys))
-        account, hosts = self._scheme.make_signer(f"val{owner}").public_key, make_hosts(self._scheme, index)
+        account = self._scheme.make_signer(f"val{owner}").public_key
+        hosts = make_hosts(self._scheme, index)
         registration = make_registration(self._history.genesis.network_id, account, f"val{owner}", keys, hosts)
         self.sign(owner, "set_keys", encode(registration))
 
@@ -135,7 +137,15 @@ class Operators:
         account = signer.public_key
         leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, arguments),), None)
         bundle = Bundle(
-            self._history.genesis.network_id, account, 0, self._sequences[account], 0, FOREVER, 0, (), (leg,)
+            network_id=self._history.genesis.network_id,
+            payer=account,
+            nonce_key=0,
+            sequence=self._sequences[account],
+            valid_from=0,
+            valid_until=FOREVER,
+            decide_within=0,
+            deps=(),
+            legs=(leg,),
         )
         self._sequences[account] += 1
         signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))

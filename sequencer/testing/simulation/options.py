@@ -99,7 +99,8 @@ def draw_upgraded_parameters(rng: random.Random, old: Parameters) -> Parameters:
 
 def draw_gas_budget(rng: random.Random, parameters: Parameters) -> Parameters:
     """Return the parameters with gas budgets that the simulated users usually exhaust."""
-    rate, burst = rng.choice((60_000, 60_000, 120_000, 10**7)), rng.choice((50_000, 200_000))
+    rate = rng.choice((60_000, 60_000, 120_000, 10**7))
+    burst = rng.choice((50_000, 200_000))
     return replace(parameters, evm_gas_per_second=rate, evm_gas_burst=burst)
 
 
@@ -159,15 +160,13 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     def list_features(self, seed: int) -> tuple[str, ...]:
         """Return the features that a seed draws, and those that the planned faults and chosen behaviours need."""
         names = draw_features(seed, self.get_selections())
-        kinds, behaviours = (
-            [CATALOGUE[each.kind] for each in self.plan or ()],
-            list(map(get_behaviour, self.behaviours)),
-        )
-        if any(each.targets_executors for each in kinds) and names.isdisjoint(WITH_EXECUTORS):
+        kinds = [CATALOGUE[fault.kind] for fault in self.plan or ()]
+        behaviours = list(map(get_behaviour, self.behaviours))
+        if any(kind.targets_executors for kind in kinds) and names.isdisjoint(WITH_EXECUTORS):
             names.add("external")
-        if any(each.needs_epochs for each in kinds) or any(each.needs_epochs for each in behaviours):
+        if any(kind.needs_epochs for kind in kinds) or any(behaviour.needs_epochs for behaviour in behaviours):
             names.add("epochs")
-        if any(each.needs_encrypted for each in behaviours):
+        if any(behaviour.needs_encrypted for behaviour in behaviours):
             names.add("encrypted")
         return tuple(name for name in FEATURES if name in names)
 
@@ -204,7 +203,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     def count_tolerated_faulty(self) -> int:
         """Return the largest number of faulty validators that the committee tolerates, or 1 if it tolerates none."""
         powers = self.get_powers()
-        left, count = (sum(powers) - 1) // 3, 0
+        left = (sum(powers) - 1) // 3
+        count = 0
         for power in sorted(powers):
             left -= power
             count += left >= 0

@@ -30,7 +30,17 @@ class PathChecker:
         genesis = self._workload.genesis
         for node, payer in zip(nodes, self._workload.accounts[:-1], strict=False):
             leg = Leg(genesis.rollups[0].id, payer, (), (), ())
-            bundle = Bundle(genesis.network_id, payer, NONCE_KEY, 0, 0, FOREVER, 0, (), (leg,))
+            bundle = Bundle(
+                network_id=genesis.network_id,
+                payer=payer,
+                nonce_key=NONCE_KEY,
+                sequence=0,
+                valid_from=0,
+                valid_until=FOREVER,
+                decide_within=0,
+                deps=(),
+                legs=(leg,),
+            )
             self._bundles[node.index] = bundle
             self._submit(node, self._workload.sign_bundle(bundle))
 

@@ -62,17 +62,23 @@ class Trial:
         other_seat = (GenesisExecutor("secured-0", scheme.make_signer("secured-0").public_key),)
         rollups = (
             Rollup(
-                _LARGE, "large", "key_value", RollupKind.EMBEDDED, (), (), state_quota=self.rng.randint(1, 128) << 25
+                id=_LARGE,
+                name="large",
+                vm="key_value",
+                kind=RollupKind.EMBEDDED,
+                state=(),
+                executors=(),
+                state_quota=self.rng.randint(1, 128) << 25,
             ),
             Rollup(_SMALL, "small", "key_value", RollupKind.EMBEDDED, (), (), state_quota=1 << 20),
             Rollup(_SLOW, "slow", "key_value", RollupKind.EXTERNAL, (), own_seat),
             Rollup(
-                _SECURED,
-                "secured",
-                "transfer",
-                RollupKind.EXTERNAL,
-                (),
-                other_seat,
+                id=_SECURED,
+                name="secured",
+                vm="transfer",
+                kind=RollupKind.EXTERNAL,
+                state=(),
+                executors=other_seat,
                 gas_per_second=MIN_GAS_PER_SECOND,
                 security=Security.OPTIMISTIC,
             ),
@@ -95,7 +101,18 @@ class Trial:
     def sign(self, *legs: Leg, decide_within: int = 0) -> bytes:
         """Return the client's next bundle."""
         network_id = self.engine.genesis.network_id
-        bundle = Bundle(network_id, self._account, 0, self._sequence, 0, FOREVER, decide_within, (), legs, max_price=1)
+        bundle = Bundle(
+            network_id=network_id,
+            payer=self._account,
+            nonce_key=0,
+            sequence=self._sequence,
+            valid_from=0,
+            valid_until=FOREVER,
+            decide_within=decide_within,
+            deps=(),
+            legs=legs,
+            max_price=1,
+        )
         self._sequence += 1
         return SignedBundle(bundle, (self._signer.sign(bundle.signing_bytes),)).item_bytes
 
@@ -208,7 +225,9 @@ def find_unfairness(behaviour: Behaviour, rng: random.Random) -> str | None:
                 return f"has raised the price of {resource} to {price / MIN_PRICE:.2f}"
         if is_honest and not is_served:
             return "was refused"
-    return None if is_honest or has_risen else "has kept a resource without raising its price"
+    if is_honest or has_risen:
+        return None
+    return "has kept a resource without raising its price"
 
 
 def run_price_trials(seed: int, history: RunHistory) -> None:

@@ -105,7 +105,7 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
         entries: list[Any] = [(data, _translate_item(entry)) for data, entry in checked.items]
         return item.CertifiedRange(body, tuple(entries))
     if isinstance(checked, EvmBundle):
-        transactions = tuple(decode_transaction(each.raw) for each in checked.transactions)
+        transactions = tuple(decode_transaction(transaction.raw) for transaction in checked.transactions)
         return item.EvmBundle(translate(checked.terms, EvmTerms), transactions, checked.rollups)
     raise InvariantViolation("no batch has a delivery")
 
@@ -145,15 +145,21 @@ class ReferenceInterpreter(ChainState):
         """Apply a block and return each item's result."""
         self._header, translated = header, [(data, _translate_item(checked)) for data, checked in items]
         position = BlockPosition(
-            header.height, header.time_ms, header.is_closing, header.view, header.parent_view, header.is_lagging
+            height=header.height,
+            time_ms=header.time_ms,
+            is_closing=header.is_closing,
+            view=header.view,
+            parent_view=header.parent_view,
+            is_lagging=header.is_lagging,
         )
         results = apply_block(
-            self, position, translated, [translate(each, encryption.ValidatorShares) for each in shares]
+            self, position, translated, [translate(share, encryption.ValidatorShares) for share in shares]
         )
         if self.directory.digest != self.network.directory_digest:
             self._amend_network()
         return tuple(
-            ItemResult(each.index, each.item_id, Status(each.status), each.reason, each.fee) for each in results
+            ItemResult(result.index, result.item_id, Status(result.status), result.reason, result.fee)
+            for result in results
         )
 
     def upgrade(self, network: Genesis) -> None:

@@ -24,7 +24,8 @@ _KINDS: tuple[type, ...] = voting_rules.Reject, voting_rules.Wait, PeerError
 @cache
 def list_refusals() -> dict[int, str]:
     """Return a name such as "Reject('V5') in check_cut:165" for the line of each refusal."""
-    names, source = {kind.__name__ for kind in _KINDS}, ast.parse(inspect.getsource(voting_rules))
+    names = {kind.__name__ for kind in _KINDS}
+    source = ast.parse(inspect.getsource(voting_rules))
     return {
         node.lineno: f"{ast.unparse(node)} in {function.name}:{node.lineno}"
         for function in source.body

@@ -21,7 +21,11 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
     is_custom = mutant or options.faults != ALL_FAULTS or options.behaviours or options.byzantine > 1
     selections = options.get_selections().items()
-    kinds = "".join(f" --{name.replace('_', '-')} {each}" for name, each in selections if each != "mixed" or is_custom)
+    kinds = "".join(
+        f" --{name.replace('_', '-')} {selection}"
+        for name, selection in selections
+        if selection != "mixed" or is_custom
+    )
     mutant_flag = f" --mutant {mutant}" if mutant else ""
     return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{kinds}{mutant_flag}"
 

@@ -164,7 +164,9 @@ class CampaignResult:
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),
             "ineffective": self.get_ineffective(),
-            "unreached_pairs": ["+".join(each) for each in combinations(FEATURES, 2) if each not in self.pairs],
+            "unreached_pairs": [
+                "+".join(combination) for combination in combinations(FEATURES, 2) if combination not in self.pairs
+            ],
             "unreached_refusals": [name for name in list_refusals().values() if name not in self.seeds_refusing],
             "trace_hash": self.get_trace_hash(),
         }
@@ -192,7 +194,7 @@ def run_simulation(simulation: Simulation) -> SeedResult:
             return simulation.run()
     except Exception as error:  # noqa: BLE001 - any exception must fail this seed and not the campaign
         frames = (frame.f_locals.get("self") for frame, _ in traceback.walk_tb(error.__traceback__))
-        nodes = [f"node {each.index} raised " for each in frames if isinstance(each, SimulatedNode)]
+        nodes = [f"node {frame.index} raised " for frame in frames if isinstance(frame, SimulatedNode)]
         last = traceback.extract_tb(error.__traceback__)[-1]
         detail = f"{type(error).__name__}: {error} at {last.name}, line {last.lineno} of {last.filename}"
         return simulation.stop("RAISED", "".join(nodes[-1:]) + detail)

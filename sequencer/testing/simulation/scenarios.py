@@ -147,7 +147,17 @@ def make_item(harness: ScenarioHarness, sequence: int, nonce_key: int = 0) -> by
     payer = workload.accounts[0]
     leg = Leg(3, payer, (), (Operation("set", (f"kv/directed{sequence}", 1)),), None)
     network_id = harness.simulation.genesis.network_id
-    bundle = Bundle(network_id, payer, nonce_key, sequence, 0, 2**40, 0, (), (leg,))
+    bundle = Bundle(
+        network_id=network_id,
+        payer=payer,
+        nonce_key=nonce_key,
+        sequence=sequence,
+        valid_from=0,
+        valid_until=2**40,
+        decide_within=0,
+        deps=(),
+        legs=(leg,),
+    )
     signed: SignedBundle = workload.sign_bundle(bundle)
     return signed.item_bytes
 
@@ -173,7 +183,9 @@ def forwarding_deadlock(harness: ScenarioHarness) -> bool:
 
 def lost_push(harness: ScenarioHarness) -> bool:
     """A batch lost with a connection must be pushed again and ordered, even with one validator down (L2b)."""
-    owner, dead, victim = harness.get_leader(1), harness.get_leader(2), harness.get_leader(3)
+    owner = harness.get_leader(1)
+    dead = harness.get_leader(2)
+    victim = harness.get_leader(3)
     harness.advance(1)
     harness.crash(dead)
     is_disconnected = False
@@ -188,7 +200,9 @@ def lost_push(harness: ScenarioHarness) -> bool:
             return LOST
         # Hold back proposals, or the victim's vote would get the batch ordered.
         is_early = harness.simulation.scheduler.now_us < 2_500_000
-        return LOST if is_disconnected and is_early and isinstance(message, Proposal) else None
+        if is_disconnected and is_early and isinstance(message, Proposal):
+            return LOST
+        return None
 
     harness.intercept(intercept)
     harness.submit(owner, make_item(harness, 0))
@@ -209,12 +223,15 @@ def sequence_gap(harness: ScenarioHarness) -> bool:
 
 def gap_below_tip(harness: ScenarioHarness) -> bool:
     """A validator that has a lane's second batch but not its first must not announce the second (L4)."""
-    owner, victim = harness.get_leader(1), harness.get_leader(4)
+    owner = harness.get_leader(1)
+    victim = harness.get_leader(4)
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         is_first = isinstance(message, Batch) and message.header.position == 1 and (source, target) == (owner, victim)
         is_early = harness.simulation.scheduler.now_us < 3_000_000
-        return LOST if is_early and (is_first or isinstance(message, Proposal)) else None
+        if is_early and (is_first or isinstance(message, Proposal)):
+            return LOST
+        return None
 
     harness.advance(1)
     harness.intercept(intercept)
@@ -229,7 +246,8 @@ def gap_below_tip(harness: ScenarioHarness) -> bool:
 
 def restart_with_finalize(harness: ScenarioHarness) -> bool:
     """The network must recover when all validators crash after only two have logged a finalize vote (F5)."""
-    finalizers, others = (0, 1), (2, 3)
+    finalizers = (0, 1)
+    others = (2, 3)
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         if isinstance(message, Vote) and message.view == 1 and (target in others or message.kind is VoteKind.FINALIZE):
@@ -269,7 +287,9 @@ def restart_alone(harness: ScenarioHarness) -> bool:
     """A validator that logs a finalize vote and restarts without peers must not nullify that view (V11)."""
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
-        return LOST if isinstance(message, Vote) and message.kind is VoteKind.FINALIZE else None
+        if isinstance(message, Vote) and message.kind is VoteKind.FINALIZE:
+            return LOST
+        return None
 
     harness.advance(0.1)
     harness.intercept(intercept)
@@ -286,7 +306,9 @@ def restart_with_own_batch(harness: ScenarioHarness) -> bool:
     """A validator that crashes with an unordered batch must extend that batch after it restarts (rule L1)."""
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
-        return LOST if isinstance(message, Proposal) and harness.simulation.scheduler.now_us < 4_000_000 else None
+        if isinstance(message, Proposal) and harness.simulation.scheduler.now_us < 4_000_000:
+            return LOST
+        return None
 
     harness.intercept(intercept)
     harness.advance(1)
@@ -338,7 +360,8 @@ def state_sync_without_finality(harness: ScenarioHarness) -> bool:
 def relayed_vote(harness: ScenarioHarness) -> bool:
     """A vote that a Byzantine validator relays as its own must not complete a quorum (G4)."""
     # The Byzantine validator leads view 2, so that no proposal reveals the real certificate.
-    witness, byzantine = harness.get_leader(1), harness.get_leader(2)
+    witness = harness.get_leader(1)
+    byzantine = harness.get_leader(2)
     victim, silent = (node for node in range(4) if node not in (witness, byzantine))
     harness.simulation.history.faulty.add(byzantine)
 
@@ -360,7 +383,9 @@ def relayed_vote(harness: ScenarioHarness) -> bool:
 
 def malformed_evidence(harness: ScenarioHarness) -> bool:
     """A malformed nullify vote that names a block must not produce evidence that fails to verify (X3)."""
-    byzantine, view, digest = harness.get_leader(2), 5, bytes([7]) * 32
+    byzantine = harness.get_leader(2)
+    view = 5
+    digest = bytes([7]) * 32
     harness.simulation.history.faulty.add(byzantine)
     signer = harness.nodes[byzantine].config.keys[0].signer
     assert signer is not None
@@ -436,7 +461,9 @@ def skipped_notarization(harness: ScenarioHarness) -> bool:
         if isinstance(message, Proposal):
             return LOST if 1 < message.header.view < view else None
         if isinstance(message, Vote) and message.view == 1:
-            return LOST if (message.kind is VoteKind.NOTARIZE) != (target == witness) else None
+            if (message.kind is VoteKind.NOTARIZE) != (target == witness):
+                return LOST
+            return None
         if isinstance(message, Vote) and message.view == view and target == witness:
             return LOST  # Keep the witness in this view until it has voted.
         certificate = message.entry_certificate if isinstance(message, Vote) else message
@@ -488,7 +515,9 @@ def fork_above_finality(harness: ScenarioHarness) -> bool:
         informs_victim = target == victim and (is_isolated or isinstance(message, Batches | SyncResponse))
         # The other validators would stop ordering the lane if they learned of the fork.
         reveals_fork = source == victim and isinstance(message, Proposal | Have | SignedDigest)
-        return LOST if byzantine in (source, target) or informs_victim or reveals_fork else None
+        if byzantine in (source, target) or informs_victim or reveals_fork:
+            return LOST
+        return None
 
     harness.intercept(intercept)
     harness.advance(1)
@@ -518,7 +547,9 @@ def restart_below_the_window(harness: ScenarioHarness) -> bool:
     harness.reset(
         replace(SIMULATION_PARAMETERS, lane_window=8, lane_window_slack=1, max_lane_advance=1, batch_target_bytes=1)
     )
-    victim, busy, withheld = 0, 1, 2
+    victim = 0
+    busy = 1
+    withheld = 2
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         # One missing batch stops the victim from storing blocks, while it keeps accepting the busy lane.
@@ -543,13 +574,16 @@ def restart_below_the_window(harness: ScenarioHarness) -> bool:
 def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
     """An accepted item must survive when its epoch ends without it and its validator restarts in a later one (E5)."""
     harness.reset(replace(SIMULATION_PARAMETERS, epoch_ms=4_000))
-    owner, is_lane_blocked = harness.nodes[0], True
+    owner = harness.nodes[0]
+    is_lane_blocked = True
     owner.config = replace(owner.config, is_gossip_enabled=False)  # Otherwise a peer would order the item.
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         if target == 0 and isinstance(message, Hello) and not owner.config.is_lane_enabled:
             return LOST  # A HELLO would oblige the owner to push its batch again (L2b).
-        return LOST if source == 0 and is_lane_blocked and isinstance(message, Batch | Batches | Proposal) else None
+        if source == 0 and is_lane_blocked and isinstance(message, Batch | Batches | Proposal):
+            return LOST
+        return None
 
     def restart() -> None:
         harness.crash(0)
@@ -563,7 +597,8 @@ def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
     owner.config = replace(owner.config, is_lane_enabled=False)  # Keep the item out of the next epoch's batches.
     restart()
     has_moved = harness.advance_until(lambda: any(b.header.epoch for b in owner.store.durable.blocks.values()), 20)
-    owner.config, is_lane_blocked = replace(owner.config, is_lane_enabled=True), False
+    owner.config = replace(owner.config, is_lane_enabled=True)
+    is_lane_blocked = False
     restart()
     is_ordered = harness.advance_until(lambda: harness.simulation.execution.counts["final"] == 1, 15)
     return is_accepted and has_moved and is_ordered
@@ -581,7 +616,9 @@ def silent_leader(harness: ScenarioHarness) -> bool:
 def lost_shares(harness: ScenarioHarness) -> bool:
     """A block must be decrypted although every validator's shares were lost with its connections (H7, F5)."""
     harness.reset(SIMULATION_PARAMETERS, has_encrypted=True)
-    simulation, checker, senders = harness.simulation, harness.simulation.decryption, set[int]()
+    simulation = harness.simulation
+    checker = harness.simulation.decryption
+    senders = set[int]()
     assert checker is not None
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
@@ -606,7 +643,15 @@ def make_batch(harness: ScenarioHarness, lane: int, position: int, parent: Diges
     config = harness.nodes[lane].config
     assert config.keys[0].signer is not None
     payload = encode_payload((make_item(harness, 0, nonce_key=label),))
-    header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), 1)
+    header = BatchHeader(
+        epoch=0,
+        lane=lane,
+        position=position,
+        parent=parent,
+        payload_hash=compute_payload_hash(payload),
+        payload_bytes=len(payload),
+        item_count=1,
+    )
     signature = config.keys[0].signer.sign(header.compute_signing_bytes(config.genesis.hash))
     return Batch(header, signature, payload)
 

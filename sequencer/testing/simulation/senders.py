@@ -65,8 +65,21 @@ class Senders:
         first_sequence = self._reference.sequences.get((payer, self._nonce_key), 0)
         transactions = []
         for sequence, (legs, needs_verdict) in enumerate(drafts, first_sequence):
-            within = self._genesis.item_rules.min_decide_within + self._rng.choice((0, 3)) if needs_verdict else 0
-            bundle = Bundle(self._genesis.network_id, payer, self._nonce_key, sequence, 0, FOREVER, within, (), legs)
+            if needs_verdict:
+                within = self._genesis.item_rules.min_decide_within + self._rng.choice((0, 3))
+            else:
+                within = 0
+            bundle = Bundle(
+                network_id=self._genesis.network_id,
+                payer=payer,
+                nonce_key=self._nonce_key,
+                sequence=sequence,
+                valid_from=0,
+                valid_until=FOREVER,
+                decide_within=within,
+                deps=(),
+                legs=legs,
+            )
             bundle = replace(bundle, max_price=self._max_price)
             signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
             transactions.append(self._client.describe(signed, is_owed=False))

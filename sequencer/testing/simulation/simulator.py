@@ -216,12 +216,12 @@ class Simulation:
         self.history = RunHistory(self.scheduler, self.genesis, self.roles.byzantine, self._verifier)
         self.history.on_failure = self.scheduler.stop
         self.behaviours = draw_behaviours(
-            random.Random(f"{seed}/behaviours"),
-            self.genesis.committee,
-            self.roles.byzantine,
-            options.behaviours,
-            self._has_epochs,
-            self._has_encrypted,
+            rng=random.Random(f"{seed}/behaviours"),
+            committee=self.genesis.committee,
+            members=self.roles.byzantine,
+            names=options.behaviours,
+            has_epochs=self._has_epochs,
+            has_encrypted=self._has_encrypted,
         )
         """The names of each Byzantine validator's behaviours."""
         self.adversary = SimulatedAdversary(self.roles.byzantine)
@@ -233,7 +233,8 @@ class Simulation:
             rng = random.Random(f"{seed}/hostile")
             self.hostile = HostileRegistrant(self.scheduler, rng, scheme, self.reference, self.isolation.unpaid)
         self.attacker = PayingAttacker(self.scheduler, random.Random(f"{seed}/attacker"), scheme, self.reference)
-        profile, followers = self._rng.choice(DELAY_PROFILES), sum(len(each.executors) for each in self.genesis.rollups)
+        profile = self._rng.choice(DELAY_PROFILES)
+        followers = sum(len(rollup.executors) for rollup in self.genesis.rollups)
         newcomers = list_newcomers(self.genesis, scheme) if self._has_external and self._has_epochs else []
         watchers = [ExecutorIdentity(OPTIMISTIC_ROLLUP, 0, scheme.make_signer(WATCHER))] * self._has_optimistic
         followers += len(newcomers) + len(watchers)
@@ -242,15 +243,15 @@ class Simulation:
         self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
         gossip = SimulatedGossip(self.scheduler, random.Random(f"{seed}/gossip"), self.network)
         environment = Environment(
-            self.scheduler,
-            str(seed),
-            self.network,
-            self.observers,
-            gossip.publish,
-            self.genesis.time_ms,
-            self._check_item,
-            self.history.owners,
-            0 if options.has("stored_states", seed) else MAX_INLINE_STATE_BYTES,
+            scheduler=self.scheduler,
+            seed=str(seed),
+            network=self.network,
+            observer=self.observers,
+            publish=gossip.publish,
+            wall_base_ms=self.genesis.time_ms,
+            check_item=self._check_item,
+            owners=self.history.owners,
+            max_inline_bytes=0 if options.has("stored_states", seed) else MAX_INLINE_STATE_BYTES,
         )
         self.nodes = [
             self._make_node(environment, index, scheme.make_signer(f"val{index}")) for index in range(self._size)
@@ -259,17 +260,17 @@ class Simulation:
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
         """Those of them that are not Byzantine."""
         self.executors = ExecutorCluster(
-            environment,
-            scheme,
-            self.history,
-            self.nodes,
-            self.reference,
-            self.users,
-            self.client,
-            self.recorder,
-            newcomers,
-            watchers,
-            {
+            environment=environment,
+            scheme=scheme,
+            history=self.history,
+            validators=self.nodes,
+            reference=self.reference,
+            users=self.users,
+            client=self.client,
+            recorder=self.recorder,
+            newcomers=newcomers,
+            watchers=watchers,
+            seat_kinds={
                 OPTIMISTIC_ROLLUP: SEAT_BEHAVIOURS[self.seat_behaviour],
                 RHO: SEAT_BEHAVIOURS[draw_validity_behaviour(str(seed))],
             },
@@ -298,7 +299,8 @@ class Simulation:
             self.observers.add(self.l1)
             self.observers.add(self.inbox)
         if options.has("light_client", seed):
-            rng, is_expiring = random.Random(f"{seed}/light client"), options.has("init_economics", seed)
+            rng = random.Random(f"{seed}/light client")
+            is_expiring = options.has("init_economics", seed)
             self.light_client = LightClientChecker(self.history, rng, self._verifier, is_expiring)
             self.observers.add(self.light_client)
         if options.has("backward_sync", seed) and self.correct:
@@ -324,9 +326,15 @@ class Simulation:
         self.observers.add(self.finality)
         self._end_checks.append(self.finality.check_end)
         self.finality.counts[f"behaviour_{self.seat_behaviour}"] = 1
-        rng, behaviour = random.Random(f"{self.seed}/optimistic clients"), self.seat_behaviour
+        rng = random.Random(f"{self.seed}/optimistic clients")
+        behaviour = self.seat_behaviour
         self.optimistic_clients = OptimisticClients(
-            self.scheduler, rng, scheme, self.reference, behaviour, self.finality.counts
+            scheduler=self.scheduler,
+            rng=rng,
+            scheme=scheme,
+            reference=self.reference,
+            behaviour=behaviour,
+            counts=self.finality.counts,
         )
 
     def _attach_validity(self, scheme: SimulatedScheme) -> None:
@@ -334,7 +342,12 @@ class Simulation:
         self.observers.add(checker)
         rng = random.Random(f"{self.seed}/validity clients")
         self.validity_clients = ValidityClients(
-            self.scheduler, rng, scheme, self.reference, checker.executors, checker.counts
+            scheduler=self.scheduler,
+            rng=rng,
+            scheme=scheme,
+            reference=self.reference,
+            executors=checker.executors,
+            counts=checker.counts,
         )
 
     def _check_item(self, item: bytes, rules: ItemRules | None = None) -> CheckedItem:
@@ -356,18 +369,28 @@ class Simulation:
         return tuple(sorted({*(fault.kind for fault in self.plan), *behaviours, *self.executors.enabled}))
 
     def _draw_plan(self) -> tuple[Fault, ...]:
-        size, drift_ms = self._size, self.genesis.parameters.max_clock_drift_ms
+        size = self._size
+        drift_ms = self.genesis.parameters.max_clock_drift_ms
         # The watcher has to execute every block (W13), so it must not fall behind validators that prune.
         is_spared = self._has_optimistic and self.genesis.parameters.retain_heights < 1_000
         executors = len(self.executors.nodes) - is_spared
-        plan = plan_faults(self.seed, size, self.roles, drift_ms, self.options.faults, executors, self._has_epochs)
+        plan = plan_faults(
+            seed=self.seed,
+            validators=size,
+            roles=self.roles,
+            drift_ms=drift_ms,
+            kinds=self.options.faults,
+            executor_count=executors,
+            has_epochs=self._has_epochs,
+        )
         if self.options.has("executor_recovery", self.seed):
             third_seats = tuple(node.index for node in self.executors.nodes if node.identity.index == 2)
             plan += (plan_outage(random.Random(f"{self.seed}/outage"), third_seats),)
         return plan
 
     def _attach_checkers(self, scheme: SimulatedScheme, allocation: GenesisAllocation) -> None:
-        size, history = self._size, self.history
+        size = self._size
+        history = self.history
         self.recorder = Recorder(self.trace)
         self.inclusion = InclusionChecker(history, STOP_US)
         reference = self.reference = ReferenceInterpreter(self.genesis, self._check_plaintext, replay)
@@ -379,12 +402,25 @@ class Simulation:
         clients_rng = random.Random(f"{self.seed}/clients")
         encryption_observers = self._make_encryption_observers(scheme, workload) if self._has_encrypted else ()
         self.client = Client(self.scheduler, random.Random(f"{self.seed}/client"), reference, self._check_item)
-        self.users = Users(self.scheduler, clients_rng, workload, history, self._check_item, reference, self.encrypting)
+        self.users = Users(
+            scheduler=self.scheduler,
+            rng=clients_rng,
+            workload=workload,
+            history=history,
+            check=self._check_item,
+            reference=reference,
+            encrypting=self.encrypting,
+        )
         self.users.max_submissions = self.options.max_submissions
         self.execution = ExecutionChecker(history, reference, self._check_item)
         self.commitments = CommitmentChecker(history)
         self.atomicity = AtomicityChecker(
-            history, assets, self.users.bundles, self.users.get_marker, self.execution.counts, reference
+            history=history,
+            assets=assets,
+            bundles=self.users.bundles,
+            get_marker=self.users.get_marker,
+            counts=self.execution.counts,
+            reference=reference,
         )
         self.evidence = EvidenceChecker(history, self._verifier)
         self.epochs = EpochChecker(history, size)
@@ -432,7 +468,8 @@ class Simulation:
         rng = random.Random(f"{self.seed}/evm")
         self.evm_clients = EvmClients(self.scheduler, rng, self.history, self.reference, self.encrypting)
         self.evm_checker = EvmChecker(self.history)
-        rng, workload = random.Random(f"{self.seed}/wrappers"), self.users.workload
+        rng = random.Random(f"{self.seed}/wrappers")
+        workload = self.users.workload
         counts = self.evm_checker.counts
         vault = VaultTransfers(self.history, random.Random(f"{self.seed}/vault"), counts)
         self.wrappers = WrapperClients(self.scheduler, rng, workload, self.reference, vault=vault, counts=counts)
@@ -453,13 +490,15 @@ class Simulation:
 
     def _make_epoch_checkers(self, epoch: EpochHistory) -> Iterator[Observer]:
         """Yield the checkers of one instance of consensus."""
-        size, certificates = len(epoch.nodes), CertificateChecker(epoch)
+        size = len(epoch.nodes)
+        certificates = CertificateChecker(epoch)
         self._end_checks.append(certificates.check_end)
         yield from make_monitors(epoch, size)
         yield from (certificates, DoubleSignChecker(epoch, size), VotingRulesChecker(epoch), AvailabilityChecker(epoch))
         yield from (HaveChecker(epoch, size), SignedHeightChecker(epoch))
         if self.roles.byzantine:
-            equivocations, bans = EquivocationChecker(epoch, self.evidence, self.behaviours), BanChecker(epoch)
+            equivocations = EquivocationChecker(epoch, self.evidence, self.behaviours)
+            bans = BanChecker(epoch)
             self._end_checks += (equivocations.check_end, bans.check_end)
             yield from (equivocations, bans)
 
@@ -612,7 +651,9 @@ class Simulation:
         return self._make_result()
 
     def _accept_proofs(self) -> AbstractContextManager[object]:
-        return nullcontext() if self.validity is None else accept_simulated_proofs()
+        if self.validity is None:
+            return nullcontext()
+        return accept_simulated_proofs()
 
     def _run_until(self, time_us: int) -> None:
         max_count = compute_event_limit(self._size) * (1 + time_us // (60 * SECOND))

@@ -117,7 +117,10 @@ def canonicalize(space: ScenarioSpace, scenario: TwinsScenario) -> TwinsScenario
 
 def _renumber_correct(space: ScenarioSpace, view: ViewPlan, order: tuple[int, ...], is_swapped: bool) -> ViewPlan:
     """Permute the correct validators by `order`, and optionally swap the two sides."""
-    leader = view.leader if view.leader < space.twins else space.twins + order.index(view.leader - space.twins)
+    if view.leader < space.twins:
+        leader = view.leader
+    else:
+        leader = space.twins + order.index(view.leader - space.twins)
     sides = tuple(view.sides[index] for index in order)
     if is_swapped:
         sides = tuple(BOTH if side == BOTH else BOTH - side for side in sides)
@@ -231,7 +234,9 @@ class _Script:
         """Drop messages between correct validators on different sides. The twins filter their own traffic."""
         if min(self._numbers[source], self._numbers[target]) < self._twins:
             return None
-        return None if self.get_sides(source, message) & self.get_sides(target, message) else LOST
+        if self.get_sides(source, message) & self.get_sides(target, message):
+            return None
+        return LOST
 
     def _find_partition(self, message: PeerMessage) -> ViewPlan | None:
         """Return the plan for the message's view if that view is still partitioned."""
@@ -257,7 +262,10 @@ class _ScriptedTwins(SimulatedBehaviour):
 
     def on_event(self, event: Event) -> bool:
         """Route a message to the twins on its sender's side, and other events to both twins."""
-        sides = self.script.get_sides(event.peer, event.message) if isinstance(event, MessageReceived) else BOTH
+        if isinstance(event, MessageReceived):
+            sides = self.script.get_sides(event.peer, event.message)
+        else:
+            sides = BOTH
         if sides & SECOND_TWIN:
             self._second.handle(event)
         return bool(sides & FIRST_TWIN)

@@ -80,7 +80,9 @@ class Users(Observer):
         """Return the key that each of the bundle's legs sets, unless another bundle writes it too."""
         bundle = self.bundles.get(bundle_id)
         marker = None if bundle is None or bundle.is_system else _find_marker(bundle)
-        return marker if marker is not None and len(self._markers[marker]) == 1 else None
+        if marker is not None and len(self._markers[marker]) == 1:
+            return marker
+        return None
 
     def _submit_next(self, client: Client) -> None:
         if self._scheduler.now_us > STOP_US or self.submissions == self.max_submissions:

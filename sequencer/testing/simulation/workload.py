@@ -94,8 +94,8 @@ class Workload:
     @property
     def rollups(self) -> list[Rollup]:
         """The rollups that execute operations."""
-        rollups = (each for each in self.genesis.rollups if each.supports.operations)
-        return [each for each in rollups if self.uses_secured or not each.supports.steps]
+        rollups = (rollup for rollup in self.genesis.rollups if rollup.supports.operations)
+        return [rollup for rollup in rollups if self.uses_secured or not rollup.supports.steps]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""
@@ -111,13 +111,22 @@ class Workload:
 
     def make_bundle(self, height: Height) -> Bundle:
         """Return an admissible bundle with the next sequence of a random payer; it may abort."""
-        payer, nonce_key = self.random.choice(self._funded), self.random.randrange(2)
+        payer = self.random.choice(self._funded)
+        nonce_key = self.random.randrange(2)
         sequence = self.sequences.get((payer, nonce_key), 0)
         count = self.random.randint(2, 4) if self._chance(self.mix.bundles) else 1
         marker = _make_marker_key(payer, nonce_key, sequence)
         legs = tuple(self._make_leg(index, payer, marker, height) for index in range(count))
         return Bundle(
-            self.genesis.network_id, payer, nonce_key, sequence, 0, height + FOREVER, 0, self._choose_deps(), legs
+            network_id=self.genesis.network_id,
+            payer=payer,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=height + FOREVER,
+            decide_within=0,
+            deps=self._choose_deps(),
+            legs=legs,
         )
 
     def sign_bundle(self, bundle: Bundle) -> SignedBundle:
@@ -177,7 +186,9 @@ class Workload:
         operations = [Operation("set", (marker, 1)), *self._make_operations(index, rollup)]
         access = _declare(operations, signer) if self._chance(40) else None
         leg = Leg(rollup.id, signer, tuple(conditions), tuple(operations), access)
-        return self._make_aborting(leg, marker) if self._chance(self.mix.aborting) else leg
+        if self._chance(self.mix.aborting):
+            return self._make_aborting(leg, marker)
+        return leg
 
     def _make_condition(self, signer: Address, height: Height) -> Condition:
         """Return a condition that often holds."""
@@ -209,7 +220,8 @@ class Workload:
     def _make_key_value_operation(self, index: int) -> Operation:
         key = f"kv/{self.random.randrange(20)}"
         if index > 0 and self._chance(30):
-            producer, name = self.random.randrange(index), self.random.choice(("amount", "out", "value", "nothing"))
+            producer = self.random.randrange(index)
+            name = self.random.choice(("amount", "out", "value", "nothing"))
             return Operation("add", (key, OutputReference(producer, name)))
         choices: tuple[tuple[str, tuple[Argument, ...]], ...] = (
             ("set", (key, self.random.randrange(5))),

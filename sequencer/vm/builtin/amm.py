@@ -37,9 +37,12 @@ def swap(context: LegContext, arguments: tuple[Value, ...]) -> None:
     """`swap(asset_in, asset_out, amount_in, min_out)` trades against the pool and outputs `out`."""
     expect_count(arguments, 4)
     asset_in, asset_out = _parse_pair(arguments)
-    amount_in, min_out = parse_amount(arguments, 2), parse_argument(arguments, 3, int)
-    key_in, key_out = make_reserve_key(asset_in, asset_out), make_reserve_key(asset_out, asset_in)
-    reserve_in, reserve_out = context.get_amount(key_in), context.get_amount(key_out)
+    amount_in = parse_amount(arguments, 2)
+    min_out = parse_argument(arguments, 3, int)
+    key_in = make_reserve_key(asset_in, asset_out)
+    key_out = make_reserve_key(asset_out, asset_in)
+    reserve_in = context.get_amount(key_in)
+    reserve_out = context.get_amount(key_out)
     if reserve_in == 0 or reserve_out == 0:
         context.fail("NO_POOL", f"reserves under {key_in} and {key_out}", f"{reserve_in} and {reserve_out}")
     out = compute_amount_out(reserve_in, reserve_out, amount_in)
@@ -56,7 +59,8 @@ def add_liquidity(context: LegContext, arguments: tuple[Value, ...]) -> None:
     """`add_liquidity(asset_a, asset_b, amount_a, amount_b)` moves the signer's funds into a new or existing pool."""
     expect_count(arguments, 4)
     asset_a, asset_b = _parse_pair(arguments)
-    amount_a, amount_b = parse_amount(arguments, 2), parse_amount(arguments, 3)
+    amount_a = parse_amount(arguments, 2)
+    amount_b = parse_amount(arguments, 3)
     for asset, other, amount in ((asset_a, asset_b, amount_a), (asset_b, asset_a, amount_b)):
         debit(context, asset, amount)
         key = make_reserve_key(asset, other)
@@ -64,7 +68,8 @@ def add_liquidity(context: LegContext, arguments: tuple[Value, ...]) -> None:
 
 
 def _parse_pair(arguments: tuple[Value, ...]) -> tuple[str, str]:
-    first, second = parse_asset(arguments, 0), parse_asset(arguments, 1)
+    first = parse_asset(arguments, 0)
+    second = parse_asset(arguments, 1)
     if first == second:
         raise Revert("BAD_ARGUMENT", "two different assets", repr(first))
     return first, second

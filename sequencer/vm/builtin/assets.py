@@ -41,7 +41,7 @@ def verify_genesis_assets(genesis: Genesis) -> None:
         if genesis.l1 is not None and _holds_ether(rollup):
             remedy = "every unit must be backed by the contract, so fund accounts by deposits"
             raise LocalError(f"genesis.rollups.{rollup.name}: must hold no ether in a network with an L1; {remedy}")
-    limit = AMOUNT_LIMIT - 1 if any(each.supports.validity_proofs for each in genesis.rollups) else U64_MAX  # Z1
+    limit = AMOUNT_LIMIT - 1 if any(rollup.supports.validity_proofs for rollup in genesis.rollups) else U64_MAX  # Z1
     for asset, total in sorted(sum_genesis_assets(genesis).items()):
         if len(asset) > MAX_ASSET_LENGTH:
             raise LocalError(f"genesis.rollups: the asset name {asset} must have at most {MAX_ASSET_LENGTH} characters")

@@ -63,7 +63,9 @@ def _make_failure(leg: Leg, path: str, revert: Revert) -> LegFailure:
 
 
 def _resolve_all(arguments: tuple[Argument, ...], outputs: Sequence[Outputs | None]) -> tuple[Value, ...]:
-    return tuple([_resolve(each, outputs) if isinstance(each, OutputReference) else each for each in arguments])
+    return tuple(
+        [_resolve(argument, outputs) if isinstance(argument, OutputReference) else argument for argument in arguments]
+    )
 
 
 def _resolve(reference: OutputReference, outputs: Sequence[Outputs | None]) -> int:

@@ -18,7 +18,8 @@ KV_PREFIX = "kv/"
 def set_value(context: LegContext, arguments: tuple[Value, ...]) -> None:
     """`set(key, value)` stores an integer or bytes. Zero and empty bytes delete the key."""
     expect_count(arguments, 2)
-    key, value = _parse_kv_key(arguments), arguments[1]
+    key = _parse_kv_key(arguments)
+    value = arguments[1]
     if isinstance(value, str):
         raise Revert("BAD_ARGUMENT", "argument 1 is int or bytes", "str")
     context.set(key, value)
@@ -33,7 +34,8 @@ def delete(context: LegContext, arguments: tuple[Value, ...]) -> None:
 def add(context: LegContext, arguments: tuple[Value, ...]) -> None:
     """`add(key, integer)` increments the key and outputs the result as `value`."""
     expect_count(arguments, 2)
-    key, amount = _parse_kv_key(arguments), parse_argument(arguments, 1, int)
+    key = _parse_kv_key(arguments)
+    amount = parse_argument(arguments, 1, int)
     total = context.get_amount(key) + amount
     context.set(key, total)
     context.outputs["value"] = total
@@ -62,7 +64,8 @@ def require_at_most(context: LegContext, arguments: tuple[Value, ...]) -> None:
 def require_equal(context: LegContext, arguments: tuple[Value, ...]) -> None:
     """`require_equal(a, b)` reverts if the two integers differ."""
     expect_count(arguments, 2)
-    first, second = parse_argument(arguments, 0, int), parse_argument(arguments, 1, int)
+    first = parse_argument(arguments, 0, int)
+    second = parse_argument(arguments, 1, int)
     if first != second:
         raise Revert("VALUES_DIFFER", str(first), str(second))
 

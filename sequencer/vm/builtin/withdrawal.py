@@ -13,7 +13,8 @@ from sequencer.vm.builtin.transfer import debit
 def withdraw(context: LegContext, arguments: tuple[Value, ...]) -> None:
     """`withdraw(payee, amount)` moves the signer's gwei to the total withdrawn to `payee`, and outputs `amount`."""
     expect_count(arguments, 2)
-    key, amount = make_withdrawn_key(parse_payee(arguments, 0)), parse_amount(arguments, 1)
+    key = make_withdrawn_key(parse_payee(arguments, 0))
+    amount = parse_amount(arguments, 1)
     debit(context, ETHER, amount)
     context.set(key, context.get_amount(key) + amount)
     context.outputs["amount"] = amount

@@ -80,7 +80,8 @@ class _Response(msgspec.Struct, array_like=True, gc=False):
     console: ConsoleOutput | None
 
 
-_encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(_Response).decode
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(_Response).decode
 
 
 class _StateReader:
@@ -142,7 +143,9 @@ class _RecordingReader(_StateReader):
 
     def list_accounts(self, chain: _CalledChain) -> list[AccessedAccount]:
         """Return what was accessed on a chain whose changes have not been applied yet."""
-        journal, changes, accounts = self.journals[chain.chain_id], {each.address: each for each in chain.changes}, []
+        journal = self.journals[chain.chain_id]
+        changes = {change.address: change for change in chain.changes}
+        accounts = []
         for address, read in sorted(self._slots[chain.chain_id].items()):
             change = changes.get(address, _AccountChange(address, None, b"", []))
             before = after = layout.read_account(journal, address)
@@ -241,7 +244,10 @@ def _list_fields(transaction: Transaction) -> tuple[object, ...]:
         transaction.value.to_bytes(32),
         transaction.data,
         transaction.access_list,
-        [(each.chain_id.to_bytes(32), each.address, each.nonce, each.authority) for each in transaction.authorizations],
+        [
+            (authorization.chain_id.to_bytes(32), authorization.address, authorization.nonce, authorization.authority)
+            for authorization in transaction.authorizations
+        ],
     )
 
 

@@ -30,7 +30,8 @@ class ExternalEvmVM(JournalVM):
         self, rollup: RollupId, make_vm: Callable[[StateTree], EvmVM], wrappers: WrapperCache, state: StateTree
     ) -> None:
         self.journal: VersionedJournal = VersionedJournal(state)
-        self._rollup, self._make_vm = rollup, make_vm
+        self._rollup = rollup
+        self._make_vm = make_vm
         self._wrappers = wrappers
 
     def execute_leg(
@@ -48,7 +49,8 @@ class ExternalEvmVM(JournalVM):
     def run_bundle(self, item_id: Digest, wrapper: Wrapper, block: BlockContext) -> Sliced[LegFailure | None]:
         """Give the rollup's legs of a wrapper that is not plain one block, or return a failure and change nothing."""
         transactions = [leg.transaction for leg in wrapper.legs if leg.rollup == self._rollup]
-        vm, executions = self._make_vm(self.journal.compute_state()), list[Execution]()
+        vm = self._make_vm(self.journal.compute_state())
+        executions = list[Execution]()
         vms = {self._rollup: vm}
         if failure := check_deadline(wrapper, vms, block) or (yield from run_wrapper(wrapper, vms, block, executions)):
             return failure
@@ -60,7 +62,8 @@ class ExternalEvmVM(JournalVM):
 
     def run_plain(self, item_id: Digest, transaction: Transaction, block: BlockContext) -> Sliced[str | None]:
         """Give a transaction a block as an embedded rollup would, or return why it is invalid and change nothing."""
-        vm, executions = self._make_vm(self.journal.compute_state()), list[Execution]()
+        vm = self._make_vm(self.journal.compute_state())
+        executions = list[Execution]()
         if problem := check_sender(vm, transaction):
             return problem[1]
         failure = yield from run_legs([(vm, transaction)], block, executions, None)

@@ -28,7 +28,10 @@ def make_evm_factory(
     )
     parameters = rollup.apply_gas_rate(genesis.parameters)
     # An upgrade must not change the results of an external rollup's steps, which can be executed again later.
-    limit = 0 if rollup.supports.attestations else compute_gas_limit(rollup, genesis, genesis.parameters)
+    if rollup.supports.attestations:
+        limit = 0
+    else:
+        limit = compute_gas_limit(rollup, genesis, genesis.parameters)
     if upstream is None and rollup.id in genesis.pins:
         upstream = Upstream(rollup)
     return partial(
@@ -41,7 +44,7 @@ def make_rollup_factory(
 ) -> VMFactory:
     """Return the factory of the VMs with which the engine executes the rollup."""
     if rollup.supports.evm_bundles:
-        upstream = next((each for each in upstreams if each.rollup.id == rollup.id), None)
+        upstream = next((upstream for upstream in upstreams if upstream.rollup.id == rollup.id), None)
         return make_evm_factory(rollup, genesis, wait_seconds, upstream)
     # Only the replay of a secured rollup's step pauses between slices.
     make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.supports.steps else None)

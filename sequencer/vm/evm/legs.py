@@ -54,7 +54,8 @@ def run_wrapper(
 ) -> Sliced[LegFailure | None]:
     """Like `run_legs` for those legs of a wrapper that are on `vms`. The other legs send what they declare."""
     rollups = {vm.rollup.chain_id: rollup for rollup, vm in vms.items()}
-    mailbox, destinations = Mailbox(), dict[bytes, RollupId]()
+    mailbox = Mailbox()
+    destinations = dict[bytes, RollupId]()
     for leg in wrapper.legs:
         if (vm := vms.get(leg.rollup)) is not None:
             yield None
@@ -68,7 +69,8 @@ def run_wrapper(
                 mailbox.open.pop(key, None)
         for key, message in leg.list_keyed_messages():
             if message.chain_id in rollups:
-                mailbox.open[key], destinations[key] = (leg.position, message.payload), rollups[message.chain_id]
+                mailbox.open[key] = (leg.position, message.payload)
+                destinations[key] = rollups[message.chain_id]
     for key, (position, _) in mailbox.open.items():
         return make_failure(destinations[key], position, UNTAKEN)
     return None
@@ -111,7 +113,8 @@ def _run_leg(
         return problem
     if inbox:
         vm.inputs.messages[transaction.hash] = dict(inbox)
-    environment, messages = vm.get_environment(block), Mailbox(inbox).make_transient_storage()
+    environment = vm.get_environment(block)
+    messages = Mailbox(inbox).make_transient_storage()
     execution = yield from vm.execute_transaction(transaction, environment, messages, None, find_chain)
     executions.append(execution)
     if execution.console:
@@ -137,11 +140,24 @@ def make_receipt(
 ) -> IncludedTransaction:
     """Return a leg's entry in its block. `execution` is None if the leg did not run."""
     logs = execution.logs if execution and is_committed else ()
-    revert_data = execution.output[:MAX_REVERT_DATA_BYTES] if execution and execution.error == REVERTED else b""
-    return IncludedTransaction(transaction.raw, transaction.sender, item_id, is_committed, gas, logs, revert_data)
+    if execution and execution.error == REVERTED:
+        revert_data = execution.output[:MAX_REVERT_DATA_BYTES]
+    else:
+        revert_data = b""
+    return IncludedTransaction(
+        raw=transaction.raw,
+        sender=transaction.sender,
+        item_id=item_id,
+        is_success=is_committed,
+        gas_used=gas,
+        logs=logs,
+        revert_data=revert_data,
+    )
 
 
 def describe_output(output: bytes) -> str:
     """Explain the output of a transaction that reverted."""
     description = describe_revert(output)
-    return f"{description}: custom error 0x{output[:132].hex()}" if description == REVERTED and output else description
+    if description == REVERTED and output:
+        return f"{description}: custom error 0x{output[:132].hex()}"
+    return description

@@ -40,7 +40,8 @@ class Mailbox:
             if (key := read_taken(log)) is not None:
                 self.open.pop(key, None)
             elif (sent := read_sent(log)) is not None:
-                (key, payload), self._sent = sent, self._sent + 1
+                key, payload = sent
+                self._sent = self._sent + 1
                 if key in self.open:
                     return "DUPLICATE_MESSAGE", "a message with the same sender, receiver and topic is not yet taken"
                 if self._sent > MAX_MESSAGES or len(payload) > MAX_MESSAGE_BYTES:

@@ -59,7 +59,9 @@ class Replay:
     @property
     def next_leg(self) -> Leg | None:
         """The transaction that `run_next` applies, or None at the end."""
-        return self._steps[0] if self._steps and isinstance(self._steps[0], Leg) else None
+        if self._steps and isinstance(self._steps[0], Leg):
+            return self._steps[0]
+        return None
 
     def run_next(self, tracer: Tracer | None = None) -> Sliced[Execution | None]:
         """Apply the next transaction. Return None for a leg that never ran, because its bundle had already aborted.
@@ -71,7 +73,8 @@ class Replay:
         leg = self._steps.popleft()
         assert isinstance(leg, Leg)
         (vm, _, _, inputs), included = leg
-        transaction, execution = decode_transaction(included.raw, included.sender), None
+        transaction = decode_transaction(included.raw, included.sender)
+        execution = None
         is_aborted = transaction.hash in inputs.aborted
         if is_aborted and not self._charges:
             self._savepoints = {chain.vm: chain.vm.journal.savepoint() for chain in self._chains.values()}

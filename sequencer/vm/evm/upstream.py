@@ -29,7 +29,8 @@ class NotLoadedError(SequencerError):
 
     def __init__(self, upstream: Upstream, key: str) -> None:
         super().__init__(f"{upstream.rollup.name}: {key} has not been loaded from the forked chain")
-        self.upstream, self.key = upstream, key
+        self.upstream = upstream
+        self.key = key
 
 
 class Upstream:

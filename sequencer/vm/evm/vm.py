@@ -212,7 +212,8 @@ class EvmVM(JournalVM):
 
     def include(self, included: IncludedTransaction) -> Sliced[None]:
         """Append a transaction to the open block. It can have 20,000 logs, so they are encoded in slices."""
-        bloom, logs = 0, list[bytes]()
+        bloom = 0
+        logs = list[bytes]()
         for start in range(0, len(included.logs), LOGS_PER_SLICE):
             if start:
                 yield None
@@ -238,12 +239,16 @@ class EvmVM(JournalVM):
         """Seal the open block at the time of `block`, and open the next one."""
         self.sealed.append(self.preview(block))
         self.journal.apply_writes(dict(layout.list_head_entries(self.sealed[-1].header)))
-        self._transactions, self._receipts, self._bloom, self._gas_used = [], [], 0, 0
+        self._transactions = []
+        self._receipts = []
+        self._bloom = 0
+        self._gas_used = 0
         del self._open_block
 
     def preview(self, block: BlockContext) -> EvmBlock:
         """Flush the journal, and return the block that `seal` would produce."""
-        parent, timestamp = layout.read_head(self.state), self.get_environment(block).timestamp
+        parent = layout.read_head(self.state)
+        timestamp = self.get_environment(block).timestamp
         self.journal.flush()
         header = Header(
             parent_hash=layout.read_head_hash(self.state) if self._has_controls else parent.hash,

@@ -144,7 +144,8 @@ def advance(state: Journal, height: Height, second: int, gas_limit: int) -> None
             state.set(f"geth/item/{number}", None)
         else:
             if block is None and second > cursor.timestamp:
-                block, cursor = Block(second, number, number), structs.replace(cursor, timestamp=second)
+                block = Block(second, number, number)
+                cursor = structs.replace(cursor, timestamp=second)
             if block is None or second > block.timestamp or block.gas + item.gas > gas_limit:
                 break
             position = item.height.to_bytes(8) + item.index.to_bytes(4)

@@ -47,7 +47,9 @@ class BlockContents:
     def __init__(self, rollup: RollupId, accounts: Mapping[bytes, GethAccount], base_fee: int, timestamp: int) -> None:
         """`accounts` has the state at the parent. `base_fee` and `timestamp` are those of the block."""
         self.transactions: list[Transaction] = []
-        self._rollup, self._base_fee, self._timestamp = rollup, base_fee, timestamp
+        self._rollup = rollup
+        self._base_fee = base_fee
+        self._timestamp = timestamp
         self._accounts = dict(accounts)
         """The next nonces, and the balances that no admitted transaction may spend."""
 
@@ -79,7 +81,8 @@ class BlockContents:
 
     def _list_steps(self, wrapper: Wrapper) -> Iterator[tuple[EthereumLeg, Transaction]]:
         """Yield this rollup's transactions, each after those of the courier that it needs."""
-        chain_id, deliveries = _get_chain_id(wrapper, self._rollup), list[Transaction]()
+        chain_id = _get_chain_id(wrapper, self._rollup)
+        deliveries = list[Transaction]()
         for leg in wrapper.legs:
             if leg.rollup == self._rollup:
                 permits = [make_permit(len(leg.messages))] if leg.messages else []
@@ -87,7 +90,9 @@ class BlockContents:
                 advances = self._list_advances(leg.transaction) if deliveries else []
                 yield from ((leg, step) for step in (*deliveries, *permits, *advances, leg.transaction))
                 deliveries = []
-            deliveries += [make_delivery(*each) for each in leg.list_keyed_messages() if each[1].chain_id == chain_id]
+            deliveries += [
+                make_delivery(*message) for message in leg.list_keyed_messages() if message[1].chain_id == chain_id
+            ]
 
     def _list_advances(self, transaction: Transaction) -> list[Transaction]:
         """Return the courier's payment of the advance that a leg gets, if it gets one (A57)."""
@@ -108,10 +113,11 @@ class BlockContents:
 
 def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[GethReceipt]) -> LegFailure | None:
     """Return the first failure of a bundle. This consumes a block's receipts up to those of its legs."""
-    chain_id, untaken = _get_chain_id(wrapper, rollup), dict[bytes, int]()
+    chain_id = _get_chain_id(wrapper, rollup)
+    untaken = dict[bytes, int]()
     for leg in wrapper.legs:
         if leg.rollup == rollup:
-            receipt = next((each for each in receipts if each.hash == leg.transaction.hash), None)
+            receipt = next((receipt for receipt in receipts if receipt.hash == leg.transaction.hash), None)
             if receipt is None:
                 return make_failure(rollup, leg.position, ("HALT", "the block lacks the transaction"))
             if problem := _check_receipt(leg, receipt):
@@ -125,7 +131,7 @@ def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[GethReceipt]) -
 def find_false_yes(wrappers: Sequence[Wrapper], rollup: RollupId, receipts: Sequence[GethReceipt]) -> int | None:
     """Return the index of the first of a block's committed bundles that its receipts contradict (A12)."""
     remaining = iter(receipts)
-    return next((index for index, each in enumerate(wrappers) if judge(each, rollup, remaining)), None)
+    return next((index for index, wrapper in enumerate(wrappers) if judge(wrapper, rollup, remaining)), None)
 
 
 def _get_chain_id(wrapper: Wrapper, rollup: RollupId) -> int | None:

@@ -37,4 +37,6 @@ def replay_step(vm: StepVM, root: Digest, witness: Sequence[bytes], step: Step) 
     effects = yield from vm.function.run(tree, step)
     if isinstance(tree.nodes.failure, InvalidWitnessError):
         return None
-    return Void(step.item_id) if isinstance(effects, LegFailure) else effects.result
+    if isinstance(effects, LegFailure):
+        return Void(step.item_id)
+    return effects.result

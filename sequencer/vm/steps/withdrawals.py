@@ -28,7 +28,7 @@ WITHDRAWAL_TOPIC = keccak(b"Withdrawal(address,address,uint256)")
 def list_written_withdrawals(bundle: Bundle, index: int, writes: Writes) -> Iterator[Transfer]:
     """Yield the withdrawals among the writes of one leg. Totals are never stored, so each one is a new amount."""
     leg = bundle.legs[index]
-    operations = [position for position, each in enumerate(leg.operations) if each.name == WITHDRAW] or [0]
+    operations = [position for position, operation in enumerate(leg.operations) if operation.name == WITHDRAW] or [0]
     for key, value in writes.items():
         if key.startswith(WITHDRAWN_PREFIX):
             payee = bytes.fromhex(key.removeprefix(WITHDRAWN_PREFIX))
@@ -53,5 +53,15 @@ def _make_withdrawal(bundle: Bundle, index: int, operation: int, sender: Address
     if not to.startswith(ADDRESS_PADDING) or to == ADDRESS_PADDING + NO_PAYEE:
         raise ValueError("the payee of a withdrawal must be a non-zero L1 address")
     source = bundle.legs[index].rollup
-    transfer = Transfer(source, L1_DESTINATION, ETHER, sender, to, gwei, bundle.id, index, operation)
+    transfer = Transfer(
+        source=source,
+        destination=L1_DESTINATION,
+        asset=ETHER,
+        sender=sender,
+        to=to,
+        amount=gwei,
+        bundle_id=bundle.id,
+        leg=index,
+        operation=operation,
+    )
     return convert(transfer, Transfer, "withdrawal")

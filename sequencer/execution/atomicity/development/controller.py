@@ -58,8 +58,11 @@ class Controller:
         items: Iterable[CheckedItem],
     ) -> None:
         """Begin a block with these items, and suspend its `runner` if one of them needs that."""
-        self._genesis, self._runner = genesis, runner
-        self._block, self._system, self._vms = runner.block, runner.system, runner.vms
+        self._genesis = genesis
+        self._runner = runner
+        self._block = runner.block
+        self._system = runner.system
+        self._vms = runner.vms
         self._parents = parent_states
         self._settings = read_settings(self._system.get)
         if self._block.height == 1 and genesis.pinned_time_ms is not None:
@@ -216,7 +219,8 @@ class Controller:
 
     def _edit_chain(self, edit: controls.EditChain) -> None:
         vm = self._vms[edit.rollup]
-        old, number = vm.settings, layout.read_head(vm.state).number + 1
+        old = vm.settings
+        number = layout.read_head(vm.state).number + 1
         new = old._replace(
             coinbase=edit.coinbase or old.coinbase,
             gas_limit=edit.gas_limit or old.gas_limit,
@@ -243,11 +247,14 @@ class Controller:
 
 
 def _excludes_transactions(entry: Control | controls.Part) -> bool:
-    return entry.is_last if isinstance(entry, controls.Part) else not isinstance(entry, controls.MineItems)
+    if isinstance(entry, controls.Part):
+        return entry.is_last
+    return not isinstance(entry, controls.MineItems)
 
 
 def _list_account_writes(state: layout.State, edit: controls.AccountEdit) -> dict[str, bytes]:
-    account, writes = layout.read_account(state, edit.address), dict[str, bytes]()
+    account = layout.read_account(state, edit.address)
+    writes = dict[str, bytes]()
     if edit.balance is not None:
         account = account._replace(balance=int.from_bytes(edit.balance))
     if edit.nonce is not None:

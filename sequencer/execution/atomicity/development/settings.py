@@ -56,7 +56,9 @@ class Settings(NamedTuple):
 def read_settings(read: Callable[[str], StateValue | None]) -> Settings:
     """Return the settings in a system state."""
     value = read(SETTINGS_KEY)
-    return _decode_settings(value) if isinstance(value, bytes) else Settings()
+    if isinstance(value, bytes):
+        return _decode_settings(value)
+    return Settings()
 
 
 @lru_cache(maxsize=4)  # An endpoint reads them for every transaction.

@@ -70,7 +70,8 @@ class UndoLog:
 
     def pop(self, snapshot_id: int = 0) -> tuple[Clock, list[Change]]:
         """Remove a snapshot and all later ones, by default all. Return its clock and the changes, newest first."""
-        snapshot, chunks = Snapshot(self._length, Clock(), 0), []
+        snapshot = Snapshot(self._length, Clock(), 0)
+        chunks = []
         while self.newest_id >= max(snapshot_id, 1):
             key = _make_snapshot_key(self.newest_id)
             snapshot = decode(read_bytes(self._system, key), Snapshot, key)

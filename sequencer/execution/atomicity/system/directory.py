@@ -57,7 +57,8 @@ from sequencer.vm.builtin.context import (
     parse_argument,
 )
 
-_COUNT_KEY, _CHANGED_KEY = "rollups", "directory_epoch"
+_COUNT_KEY = "rollups"
+_CHANGED_KEY = "directory_epoch"
 
 
 def make_directory_operations(genesis: Genesis) -> OperationTable:
@@ -91,7 +92,10 @@ class _Operations:
             raise Revert("DIRECTORY_FULL", f"fewer than {MAX_DIRECTORY_ENTRIES} rollups and a free id", "none left")
         if request.name in self._names or system.get(make_rollup_name_key(request.name)):
             raise Revert("NAME_TAKEN", "a name that no rollup has", request.name)
-        chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer) if request.supports.ethereum else 0
+        if request.supports.ethereum:
+            chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer)
+        else:
+            chain_id = 0
         if chain_id:
             if chain_id in self._chain_ids or system.get(f"rollup_chain/{chain_id}"):
                 raise Revert("CHAIN_ID_TAKEN", "a new chain id, which another payer would get", str(chain_id))
@@ -103,7 +107,8 @@ class _Operations:
         system.set(_CHANGED_KEY, system.get_amount(ledger.EPOCH_KEY) + 1)
 
     def _check_allowed(self, request: RollupRequest, payer: Address) -> None:
-        rules, supports = self._genesis.registration, request.supports
+        rules = self._genesis.registration
+        supports = request.supports
         if rules.accounts is not None and payer not in rules.accounts:
             raise Revert("NOT_ALLOWED", "an account that the genesis allows to register", f"0x{payer.hex()}")
         if request.call_group and request.call_group not in rules.call_groups:
@@ -117,7 +122,7 @@ class _Operations:
 
     @cached_property
     def _largest_supply(self) -> int:
-        return max(sum_assets(entry for each in self._genesis.rollups for entry in each.state).values(), default=0)
+        return max(sum_assets(entry for rollup in self._genesis.rollups for entry in rollup.state).values(), default=0)
 
     def renew(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
         expect_count(arguments, 1)
@@ -128,8 +133,10 @@ class _Operations:
 
     def transfer_seat(self, context: LegContext, arguments: tuple[Value, ...]) -> None:
         expect_count(arguments, 3)
-        rollup, seat = parse_argument(arguments, 0, int), parse_argument(arguments, 1, int)
-        account, system = parse_address(arguments, 2), context.journal
+        rollup = parse_argument(arguments, 0, int)
+        seat = parse_argument(arguments, 1, int)
+        account = parse_address(arguments, 2)
+        system = context.journal
         seats.offer(system, self._find_seat(system, rollup, seat), seat, account, context.signer)
 
     def _find_seat(self, system: Journal, rollup_id: RollupId, seat: int) -> Rollup:
@@ -159,7 +166,9 @@ def make_executor_record_key(public_key: bytes) -> str:
 
 def _read_listing(read: ReadState, rollup: RollupId) -> Listing | None:
     data = read(make_listing_key(rollup))
-    return decode(data, Listing, "listing") if isinstance(data, bytes) else None
+    if not isinstance(data, bytes):
+        return None
+    return decode(data, Listing, "listing")
 
 
 def _read_registered(read: ReadState, rollup: RollupId) -> DirectoryEntry | None:
@@ -175,7 +184,9 @@ def _read_registered(read: ReadState, rollup: RollupId) -> DirectoryEntry | None
 def read_dormant_entry(read: ReadState, rollup: RollupId) -> ExecutionEntry | None:
     """Return the last certified roots of a dormant external rollup, which are not under the exec root (A53)."""
     data = read(make_dormant_key(rollup))
-    return decode(data, ExecutionEntry, "entry") if isinstance(data, bytes) else None
+    if not isinstance(data, bytes):
+        return None
+    return decode(data, ExecutionEntry, "entry")
 
 
 def list_rollup_ids(read: ReadState, genesis: Genesis) -> list[RollupId]:
@@ -221,7 +232,7 @@ def record_directory(
         entry, has_started = _read_entry(system.get, genesis, rollup, closing.epoch + 1)
         is_paid = system.get(make_paid_key(rollup)) is not None
         # mutant: rollup_starts_with_vacant_seat
-        is_staffed = all(each.public_key != NO_KEY for each in entry.rollup.executors)
+        is_staffed = all(executor.public_key != NO_KEY for executor in entry.rollup.executors)
         if has_started and entry != find_entry(genesis, rollup):
             changed[rollup] = entry
         elif not has_started and is_staffed and is_paid:

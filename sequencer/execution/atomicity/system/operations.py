@@ -34,8 +34,10 @@ from sequencer.vm.interface import BlockContext
 def pay(context: LegContext, arguments: tuple[Value, ...]) -> None:
     """`pay(to, amount)` transfers fee balance. The total supply fits in a u64, so the credit cannot overflow."""
     expect_count(arguments, 2)
-    source, target = make_fee_balance_key(context.signer), make_fee_balance_key(parse_address(arguments, 0))
-    amount, balance = parse_amount(arguments, 1), context.get_amount(source)
+    source = make_fee_balance_key(context.signer)
+    target = make_fee_balance_key(parse_address(arguments, 0))
+    amount = parse_amount(arguments, 1)
+    balance = context.get_amount(source)
     if balance < amount:
         raise Revert("INSUFFICIENT", f"a fee balance of at least {amount} after the fee", str(balance))
     if target != source:  # Emptying and refilling one balance would count as state growth.

@@ -22,12 +22,15 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.builtin.context import LegContext, Revert
 
-_PLACES_KEY, BUDGETS_KEY, _QUOTAS_KEY = "rollup_places", "rollup_budgets", "rollup_quotas"
+_PLACES_KEY = "rollup_places"
+BUDGETS_KEY = "rollup_budgets"
+_QUOTAS_KEY = "rollup_quotas"
 
 
 def pay_rent(context: LegContext, genesis: Genesis, rollup: RollupId, request: RollupRequest) -> None:
     """Burn the rent of one term, and reserve the rollup's capacity unless it has it. Raise `Revert` on failure."""
-    system, balance_key = context.journal, make_fee_balance_key(context.signer)
+    system = context.journal
+    balance_key = make_fee_balance_key(context.signer)
     if (balance := system.get_amount(balance_key)) < (rent := request.compute_rent(genesis.parameters)):
         raise Revert("INSUFFICIENT", f"a fee balance of at least {rent} after the fee", str(balance))
     if not (paid_ms := system.get_amount(make_paid_key(rollup))):
@@ -40,7 +43,8 @@ def pay_rent(context: LegContext, genesis: Genesis, rollup: RollupId, request: R
 
 
 def _reserve(system: Journal, genesis: Genesis, rollup: RollupId, request: RollupRequest) -> None:
-    rules, rate = genesis.registration, genesis.parameters.evm_gas_per_second
+    rules = genesis.registration
+    rate = genesis.parameters.evm_gas_per_second
     if request.places > (free := MAX_PLACES - system.get_amount(_PLACES_KEY)):
         raise Revert("DIRECTORY_FULL", f"at most {free} places until some rent runs out", str(request.places))
     size = _count_bytes(request) - (0 if request.seats else system.get_amount(make_dormant_key(rollup)))
@@ -66,4 +70,6 @@ def release(system: Journal, rollup: RollupId, request: RollupRequest) -> int:
 
 
 def _count_bytes(request: RollupRequest) -> int:
-    return 0 if request.seats else max(MIN_RESERVED_BYTES, request.state_quota)
+    if request.seats:
+        return 0
+    return max(MIN_RESERVED_BYTES, request.state_quota)

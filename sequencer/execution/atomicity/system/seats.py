@@ -21,27 +21,33 @@ from sequencer.vm.builtin.context import Revert
 def read_seat(read: ReadState, rollup: Rollup, seat: int) -> SeatKeys:
     """Return a seat's keys. One whose account has set none has the key that `rollup` lists."""
     data = read(make_seat_key(rollup.id, seat))
-    return SeatKeys.from_bytes(data) if isinstance(data, bytes) else SeatKeys(newest=rollup.executors[seat].public_key)
+    if isinstance(data, bytes):
+        return SeatKeys.from_bytes(data)
+    return SeatKeys(newest=rollup.executors[seat].public_key)
 
 
 def read_offer(read: ReadState, rollup: RollupId, seat: int) -> tuple[Address | None, PublicKey | None]:
     """Return the account to which a seat is offered, and the key with which it has accepted."""
     data = read(_make_offer_key(rollup, seat))
-    return (data[:32], data[32:] or None) if isinstance(data, bytes) else (None, None)
+    if isinstance(data, bytes):
+        return (data[:32], data[32:] or None)
+    return (None, None)
 
 
 def fill_seats(read: ReadState, rollup: Rollup, epoch: Epoch) -> Rollup:
     """Return the rollup with the owners of its seats, and their keys in the current or next epoch."""
     seats = []
     for index, seat in enumerate(rollup.executors):
-        key, owner = read_seat(read, rollup, index).get_key(epoch), read(_make_owner_key(rollup.id, index))
+        key = read_seat(read, rollup, index).get_key(epoch)
+        owner = read(_make_owner_key(rollup.id, index))
         seats.append(structs.replace(seat, public_key=key, account=owner or seat.account))
     return structs.replace(rollup, executors=tuple(seats))
 
 
 def set_key(system: Journal, rollup: Rollup, new: ExecutorKey, payer: Address) -> None:
     """Replace the key of the payer's seat, or accept one that is offered to it. Raise `Revert` for any other."""
-    epoch, keys = system.get_amount(ledger.EPOCH_KEY), read_seat(system.get, rollup, new.seat)
+    epoch = system.get_amount(ledger.EPOCH_KEY)
+    keys = read_seat(system.get, rollup, new.seat)
     if payer == (owner := rollup.seat_accounts[new.seat]):
         newest = new.public_key
     elif payer == read_offer(system.get, rollup.id, new.seat)[0]:
@@ -54,8 +60,9 @@ def set_key(system: Journal, rollup: Rollup, new: ExecutorKey, payer: Address) -
 
 def offer(system: Journal, rollup: Rollup, seat: int, account: Address, payer: Address) -> None:
     """Replace the offer of a seat, or raise `Revert`. A slashed owner yields this right to the other owners."""
-    accounts, owner = rollup.seat_accounts, rollup.seat_accounts[seat]
-    unslashed = [each for each in accounts if not ledger.read_stake(system.get, each).is_slashed]
+    accounts = rollup.seat_accounts
+    owner = rollup.seat_accounts[seat]
+    unslashed = [account for account in accounts if not ledger.read_stake(system.get, account).is_slashed]
     allowed = unslashed if rollup.supports.steps and unslashed and owner not in unslashed else [owner]
     if payer not in allowed:
         raise Revert(

@@ -40,13 +40,19 @@ def make_stake_operations(rules: StakingRules) -> OperationTable:
 
 def _bond(rules: StakingRules, context: LegContext, arguments: tuple[Value, ...]) -> None:
     expect_count(arguments, 1)
-    amount, system, account = parse_amount(arguments, 0), context.journal, context.signer
+    amount = parse_amount(arguments, 0)
+    system = context.journal
+    account = context.signer
     if not rules.secured_rollups:  # Their executors' bonds are stake too, which earns no seat without keys (W5).
         _check_allowed(rules, account)
-    stake, balance = _read_unslashed(context), system.get_amount(make_fee_balance_key(account))
+    stake = _read_unslashed(context)
+    balance = system.get_amount(make_fee_balance_key(account))
     if balance < amount:
         raise Revert("INSUFFICIENT", f"a fee balance of at least {amount} after the fee", str(balance))
-    minimum = min(rules.stake_unit, rules.executor_bond) if rules.secured_rollups else rules.stake_unit
+    if rules.secured_rollups:
+        minimum = min(rules.stake_unit, rules.executor_bond)
+    else:
+        minimum = rules.stake_unit
     if stake.bonded + amount < minimum:
         raise Revert("BELOW_MINIMUM", f"a bonded stake of at least {minimum}", str(stake.bonded + amount))
     system.add(make_fee_balance_key(account), -amount)

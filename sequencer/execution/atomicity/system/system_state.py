@@ -55,7 +55,12 @@ def check_payer(
     if origin is not Origin.DECRYPTED:
         sequence = system.get_amount(make_sequence_key(bundle.payer, bundle.nonce_key))
     return check_admission(
-        bundle, height, time_ms, sequence, system.get_amount(make_fee_balance_key(bundle.payer)), fee
+        bundle=bundle,
+        height=height,
+        time_ms=time_ms,
+        expected_sequence=sequence,
+        balance=system.get_amount(make_fee_balance_key(bundle.payer)),
+        fee=fee,
     )
 
 

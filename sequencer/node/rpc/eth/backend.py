@@ -138,7 +138,9 @@ class EvmBackend:
             return find_genesis(genesis, self._predecessors, genesis.get_first_height(rollup))
         height = await run_metered_thread(partial(self._reader.find_evm_height, rollup, number), self._limiter)
         height = height or await self.find_height(rollup, number)
-        return genesis if height is None else find_genesis(genesis, self._predecessors, height)
+        if height is None:
+            return genesis
+        return find_genesis(genesis, self._predecessors, height)
 
     async def read_state_at(self, rollup: RollupId, height: Height) -> StateTree | None:
         """Like `read_state`, for the state after one of the sequencer's heights."""
@@ -210,7 +212,7 @@ class EvmBackend:
 
     def list_pending_bundles(self) -> list[EvmBundle]:
         """Return the mempool's items of Ethereum transactions."""
-        return list({each.id: each for each in self._replica.evm_index.bundles.values()}.values())
+        return list({bundle.id: bundle for bundle in self._replica.evm_index.bundles.values()}.values())
 
     def get_pending_sequence(self, payer: Address, nonce_key: int = 0) -> int:
         """Return the sequence number for the next item on a payer's nonce key."""

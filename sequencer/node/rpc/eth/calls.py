@@ -56,7 +56,8 @@ def read_call(call: api.CallObject, state: layout.State, base_fee: int, max_gas:
         raise DecodeError(path, "both gasPrice and (maxFeePerGas or maxPriorityFeePerGas) specified")
     if call.blob_versioned_hashes:
         raise DecodeError(path, "transaction type not supported; use type 0, 1, 2 or 4")
-    sender, tip = call.sender or bytes(ADDRESS_BYTES), call.gas_price or call.max_priority_fee_per_gas or 0
+    sender = call.sender or bytes(ADDRESS_BYTES)
+    tip = call.gas_price or call.max_priority_fee_per_gas or 0
     return Transaction(
         type=DYNAMIC_FEE if call.authorization_list is None else SET_CODE,
         chain_id=call.chain_id,
@@ -82,7 +83,9 @@ def check_call(transaction: Transaction, vm: EvmVM) -> None:
 
 def guess_gas_limit(transaction: Transaction, gas_spent: int) -> int:
     """Return a limit that usually suffices, given that a call forwards only 63/64 of the remaining gas (EIP-150)."""
-    return gas_spent if gas_spent == transaction.min_gas else (gas_spent + CALL_STIPEND) * 64 // 63
+    if gas_spent == transaction.min_gas:
+        return gas_spent
+    return (gas_spent + CALL_STIPEND) * 64 // 63
 
 
 class CallState:
@@ -135,7 +138,9 @@ class CallState:
 
     def _list_journals(self) -> list[Journal]:
         journals = [vm.journal for vm in (self.vm, *self._peer_vms.values())]
-        return journals if self.quotas is None else [*journals, self.quotas.sizes]
+        if self.quotas is None:
+            return journals
+        return [*journals, self.quotas.sizes]
 
     def savepoint(self) -> dict[Journal, int]:
         """Return a savepoint of all chains."""
@@ -160,7 +165,8 @@ class CallState:
         """Convert and check a call object, and lower its gas limit to what the sender can pay for."""
         transaction = read_call(call, self.vm.state, self.environment.base_fee, max_gas, path)
         self.check(transaction, transaction.min_gas)
-        fee, account = transaction.max_fee_per_gas, layout.read_account(self.vm.state, transaction.sender)
+        fee = transaction.max_fee_per_gas
+        account = layout.read_account(self.vm.state, transaction.sender)
         affordable = (account.balance - transaction.value) // fee if fee else transaction.gas
         return structs.replace(transaction, gas=min(transaction.gas, affordable))
 
@@ -171,7 +177,8 @@ class CallState:
                 "WRONG_CHAIN", f"chainId does not match node's (have={transaction.chain_id}, want={chain_id})"
             )
         check_call(transaction, self.vm)
-        fee, balance = transaction.max_fee_per_gas, layout.read_account(self.vm.state, transaction.sender).balance
+        fee = transaction.max_fee_per_gas
+        balance = layout.read_account(self.vm.state, transaction.sender).balance
         if 0 < fee < self.min_fee:
             require(admission.check_fee(fee, self.environment.base_fee))
         require(admission.check_funds(transaction.sender, balance, gas * fee + transaction.value))
@@ -242,12 +249,18 @@ async def open_next_block(
     The other chains have the states that the given block sees, or their present ones for the tag `pending`. On a
     development network, that tag first runs the waiting transactions.
     """
-    runner = await chain.open_pending() if block == "pending" and chain.open_pending else chain.backend.make_runner()
-    if chain.rollup.supports.attestations:
-        vm, next_block = chain.make_vm(chain.backend.get_latest_state(chain.rollup.id)), runner.block
+    if block == "pending" and chain.open_pending:
+        runner = await chain.open_pending()
     else:
-        vm, next_block = runner.vms[chain.rollup.id], runner.evm_block
-    tree, environment = vm.journal.base, vm.get_environment(next_block)
+        runner = chain.backend.make_runner()
+    if chain.rollup.supports.attestations:
+        vm = chain.make_vm(chain.backend.get_latest_state(chain.rollup.id))
+        next_block = runner.block
+    else:
+        vm = runner.vms[chain.rollup.id]
+        next_block = runner.evm_block
+    tree = vm.journal.base
+    environment = vm.get_environment(next_block)
     peers: PeerStates = {key: runner.vms[peer.rollup.id].journal.base for key, peer in chain.peers.items()}
     quotas = None if chain.rollup.supports.attestations else SimulatedQuotas(runner)
     if block not in _PRESENT:
@@ -300,7 +313,8 @@ async def estimate_gas(chain: Chain, params: api.CallParams) -> str:
         if execution.error == "out of gas":
             raise make_error(f"gas required exceeds allowance ({transaction.gas})")
         _raise_failure(execution)
-        gas, timestamp = await _search_gas(state, transaction, execution), state.environment.timestamp
+        gas = await _search_gas(state, transaction, execution)
+        timestamp = state.environment.timestamp
         if timestamp == layout.read_head(state.vm.state).timestamp:
             # The second may end before the block is sealed, and contracts such as Uniswap's pairs then use more gas.
             state.environment = state.environment._replace(timestamp=timestamp + 1)
@@ -313,14 +327,16 @@ async def estimate_gas(chain: Chain, params: api.CallParams) -> str:
 
 async def _search_gas(state: CallState, transaction: Transaction, success: Execution) -> int:
     """Return about the lowest limit that suffices, given a successful run with the transaction's own limit."""
-    too_low, enough = success.gas_spent - 1, transaction.gas
+    too_low = success.gas_spent - 1
+    enough = transaction.gas
     guess = guess_gas_limit(transaction, success.gas_spent)
     while enough - too_low > ESTIMATE_TOLERANCE * enough:
         guess = min(guess, (too_low + enough) // 2)
         if (await state.try_gas(transaction, guess)).error is None:
             enough = guess
         else:
-            too_low, guess = guess, 2 * guess
+            too_low = guess
+            guess = 2 * guess
     return enough
 
 
@@ -338,4 +354,6 @@ def skip_to_nonce(vm: EvmVM, transaction: Transaction) -> None:
 def read_sender(state: layout.State, address: bytes) -> layout.Account:
     """Return an account, which has code only if that keeps it from sending transactions."""
     account = layout.read_account(state, address)
-    return account if layout.is_contract(state, account) else account._replace(code_hash=layout.EMPTY_CODE_HASH)
+    if layout.is_contract(state, account):
+        return account
+    return account._replace(code_hash=layout.EMPTY_CODE_HASH)

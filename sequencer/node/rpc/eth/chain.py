@@ -117,7 +117,8 @@ class Chain:
         """
         self._network_parameters = parameters
         self.backend = backend
-        self._get_genesis, genesis = get_genesis, get_genesis()
+        self._get_genesis = get_genesis
+        genesis = get_genesis()
         self._peers: tuple[Genesis, dict[int, Chain]] | None = None
         self.rollup = rollup
         self.limits = limits
@@ -141,11 +142,9 @@ class Chain:
     @property
     def max_gas(self) -> int:
         """The highest gas limit of a transaction."""
-        return (
-            MAX_WRAPPER_GAS
-            if self.rollup.supports.attestations
-            else self.settings.gas_limit or self.parameters.evm_max_item_gas
-        )
+        if self.rollup.supports.attestations:
+            return MAX_WRAPPER_GAS
+        return self.settings.gas_limit or self.parameters.evm_max_item_gas
 
     @property
     def next_base_fee(self) -> int:
@@ -160,7 +159,9 @@ class Chain:
     def head_hash(self) -> bytes:
         """The hash by which clients know the head. That of a pin cannot be computed from `head`."""
         head = self.head
-        return self.upstream.pin.hash if self.upstream is not None and self.is_pin(head.number) else head.hash
+        if self.upstream is not None and self.is_pin(head.number):
+            return self.upstream.pin.hash
+        return head.hash
 
     @property
     def genesis(self) -> Genesis:
@@ -173,10 +174,10 @@ class Chain:
         if self._peers is None or self._peers[0] is not self.genesis:
             others = filter(self.rollup.can_call, self.genesis.rollups)
             chains = {
-                each.chain_id: Chain(
-                    self.backend, self._get_genesis, each, self.limits, parameters=self._network_parameters
+                other.chain_id: Chain(
+                    self.backend, self._get_genesis, other, self.limits, parameters=self._network_parameters
                 )
-                for each in others
+                for other in others
             }
             self._peers = self.genesis, chains
         return self._peers[1]
@@ -211,7 +212,9 @@ class Chain:
 
     def add_upstream(self, state: StateTree) -> State:
         """Return a state from which accounts can be read even if the rollup is a fork."""
-        return state if self.upstream is None else ForkedJournal(state, self.upstream)
+        if self.upstream is None:
+            return state
+        return ForkedJournal(state, self.upstream)
 
     async def get_accounts(self, block: BlockId | None) -> State:
         """Like `get_state`, for reading accounts and their storage."""
@@ -283,7 +286,9 @@ class Chain:
     async def find_block(self, digest: Digest) -> EvmBlock | None:
         """Return the block that has this hash or contains a transaction with this hash."""
         found = await self.backend.find_block(self.rollup.id, digest)
-        return found if found and found.header.number <= self.head.number else None
+        if found and found.header.number <= self.head.number:
+            return found
+        return None
 
     async def read_blocks(
         self, numbers: range, is_wanted: Callable[[int], bool] = _accept_all
@@ -294,7 +299,8 @@ class Chain:
                 f"block {numbers.start} precedes the fork; start at {self.first_local_number}, or ask the provider"
             )
             raise RpcError(ErrorCode.PRUNED_HISTORY, message)
-        derived, end = self._derive_block(numbers.start), numbers.start
+        derived = self._derive_block(numbers.start)
+        end = numbers.start
         if derived is None or len(numbers) > 1:
             blocks, end = await self.backend.read_blocks(self.rollup.id, numbers, is_wanted)
         if end > numbers.start:
@@ -322,7 +328,9 @@ class Chain:
     async def read_state(self, number: int) -> StateTree | None:
         """Return the state after a block up to the head, or None if the node does not have it."""
         state = await self.backend.read_state(self.rollup.id, number)  # A test control can edit block 0.
-        return self._genesis_state if state is None and number == self.first_number else state
+        if state is None and number == self.first_number:
+            return self._genesis_state
+        return state
 
     async def get_state(self, block: BlockId | None) -> StateTree:
         """Return the state after a block, or raise `RpcError` with geth's message."""
@@ -331,7 +339,10 @@ class Chain:
         if self.is_pin(block):
             block = self.first_number
         if isinstance(block, bytes):
-            found = self.head if block == self.head.hash else (sealed := await self.get_block(block)) and sealed.header
+            if block == self.head.hash:
+                found = self.head
+            else:
+                found = (sealed := await self.get_block(block)) and sealed.header
             if not found:
                 raise make_error("header for hash not found")
             block = found.number

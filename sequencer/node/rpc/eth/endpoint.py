@@ -58,7 +58,8 @@ class Endpoint:
     """The handlers and filters at `/evm/<name>`. It starts with the methods that need only a `ChainSource`."""
 
     def __init__(self, node: RpcBackend, source: ChainSource) -> None:
-        self.node, self.source = node, source
+        self.node = node
+        self.source = source
         self.filters = filters = FilterTable()
         has_controls = node.genesis.has_controls(source.rollup)
         constants = {

@@ -46,12 +46,15 @@ async def get_gas_price(chain: Chain, params: NoParams) -> str:
 
 async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
     """Return the fees of recent blocks. The range is shortened to the limit and to the blocks that the node has."""
-    head, newest, percentiles = chain.head, chain.resolve_number(params.newest), params.percentiles
+    head = chain.head
+    newest = chain.resolve_number(params.newest)
+    percentiles = params.percentiles
     if newest > head.number:
         raise make_error(f"request beyond head block: requested {newest}, head {head.number}")
     if percentiles and list(percentiles) != sorted(percentiles):
         raise DecodeError("$.percentiles", "must be in ascending order")
-    headers, rewards = list[Header](), list[list[str]]()
+    headers = list[Header]()
+    rewards = list[list[str]]()
     oldest = max(0, newest + 1 - min(params.count, MAX_FEE_HISTORY_BLOCKS))
     for number in reversed(range(max(oldest, chain.first_local_number), newest + 1)):
         await cpu_checkpoint()
@@ -61,7 +64,8 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
             if error.code is not ErrorCode.PRUNED_HISTORY or not (headers or number == head.number):
                 raise
             if not headers:  # The state has the head's header, but rewards would need its transactions.
-                headers, percentiles = [head], ()
+                headers = [head]
+                percentiles = ()
             break
         headers.insert(0, block.header)
         if percentiles:
@@ -86,7 +90,9 @@ async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
         "baseFeePerGas": list(map(hex, fees)),
         "gasUsedRatio": ratios,
     }
-    return raise_rewards(history | {"reward": rewards}, chain.pool.suggest_tip()) if percentiles else history
+    if percentiles:
+        return raise_rewards(history | {"reward": rewards}, chain.pool.suggest_tip())
+    return history
 
 
 class _UpstreamFees(Struct, rename="camel"):
@@ -115,7 +121,7 @@ def raise_rewards(history: Json, tip: int) -> Json:
     """Report no reward below a gateway's tip, because cast and other clients choose theirs from the history alone."""
     if not tip or not isinstance(rewards := history.get("reward"), list):
         return history
-    return history | {"reward": [[hex(max(int(each, 16), tip)) for each in block] for block in rewards]}
+    return history | {"reward": [[hex(max(int(quantity, 16), tip)) for quantity in block] for block in rewards]}
 
 
 def _compute_rewards(percentiles: tuple[float, ...], formatter: BlockFormatter) -> list[str]:

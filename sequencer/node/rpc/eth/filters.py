@@ -55,11 +55,14 @@ class _RevertWatch:
         self._seen = self._observe()
 
     def _observe(self) -> tuple[int, int]:
-        return (self.chain.backend.count_reverts(), self.chain.backend.get_durable_height()) if self.chain else (0, 0)
+        if self.chain:
+            return (self.chain.backend.count_reverts(), self.chain.backend.get_durable_height())
+        return (0, 0)
 
     async def rewind(self, position: int) -> int:
         """Return the lower of a block number and that of the first block that was discarded since the last call."""
-        (count, height), now = self._seen, self._observe()
+        count, height = self._seen
+        now = self._observe()
         if self.chain is not None and count != now[0]:
             position = min(position, self.chain.head.number + 1)
             replaced = await self.chain.backend.find_first_sealed(self.chain.rollup.id, height)
@@ -100,7 +103,8 @@ class LogCursor:
         self.criteria = criteria
         self._source = source
         self._matcher = LogMatcher(criteria)
-        self._first, self._next = first, max(head + 1, first)
+        self._first = first
+        self._next = max(head + 1, first)
         self._reverts = _RevertWatch(source)
         self._reported: deque[tuple[int, bytes]] = deque()
         """The number and the hash of each block with reported logs, if a test control could discard it."""
@@ -110,7 +114,7 @@ class LogCursor:
 
     async def poll(self) -> Sequence[object]:
         self._next = max(await self._reverts.rewind(self._next), self._first)
-        discarded = list(takewhile(lambda each: each[0] >= self._next, reversed(self._reported)))
+        discarded = list(takewhile(lambda change: change[0] >= self._next, reversed(self._reported)))
         removed = [log for _, digest in reversed(discarded) for log in await self._read_removed(digest)]
         stop = min(await self._source.get_head_number(), self._last, self._next + MAX_BLOCK_RANGE) + 1
         logs, self._next = await self._source.search_logs(self._matcher, range(self._next, stop))
@@ -183,7 +187,7 @@ class FilterTable:
     def remove_idle(self) -> None:
         """Free the places of expired filters."""
         cutoff = trio.current_time() - FILTER_IDLE_SECONDS
-        for filter_id in [key for key, each in self._filters.items() if each.polled_at <= cutoff]:
+        for filter_id in [key for key, installed in self._filters.items() if installed.polled_at <= cutoff]:
             self._remove(filter_id)
 
     def _add(self, cursor: Cursor) -> str:

@@ -33,7 +33,7 @@ class LogMatcher:
 
     def __init__(self, criteria: api.LogCriteria) -> None:
         self.criteria = criteria
-        self._alternatives = [each or frozenset() for each in (criteria.address, *(criteria.topics or ()))]
+        self._alternatives = [choices or frozenset() for choices in (criteria.address, *(criteria.topics or ()))]
         selective = [values for values in self._alternatives if 0 < len(values) <= MAX_BLOOM_ALTERNATIVES]
         self._bloom_bits = [[compute_bloom_bits(value) for value in values] for values in selective]
         self.size = sum(map(len, self._alternatives))
@@ -51,11 +51,14 @@ class LogMatcher:
     def matches(self, log: Log) -> bool:
         values = (log.address, *log.topics)
         pairs = zip(values, self._alternatives, strict=False)
-        return len(values) >= len(self._alternatives) and all(not wanted or each in wanted for each, wanted in pairs)
+        return len(values) >= len(self._alternatives) and all(
+            not wanted or actual in wanted for actual, wanted in pairs
+        )
 
     def collect(self, formatter: BlockFormatter) -> tuple[list[Json], int]:
         """Return a block's matching logs and their estimated size in JSON."""
-        found, size = list[Json](), 0
+        found = list[Json]()
+        size = 0
         for index, included in enumerate(formatter.block.transactions):
             if logs := [(offset, log) for offset, log in enumerate(included.logs) if self.matches(log)]:
                 found += formatter.format_logs(index, logs)
@@ -66,7 +69,8 @@ class LogMatcher:
 async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tuple[list[Json], int]:
     """Return the matches in a prefix of whole blocks, and the end of that prefix. Only the size limit shortens it."""
     found: list[Json] = []
-    start, size = numbers.start, 0
+    start = numbers.start
+    size = 0
     max_size = max(MAX_RESULT_BYTES, chain.limits.max_response_bytes)
     while start < numbers.stop and size <= max_size:
         await cpu_checkpoint()
@@ -105,7 +109,8 @@ async def _search_recent_block(chain: Chain, matcher: LogMatcher, number: int) -
 
 async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
     """Return all matching logs, or an error if the range is too wide, has too many, or is partly pruned."""
-    criteria, matcher = params.filter, LogMatcher(params.filter)
+    criteria = params.filter
+    matcher = LogMatcher(params.filter)
     if criteria.block_hash is not None:
         if (criteria.from_block, criteria.to_block) != (None, None):
             raise DecodeError("$.filter", "cannot specify both blockHash and fromBlock/toBlock")
@@ -114,12 +119,14 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
         if (block := await chain.get_block(criteria.block_hash)) is None:
             raise make_error("unknown block")
         return (await run_on_block(block, matcher.collect))[0]
-    first, last = chain.resolve_number(criteria.from_block), chain.resolve_number(criteria.to_block)
+    first = chain.resolve_number(criteria.from_block)
+    last = chain.resolve_number(criteria.to_block)
     if first > last and isinstance(criteria.to_block, int):
         raise DecodeError("$.filter", "invalid block range params: fromBlock is after toBlock")
     if last > chain.head.number:
         raise DecodeError("$.filter.toBlock", f"block range extends beyond current head block {chain.head.number}")
-    numbers, count_blocks = range(max(first, chain.first_local_number), last + 1), chain.backend.count_blocks_with_logs
+    numbers = range(max(first, chain.first_local_number), last + 1)
+    count_blocks = chain.backend.count_blocks_with_logs
     if (
         len(numbers) > MAX_BLOCK_RANGE
         and await count_blocks(chain.rollup.id, numbers, MAX_BLOCK_RANGE + 1) > MAX_BLOCK_RANGE
@@ -139,7 +146,7 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
 async def _ask_upstream(chain: Chain, criteria: api.LogCriteria, **query: object) -> list[Json]:
     """Return the matches in the blocks up to a fork's pin that the `query` names."""
     assert chain.upstream is not None
-    query["topics"] = [sorted(each) if each else None for each in criteria.topics or ()]
+    query["topics"] = [sorted(topic) if topic else None for topic in criteria.topics or ()]
     if criteria.address:
         query["address"] = sorted(criteria.address)
     return await chain.upstream.provider.forward(chain.upstream.pin, list[dict[str, Any]], "eth_getLogs", query)

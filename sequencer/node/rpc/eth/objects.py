@@ -135,7 +135,8 @@ class BlockFormatter:
         self._position = {"blockHash": block.hash, "blockNumber": hex(header.number)}
         self._timestamp = hex(header.timestamp)
         self._base_fee = header.base_fee_per_gas
-        self._first_logs, self._cumulative_gas = [0], [0]
+        self._first_logs = [0]
+        self._cumulative_gas = [0]
         for included in block.transactions:
             self._first_logs.append(self._first_logs[-1] + len(included.logs))
             self._cumulative_gas.append(self._cumulative_gas[-1] + included.gas_used)
@@ -150,7 +151,10 @@ class BlockFormatter:
 
     def encode_block(self) -> bytes:
         """Return the block in Ethereum's encoding, with empty lists of uncles and withdrawals."""
-        body = rlp.join(each.raw if each.raw[0] >= 0x80 else rlp.encode(each.raw) for each in self.block.transactions)
+        body = rlp.join(
+            transaction.raw if transaction.raw[0] >= 0x80 else rlp.encode(transaction.raw)
+            for transaction in self.block.transactions
+        )
         return rlp.join((self.block.encoded_header, body, rlp.encode(()), rlp.encode(())))
 
     def decode(self, index: int) -> Transaction:
@@ -166,7 +170,8 @@ class BlockFormatter:
         return [self.format_receipt(index) for index in self.indices]
 
     def format_receipt(self, index: int) -> Json:
-        included, transaction = self.block.transactions[index], self.decode(index)
+        included = self.block.transactions[index]
+        transaction = self.decode(index)
         bundle = {} if included.item_id == transaction.hash else {"bundleHash": included.item_id}
         return {
             **({"wrapperId": included.item_id} if self.block.is_external else bundle),

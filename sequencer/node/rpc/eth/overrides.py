@@ -26,12 +26,14 @@ class _ClearedState(StateTree):
     __slots__ = ("_base", "_prefixes", "_writes")
 
     def __init__(self, vm: EvmVM, addresses: list[bytes]) -> None:
-        base, writes = vm.journal.base, dict(vm.journal.get_writes_since(0))
+        base = vm.journal.base
+        writes = dict(vm.journal.get_writes_since(0))
         prefixes = set(map(layout.make_storage_prefix, addresses))
         self._base: StateTree = base
         self._prefixes: set[str] = set(prefixes)
         if isinstance(base, _ClearedState):  # Layers are merged, so that a read does not recurse through each block.
-            self._base, writes = base._base, base._writes | writes
+            self._base = base._base
+            writes = base._writes | writes
             self._prefixes |= base._prefixes
         self._writes: dict[str, StateValue | None] = {
             key: value for key, value in writes.items() if key[:_PREFIX_LENGTH] not in prefixes
@@ -41,12 +43,14 @@ class _ClearedState(StateTree):
         if key in self._writes:
             return self._writes[key]
         # None would uncover the upstream of a fork.
-        return b"" if key[:_PREFIX_LENGTH] in self._prefixes else self._base.get(key)
+        if key[:_PREFIX_LENGTH] in self._prefixes:
+            return b""
+        return self._base.get(key)
 
 
 def override_accounts(chain: Chain, vm: EvmVM, overrides: api.Overrides | None, path: str) -> EvmVM:
     """Return the VM, or its replacement, with the overrides applied. Raise `DecodeError` if they are invalid."""
-    accounts = [(api.read_address(key, f"{path}.{key[:42]}"), each) for key, each in (overrides or {}).items()]
+    accounts = [(api.read_address(key, f"{path}.{key[:42]}"), override) for key, override in (overrides or {}).items()]
     if cleared := [address for address, override in accounts if override.state is not None]:
         vm = chain.make_vm(_ClearedState(vm, cleared))
     for address, override in accounts:

@@ -53,9 +53,9 @@ class MempoolView:
 
     def list_transactions(self) -> list[tuple[Transaction, bool]]:
         transactions = self._list_held()
-        senders = {each.sender for each in transactions}
+        senders = {transaction.sender for transaction in transactions}
         gaps = {sender: self._find_gap(sender) for sender in senders}
-        return [(each, each.nonce < gaps[each.sender]) for each in transactions]
+        return [(transaction, transaction.nonce < gaps[transaction.sender]) for transaction in transactions]
 
     def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         return self._backend.list_arrivals(self._rollup, seen)

@@ -37,7 +37,7 @@ async def prefetch_items(backend: EvmBackend, items: Sequence[bytes]) -> None:
 async def prefetch(backend: EvmBackend, bundle: EvmBundle) -> None:
     """Load what admission can read in any later state, and run the bundle once. Raise `ProviderError` on a fault."""
     legs = zip(bundle.rollups, bundle.transactions, strict=True)
-    keys = [(rollup, make_account_key(each.sender)) for rollup, each in legs]
+    keys = [(rollup, make_account_key(leg.sender)) for rollup, leg in legs]
     for condition in bundle.terms.conditions:
         rollup = backend.item_rules.evm_rollups[condition.chain_id]
         if condition.kind is EvmConditionKind.STORAGE:

@@ -55,7 +55,8 @@ async def get_storage_values(chain: Chain, params: api.StorageValuesParams) -> d
     """Return several storage slots of several accounts."""
     if sum(max(1, len(slots)) for slots in params.requests.values()) > api.MAX_STORAGE_SLOTS:
         raise DecodeError("$.requests", f"must have at most {api.MAX_STORAGE_SLOTS} slots; split the request")
-    state, values = await chain.get_accounts(params.block), {}
+    state = await chain.get_accounts(params.block)
+    values = {}
     for key, slots in params.requests.items():
         address = api.read_address(key, f"$.requests.{key[:42]}")
         values[key.lower()] = [read_storage(state, address, slot).to_bytes(32) for slot in slots]
@@ -71,13 +72,17 @@ async def get_raw_header(chain: Chain, params: api.BlockParams) -> bytes | None:
 async def get_raw_block(chain: Chain, params: api.BlockParams) -> bytes | None:
     """Return a block in RLP."""
     block = await chain.get_block(params.block)
-    return None if block is None else await run_on_block(block, BlockFormatter.encode_block)
+    if block is None:
+        return None
+    return await run_on_block(block, BlockFormatter.encode_block)
 
 
 async def get_raw_receipts(chain: Chain, params: api.BlockParams) -> list[bytes] | None:
     """Return the receipts of a block in the encoding of EIP-2718."""
     block = await chain.get_block(params.block)
-    return None if block is None else await run_on_block(block, lambda each: each.block.encode_receipts())
+    if block is None:
+        return None
+    return await run_on_block(block, lambda receipt: receipt.block.encode_receipts())
 
 
 async def get_block(chain: Chain, params: api.BlockParams) -> Raw | None:
@@ -133,7 +138,9 @@ async def get_transaction(chain: Chain, params: api.HashParams) -> Json | None:
     found = await _find_transaction(chain, params.hash)
     if isinstance(found, Transaction):
         return format_transaction(found)
-    return None if found is None else BlockFormatter(found[0]).format_transaction(found[1])
+    if found is None:
+        return None
+    return BlockFormatter(found[0]).format_transaction(found[1])
 
 
 async def get_raw_transaction(chain: Chain, params: api.HashParams) -> bytes | None:
@@ -150,7 +157,7 @@ async def get_receipt(chain: Chain, params: api.HashParams) -> Json | None:
     if found is None or isinstance(found, Transaction):
         return None
     block, index = found
-    return await run_on_block(block, lambda each: each.format_receipt(index))
+    return await run_on_block(block, lambda block: block.format_receipt(index))
 
 
 async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:
@@ -161,4 +168,6 @@ async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[
         return pending if pending.chain_id == chain.rollup.chain_id else None
     await chain.backend.wait_until_stored()  # A transaction leaves the mempool before its block reaches the disk.
     block = await chain.find_block(digest)
-    return pending if block is None or (index := block.find_transaction(digest)) is None else (block, index)
+    if block is None or (index := block.find_transaction(digest)) is None:
+        return pending
+    return (block, index)

@@ -26,7 +26,8 @@ class SimulatedQuotas:
 
         The account of `sender` does not count. A call without fees can create it, but a real sender already has one.
         """
-        growth, quotas = {}, self._config.state_quotas
+        growth = {}
+        quotas = self._config.state_quotas
         for vm, savepoint in savepoints.items():
             each = measure_growth(vm.journal, savepoint, is_evm=True)
             if sender is not None and sender[0] is vm:

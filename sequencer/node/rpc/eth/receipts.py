@@ -90,7 +90,8 @@ async def send_and_wait(
     """Submit a signed transaction and return its receipt, or raise error 4 with its hash (EIP-7966)."""
     seconds = WAIT_SHARE * limits.max_request_seconds
     seconds = min(seconds, params.timeout / 1_000) if params.timeout else seconds
-    deadline, updates = trio.current_time() + seconds, 0
+    deadline = trio.current_time() + seconds
+    updates = 0
     digest = await send(api.DataParams(params.data))
     while (receipt := await find_receipt(digest)) is None:
         if trio.current_time() >= deadline:

@@ -84,7 +84,8 @@ async def _advance(computation: Sliced[object]) -> NotLoadedError | None:
     The engine does not report its threads. The charge is what all other threads used meanwhile, up to one core.
     The result is the value of an upstream at which the computation has paused, if any.
     """
-    started, others = time.perf_counter(), _measure_other_threads()
+    started = time.perf_counter()
+    others = _measure_other_threads()
     try:
         while True:
             missing, was_idle = _run_slice(computation)
@@ -98,12 +99,14 @@ async def _advance(computation: Sliced[object]) -> NotLoadedError | None:
 
 def _run_slice(computation: Sliced[object]) -> tuple[NotLoadedError | None, bool]:
     """Return what the slice yields, and whether it was idle long enough to have given up waiting for a thread."""
-    wall, cpu = time.perf_counter(), time.thread_time()
+    wall = time.perf_counter()
+    cpu = time.thread_time()
     try:
         missing = next(computation)
     except StopIteration as stop:
         raise _FinishedError(stop.value) from None
-    wall, cpu = time.perf_counter() - wall, time.thread_time() - cpu
+    wall = time.perf_counter() - wall
+    cpu = time.thread_time() - cpu
     return missing, wall >= RESPONSIVE_WAIT_SECONDS and wall - cpu > RESPONSIVE_WAIT_SECONDS / 2
 
 

@@ -67,7 +67,10 @@ class EthereumService:
     """Creates each rollup's endpoint when it is first needed."""
 
     def __init__(self, node: RpcBackend, backend: EvmBackend, config: RpcConfig, role: ExecutorRole | None) -> None:
-        self._node, self._backend, self._config, self._role = node, backend, config, role
+        self._node = node
+        self._backend = backend
+        self._config = config
+        self._role = role
         self._miner = Miner(node, backend) if node.genesis.is_development else None
         self._submit = self._miner.submit if self._miner else partial(submission.submit_to_mempool, node)
         self._endpoints: dict[str, Endpoint] = {}
@@ -121,7 +124,9 @@ class EthereumService:
         return self._endpoints[rollup.name]
 
     def _make_embedded(self, rollup: Rollup) -> Endpoint:
-        node, limits, miner = self._node, self._config.limits, self._miner
+        node = self._node
+        limits = self._config.limits
+        miner = self._miner
         pool = DevelopmentPool(self._backend, rollup, miner) if miner else None
         chain = Chain(self._backend, lambda: node.genesis, rollup, limits, pool, miner.open_pending if miner else None)
         endpoint = Endpoint(node, source := LocalSource(node, chain))
@@ -138,8 +143,17 @@ class EthereumService:
         return endpoint
 
     def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> Endpoint:
-        node, limits = self._node, self._config.limits
-        gateway = Gateway(node, self._backend, rollup, role.gateway_signer, self._find_source, role.home, role.disk)
+        node = self._node
+        limits = self._config.limits
+        gateway = Gateway(
+            node=node,
+            backend=self._backend,
+            rollup=rollup,
+            signer=role.gateway_signer,
+            find_source=self._find_source,
+            home=role.home,
+            disk=role.disk,
+        )
         self._gateway = gateway
         if role.client is None:
             chain = Chain(self._backend, lambda: node.genesis, rollup, limits, gateway)
@@ -177,7 +191,8 @@ class EthereumService:
 
     def _list_external(self, bundle: api.RawBundle) -> list[ChainSource]:
         """Return the sources of a bundle's external rollups. A malformed leg is left to the later checks."""
-        external, found = {rollup.chain_id for rollup in self.rollups if rollup.supports.attestations}, []
+        external = {rollup.chain_id for rollup in self.rollups if rollup.supports.attestations}
+        found = []
         for leg in bundle.txs if external else ():
             with suppress(RpcError, DecodeError):
                 is_call = isinstance(leg, dict)
@@ -205,7 +220,8 @@ class EthereumService:
         return self._node.genesis.network_id
 
     async def _send_bundle(self, params: api.BundleParams) -> Any:
-        bundle, gateway = params.bundle, self._gateway
+        bundle = params.bundle
+        gateway = self._gateway
         if not (sources := self._list_external(bundle)):
             self._get_embedded_chain()  # This raises a clear error if there is none.
             return await submission.send_bundle(self._submit, params)
@@ -225,9 +241,10 @@ class EthereumService:
 
     async def _get_bundle(self, params: api.HashParams) -> api.BundleReport | None:
         waiting = self._miner.waiting.find(params.hash) if self._miner else None
-        trace = (
-            BundleTrace(waiting.id, evm_bundle=waiting) if waiting else await self._node.get_bundle_trace(params.hash)
-        )
+        if waiting:
+            trace = BundleTrace(waiting.id, evm_bundle=waiting)
+        else:
+            trace = await self._node.get_bundle_trace(params.hash)
         if (
             trace.bundle is None
             and trace.status is not BundleStatus.UNKNOWN

@@ -35,7 +35,9 @@ async def get_content(pool: Pool, limits: RpcLimits, params: NoParams) -> Json:
 async def get_content_from(pool: Pool, limits: RpcLimits, params: api.AddressParams) -> Json:
     """Return one sender's pending and queued transactions by nonce."""
     found = _check_size(limits, _read_pool(pool, params.address))
-    return {name: {str(each.nonce): format_transaction(each) for each in found[name]} for name in found}
+    return {
+        name: {str(transaction.nonce): format_transaction(transaction) for transaction in found[name]} for name in found
+    }
 
 
 async def inspect(pool: Pool, limits: RpcLimits, params: NoParams) -> Json:
@@ -52,7 +54,9 @@ def _read_pool(pool: Pool, sender: bytes | None = None) -> _Groups:
 
 
 def _check_size(limits: RpcLimits, pool: _Groups) -> _Groups:
-    size = sum(TRANSACTION_BYTES + 2 * len(each.raw) for transactions in pool.values() for each in transactions)
+    size = sum(
+        TRANSACTION_BYTES + 2 * len(transaction.raw) for transactions in pool.values() for transaction in transactions
+    )
     if size > limits.max_response_bytes:
         remedy = "use txpool_status, txpool_contentFrom or eth_getTransactionByHash"
         message = f"the transactions are too large to list (rpc.limits.max_response_bytes); {remedy}"
@@ -64,8 +68,8 @@ def _group(pool: _Groups, describe: Callable[[Transaction], object]) -> Json:
     groups: Json = {}
     for name, transactions in pool.items():
         senders: dict[str, Json] = {}
-        for each in transactions:
-            senders.setdefault(to_hex(each.sender), {})[str(each.nonce)] = describe(each)
+        for transaction in transactions:
+            senders.setdefault(to_hex(transaction.sender), {})[str(transaction.nonce)] = describe(transaction)
         groups[name] = senders
     return groups
 

@@ -80,7 +80,10 @@ def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, 
 
 async def _is_upstream(chain: Chain, upstream: RemoteUpstream, params: Struct) -> bool:
     if (digest := getattr(params, "hash", None)) is None:
-        block = params.newest if isinstance(params, api.FeeHistoryParams) else getattr(params, "block", None)
+        if isinstance(params, api.FeeHistoryParams):
+            block = params.newest
+        else:
+            block = getattr(params, "block", None)
         if chain.is_pin(block) and not isinstance(params, _CONTENT_QUERIES):
             return False
         return await chain.is_upstream(block)

@@ -69,7 +69,8 @@ class Session:
             message = f"a connection may have {MAX_SUBSCRIPTIONS} subscriptions; unsubscribe or open another"
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "subscriptions"})
         cursor = await _make_cursor(source, params)
-        subscription, subscription_id = Filter(cursor, self._connection.abort), make_filter_id()
+        subscription = Filter(cursor, self._connection.abort)
+        subscription_id = make_filter_id()
         self._endpoint.filters.remove_idle()
         subscription.reserve(self._endpoint.filters.pool)
         self._subscriptions[subscription_id] = subscription

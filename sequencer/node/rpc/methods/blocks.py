@@ -74,10 +74,16 @@ async def get_blocks(call: CallContext, params: BlocksParams) -> Raw:
     until = page_end if params.until is None else min(params.until, page_end)
     blocks = await _read_page(call, params.start, until, with_items=bool(params.items))
     status = await call.backend.get_status()
-    oldest = skip_missing(call.backend.genesis, status, params.start) if params.start < until else status.oldest_height
+    if params.start < until:
+        oldest = skip_missing(call.backend.genesis, status, params.start)
+    else:
+        oldest = status.oldest_height
     if not blocks and oldest > params.start:
         await raise_not_found(call, params.start)
-    certificate = await call.backend.get_certificate(status.certified_height) if status.certified_height else None
+    if status.certified_height:
+        certificate = await call.backend.get_certificate(status.certified_height)
+    else:
+        certificate = None
     page = encode_json(BlocksResponse((), params.start + len(blocks), make_certificate_info(certificate)))
     return Raw(page.replace('"blocks":[]', f'"blocks":[{",".join(blocks)}]', 1))
 
@@ -112,14 +118,18 @@ async def encode_block(backend: RpcBackend, record: BlockRecord, items: _Items =
 
     async def work() -> str:
         size = _estimate_json_bytes(record.block) + _estimate_item_bytes(items)
-        return format_block() if size <= MAX_INLINE_BYTES else await run_metered_thread(format_block)
+        if size <= MAX_INLINE_BYTES:
+            return format_block()
+        return await run_metered_thread(format_block)
 
     key = (record.block.header.height, record.certificate is None, items is UNSET, items is None)
     return await backend.encoded_blocks.compute(key, work, len)
 
 
 def _estimate_item_bytes(items: _Items) -> int:
-    return sum(8 + 2 * len(item) for item in items) if isinstance(items, tuple) else 0
+    if isinstance(items, tuple):
+        return sum(8 + 2 * len(item) for item in items)
+    return 0
 
 
 def _estimate_json_bytes(block: ExecutedBlock) -> int:
@@ -140,7 +150,8 @@ async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
 
 def make_block_response(record: BlockRecord, genesis: Genesis) -> BlockResponse:
     """Convert a stored block to its API form, without the bytes of its items."""
-    block, header = record.block, record.block.header
+    block = record.block
+    header = record.block.header
     return BlockResponse(
         height=header.height,
         view=header.view,

@@ -46,7 +46,9 @@ async def get_finality(call: CallContext, proof: bytes | None) -> Finality | Non
         return None if proof is None else "certified"
     receipt = Receipt.from_bytes(proof)
     decided_height = receipt.chain.commitments[receipt.decided_after].height
-    return "anchored" if decided_height <= _read_amount(call, inbox.ANCHORED_HEIGHT_KEY) else "certified"
+    if decided_height <= _read_amount(call, inbox.ANCHORED_HEIGHT_KEY):
+        return "anchored"
+    return "certified"
 
 
 def _read_backings(call: CallContext) -> dict[str, Amount]:

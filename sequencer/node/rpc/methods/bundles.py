@@ -66,7 +66,8 @@ async def _name_batch_author(call: CallContext, trace: BundleTrace) -> str | Non
 
 def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> BundleReceiptResponse:
     """Convert a trace and an optional encoded receipt to the API form."""
-    result, bundle = trace.result, trace.bundle
+    result = trace.result
+    bundle = trace.bundle
     return BundleReceiptResponse(
         id=trace.bundle_id,
         status=trace.status,
@@ -98,14 +99,19 @@ def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:
     """Return the rollup, signer and hash of each leg."""
     if evm := trace.evm_bundle:
         return [(rollup, leg.sender, leg.hash) for rollup, leg in zip(evm.rollups, evm.transactions, strict=True)]
-    return [(leg.rollup, leg.signer, leg.digest) for leg in trace.bundle.legs] if trace.bundle else []
+    if trace.bundle:
+        return [(leg.rollup, leg.signer, leg.digest) for leg in trace.bundle.legs]
+    return []
 
 
 def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> Iterator[LegTrace]:
     roots = {
         entry.namespace: RootsInfo(entry.resolved_height, entry.state_root, entry.receipt_root) for entry in trace.roots
     }
-    verdicts = {verdict.rollup: verdict for verdict in trace.decision.verdicts} if trace.decision else {}
+    if trace.decision:
+        verdicts = {verdict.rollup: verdict for verdict in trace.decision.verdicts}
+    else:
+        verdicts = {}
     proven_legs = () if proof is None else Receipt.from_bytes(proof).legs
     for index, (rollup, signer, digest) in enumerate(_list_legs(trace)):
         verdict = verdicts.get(rollup)

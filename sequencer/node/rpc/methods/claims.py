@@ -37,7 +37,10 @@ async def get_claims(call: CallContext, params: ClaimsParams) -> ClaimsResponse:
     found = list(islice(iterate_payable(claims, params.payee, params.start or b""), MAX_CLAIMS_PER_QUERY + 1))
     call.charge(UNITS_PER_PATH * len(found))
     page = tuple(ClaimInfo.from_proof(proof) for proof in found[:MAX_CLAIMS_PER_QUERY])
-    cursor = found[-1].claim.kind.to_bytes(1) + found[-1].claim.id if len(found) > len(page) else None
+    if len(found) > len(page):
+        cursor = found[-1].claim.kind.to_bytes(1) + found[-1].claim.id
+    else:
+        cursor = None
     return ClaimsResponse(claims.epoch, claims.height, page, cursor)
 
 
@@ -48,9 +51,9 @@ async def get_solvency(call: CallContext, params: SolvencyParams) -> SolvencyRes
     supplies = compute_supplies(call.backend.genesis, int(KeyProof.from_bytes(claims.deposits_proof).value or 0))
     assets = tuple(
         AssetTotals(
-            each.asset, each.root, each.count, *map(Amount, (supplies[each.asset], each.total, *each.subtotals))
+            asset.asset, asset.root, asset.count, *map(Amount, (supplies[asset.asset], asset.total, *asset.subtotals))
         )
-        for each in claims.assets
+        for asset in claims.assets
     )
     return SolvencyResponse(claims.epoch, claims.height, assets)
 

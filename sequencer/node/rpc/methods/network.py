@@ -56,7 +56,9 @@ async def get_validators(call: CallContext, params: methods.EpochParams) -> Vali
         total_power=committee.total_power,
         quorum_power=committee.total_power - committee.fault_power,
         validators_hash=committee.digest,
-        validators=tuple(_make_validator_info(call, index, each) for index, each in enumerate(committee.validators)),
+        validators=tuple(
+            _make_validator_info(call, index, validator) for index, validator in enumerate(committee.validators)
+        ),
         leader_schedule=committee.schedule,
     )
 
@@ -70,7 +72,8 @@ def _make_validator_info(call: CallContext, index: int, validator: Validator) ->
 @handles(methods.GET_EPOCH_CHANGES)
 async def get_epoch_changes(call: CallContext, params: methods.EpochChangesParams) -> list[EpochChangeInfo]:
     """Return a page of proofs of epoch changes, truncated at the response size limit."""
-    limit, max_bytes = params.limit or methods.MAX_EPOCH_CHANGES_PER_QUERY, call.limits.max_response_bytes
+    limit = params.limit or methods.MAX_EPOCH_CHANGES_PER_QUERY
+    max_bytes = call.limits.max_response_bytes
     changes = await call.backend.get_epoch_changes(params.start, limit, max_bytes // _JSON_BYTES_PER_PROOF_BYTE)
     call.charge(len(changes))
     return list(map(_make_epoch_change_info, changes))
@@ -78,15 +81,17 @@ async def get_epoch_changes(call: CallContext, params: methods.EpochChangesParam
 
 def _make_epoch_change_info(change: EpochChange) -> EpochChangeInfo:
     commitment = change.commitment
-    members = tuple(MemberInfo(each.name, each.public_key, each.power) for each in change.next_validators)
+    members = tuple(
+        MemberInfo(validator.name, validator.public_key, validator.power) for validator in change.next_validators
+    )
     return EpochChangeInfo(
-        encode(change),
-        change.epoch,
-        commitment.height,
-        commitment.time_ms,
-        commitment.digest,
-        change.certificate.signers,
-        members,
+        bytes=encode(change),
+        epoch=change.epoch,
+        height=commitment.height,
+        time_ms=commitment.time_ms,
+        digest=commitment.digest,
+        signers=change.certificate.signers,
+        next_validators=members,
     )
 
 
@@ -117,11 +122,13 @@ async def get_rollups(call: CallContext, params: NoParams) -> list[RollupInfo]:
 @handles(methods.GET_DIRECTORY)
 async def get_directory(call: CallContext, params: NoParams) -> DirectoryResponse:
     """Return the directory in force, and all rollups with their current and next keys."""
-    genesis, read = call.backend.genesis, call.backend.get_executed_state().get_system_value
+    genesis = call.backend.genesis
+    read = call.backend.get_executed_state().get_system_value
     epoch = ledger.read_amount(read, ledger.EPOCH_KEY)
     rollups = []
     for entry, has_started in list_rollups(read, genesis, epoch):
-        rollup, seats = entry.rollup, []
+        rollup = entry.rollup
+        seats = []
         for index, seat in enumerate(rollup.executors):
             key, next_key = (
                 None if key == NO_KEY else key for key in (seat.public_key, read_seat(read, rollup, index).newest)
@@ -132,7 +139,7 @@ async def get_directory(call: CallContext, params: NoParams) -> DirectoryRespons
         fields = rollup.chain_id or None, entry.first_height if has_started else None, tuple(seats)
         rent = ledger.read_amount(read, make_paid_key(rollup.id)) or None, entry.is_dormant
         rollups.append(ListedRollup(rollup.id, rollup.name, rollup.vm, rollup.kind, *fields, *rent))
-    call.charge(sum(1 + len(each.seats) for each in rollups) // SEATS_PER_UNIT)
+    call.charge(sum(1 + len(rollup.seats) for rollup in rollups) // SEATS_PER_UNIT)
     end_ms = read_epoch_start(read, genesis, epoch).time_ms + genesis.parameters.epoch_ms
     directory = encode(list_entries(genesis)) if genesis.directory_digest else b""
     return DirectoryResponse(epoch, end_ms, directory, tuple(rollups))
@@ -151,7 +158,8 @@ async def get_genesis(call: CallContext, params: NoParams) -> GenesisResponse:
 @handles(methods.GET_EVIDENCE)
 async def get_evidence(call: CallContext, params: EvidenceParams) -> list[EvidenceInfo]:
     """Return a page of evidence against validators and executors, truncated at the response size limit."""
-    start, limit = params.start or 0, params.limit or MAX_EVIDENCE_PER_QUERY
+    start = params.start or 0
+    limit = params.limit or MAX_EVIDENCE_PER_QUERY
     page: list[EvidenceInfo] = []
     size = 0
     for index, evidence in enumerate(call.backend.get_evidence()[start : start + limit], start):

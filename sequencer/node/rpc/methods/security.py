@@ -23,16 +23,15 @@ from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE, read_w
 @handles(methods.GET_SECURITY)
 async def get_security(call: CallContext, _: NoParams) -> list[SecurityInfo]:
     """Return the progress of each secured rollup."""
-    genesis, state = call.backend.genesis, call.backend.get_executed_state()
-    return [_describe(each, state) for each in genesis.rollups if each.supports.steps]
+    genesis = call.backend.genesis
+    state = call.backend.get_executed_state()
+    return [_describe(rollup, state) for rollup in genesis.rollups if rollup.supports.steps]
 
 
 def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
     read = state.get_system_value
-    progress, final_height = (
-        records.read_progress(read, rollup.id),
-        records.read_final_height(read, rollup.id, state.height),
-    )
+    progress = records.read_progress(read, rollup.id)
+    final_height = records.read_final_height(read, rollup.id, state.height)
     oldest = records.read_segment(read, rollup.id, progress.final)
     newest = records.read_segment(read, rollup.id, progress.closed) or records.read_segment(
         read, rollup.id, progress.closed - 1
@@ -53,7 +52,7 @@ def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
         queued_challenges=progress.queued_challenges,
         proven_frauds=progress.frauds,
         unbonded_seats=tuple(
-            each.name for seat, each in enumerate(rollup.executors) if state.lacks_bond(rollup.id, seat)
+            executor.name for seat, executor in enumerate(rollup.executors) if state.lacks_bond(rollup.id, seat)
         ),
     )
 
@@ -74,7 +73,8 @@ def _list_windows(state: ExecutedState, rollup: Rollup, numbers: range) -> Itera
     read = state.get_system_value
     now_ms = read_window_clock(read).get_time(state.time_ms)
     for number in numbers[:MAX_LISTED_WINDOWS]:
-        segment, record = records.read_segment(read, rollup.id, number), records.read_assertion(read, rollup.id, number)
+        segment = records.read_segment(read, rollup.id, number)
+        record = records.read_assertion(read, rollup.id, number)
         if segment is not None and record is not None:
             yield WindowInfo(number, len(segment.steps), record.height, max(0, record.end_ms - now_ms), record.accounts)
 
@@ -84,7 +84,8 @@ async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, 
     genesis = backend.genesis
     if proof is None or not genesis.item_rules.securities:
         return {}
-    receipt, read = Receipt.from_bytes(proof), backend.get_executed_state().get_system_value
+    receipt = Receipt.from_bytes(proof)
+    read = backend.get_executed_state().get_system_value
     if receipt.outcome.status is not Status.COMMIT:
         return {}
     height = receipt.chain.commitments[receipt.decided_after].height
@@ -94,7 +95,7 @@ async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, 
             raise UnavailableError("the node has just pruned this outcome; ask another node")
         rollups = [verdict.rollup for verdict in decision.verdicts]
     return {
-        each.name: records.read_step_status(read, each.id, receipt.outcome.bundle_id, height)
-        for each in genesis.rollups
-        if each.supports.steps and each.id in rollups
+        rollup.name: records.read_step_status(read, rollup.id, receipt.outcome.bundle_id, height)
+        for rollup in genesis.rollups
+        if rollup.supports.steps and rollup.id in rollups
     }

@@ -19,16 +19,19 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, ReadState
 @handles(methods.GET_STAKES)
 async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
     """Return one account's stake, or those of all candidates and of the current and next committees."""
-    genesis, executed = call.backend.genesis, call.backend.get_executed_state()
-    height, state = executed.height, executed.get_state(SYSTEM_NAMESPACE)
+    genesis = call.backend.genesis
+    executed = call.backend.get_executed_state()
+    height = executed.height
+    state = executed.get_state(SYSTEM_NAMESPACE)
     epoch = ledger.read_amount(state.get, ledger.EPOCH_KEY)
     powers, next_powers = (
-        {validator.account: validator.power for validator in read_committee(state.get, genesis, each).validators}
-        for each in (epoch, epoch + 1)
+        {validator.account: validator.power for validator in read_committee(state.get, genesis, number).validators}
+        for number in (epoch, epoch + 1)
     )
     stakes = []
     for account in read_candidates(state.get) | next_powers | powers if params.account is None else (params.account,):
-        stake, service = ledger.read_stake(state.get, account), read_service(state.get, account)
+        stake = ledger.read_stake(state.get, account)
+        service = read_service(state.get, account)
         is_timed = stake.unbonding and stake.ended_ms
         stakes.append(
             StakeInfo(
@@ -46,7 +49,8 @@ async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
                 release_time_ms=stake.ended_ms + genesis.parameters.unbonding_ms if is_timed else None,
             )
         )
-    total, unit = ledger.read_amount(state.get, ledger.STAKED_KEY), genesis.parameters.stake_unit
+    total = ledger.read_amount(state.get, ledger.STAKED_KEY)
+    unit = genesis.parameters.stake_unit
     slashings = ledger.read_amount(state.get, SLASHINGS_KEY)
     return StakesResponse(height, epoch, Amount(unit), Amount(total), slashings, tuple(stakes))
 
@@ -55,7 +59,8 @@ async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
 async def get_slashings(call: CallContext, params: SlashingsParams) -> list[SlashingInfo]:
     """Return a page of slashings, oldest first."""
     state = call.backend.get_executed_state().get_state(SYSTEM_NAMESPACE)
-    start, limit = params.start or 0, params.limit or MAX_SLASHINGS_PER_QUERY
+    start = params.start or 0
+    limit = params.limit or MAX_SLASHINGS_PER_QUERY
     seats = {
         account: executor.name
         for rollup in call.backend.genesis.rollups
@@ -64,16 +69,16 @@ async def get_slashings(call: CallContext, params: SlashingsParams) -> list[Slas
     return [
         SlashingInfo(
             index=index,
-            account=each.account,
-            name=_read_name(state.get, each.account) or seats.get(each.account),
-            rule=each.rule,
-            epoch=each.epoch,
-            height=each.height,
-            amount=Amount(each.amount),
-            accuser=each.accuser,
-            reward=Amount(each.reward),
+            account=slashing.account,
+            name=_read_name(state.get, slashing.account) or seats.get(slashing.account),
+            rule=slashing.rule,
+            epoch=slashing.epoch,
+            height=slashing.height,
+            amount=Amount(slashing.amount),
+            accuser=slashing.accuser,
+            reward=Amount(slashing.reward),
         )
-        for index, each in enumerate(read_slashings(state.get, start, limit), start)
+        for index, slashing in enumerate(read_slashings(state.get, start, limit), start)
     ]
 
 

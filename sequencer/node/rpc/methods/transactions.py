@@ -205,7 +205,12 @@ def _make_transaction_info(record: TransactionRecord) -> TransactionInfo:
     if result is None:
         return TransactionInfo(record.item_id, record.status.value)
     return TransactionInfo(
-        record.item_id, record.status.value, record.height, result.index, result.reason, Amount(result.fee)
+        id=record.item_id,
+        status=record.status.value,
+        height=record.height,
+        index=result.index,
+        reason=result.reason,
+        fee=Amount(result.fee),
     )
 
 

@@ -36,7 +36,8 @@ async def get_proven_balances(call: CallContext, params: ProvenBalancesParams) -
     if (state := executed.find_final_state(rollup.id)) is None:
         message = "this executor has not run all the steps that await a proof; retry, or ask another executor"
         raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "pruned"})
-    start, count = params.start or 0, count_balances(rollup, state)
+    start = params.start or 0
+    count = count_balances(rollup, state)
     end = min(start + MAX_BALANCES_PER_QUERY, count)
     balances = (BalanceInfo(key, Amount(amount)) for key, amount in iterate_balances(rollup, state, range(start, end)))
     proven_steps = read_validity(executed.get_system_value, rollup.id).proven_steps

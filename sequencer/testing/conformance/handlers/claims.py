@@ -26,8 +26,8 @@ def _assign(given: Json) -> Json:
         states[int(namespace)] = build_tree(entries)
     deliveries = [decode(from_hex(message), Transfer, "deliveries") for message in given["deliveries"]]
     assets, index, insolvency = run_to_end(assign_claims(genesis, (), states, deliveries, ()))
-    trees = {each.asset: SumTree(Journal(index.state), each.asset) for each in assets}
-    claims = {asset: [to_hex(encode(each.claim)) for each in tree.iterate()] for asset, tree in trees.items()}
+    trees = {asset.asset: SumTree(Journal(index.state), asset.asset) for asset in assets}
+    claims = {asset: [to_hex(encode(leaf.claim)) for leaf in tree.iterate()] for asset, tree in trees.items()}
     roots = {"claims_root": to_hex(compute_claims_root(assets)), "index_root": to_hex(index.state.root)}
     return {"solvent": insolvency is None, "claims": claims, **roots}
 

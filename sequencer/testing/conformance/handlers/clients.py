@@ -68,7 +68,7 @@ def _find_fork(light: LightClient, given: Json) -> Json:
     try:
         _verify_states(light, given)
     except ForkError as error:
-        return {"fork": True, "evidence": [to_hex(encode_evidence(each)) for each in error.evidence]}
+        return {"fork": True, "evidence": [to_hex(encode_evidence(evidence)) for evidence in error.evidence]}
     return {"fork": False, "evidence": []}
 
 
@@ -92,8 +92,12 @@ def _follow_blocks(light: LightClient, given: Json) -> Json:
             "height": str(block.height),
             "leaves": [*map(to_hex, block.leaves)],
             "published": [
-                {"bundle_id": to_hex(each.bundle_id), "leg": each.leg_index, "entries": [*map(to_hex, each.entries)]}
-                for each in block.publications
+                {
+                    "bundle_id": to_hex(publication.bundle_id),
+                    "leg": publication.leg_index,
+                    "entries": [*map(to_hex, publication.entries)],
+                }
+                for publication in block.publications
             ],
         }
         for message in messages

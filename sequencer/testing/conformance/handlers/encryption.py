@@ -36,9 +36,12 @@ def _run_verification(given: Json) -> Json:
 def _run_decryption(given: Json) -> Json:
     ciphertext = _verify(given, from_hex(given["ciphertext"]))
     assert ciphertext is not None
-    shares = {each["index"]: from_hex(each["share"]) for each in given["shares"]}
+    shares = {share["index"]: from_hex(share["share"]) for share in given["shares"]}
     verdicts = [ciphertext.is_valid_share(index, share) for index, share in shares.items()]
-    message = ciphertext.decrypt(shares) if all(verdicts) and len(shares) >= given["threshold"] else None
+    if all(verdicts) and len(shares) >= given["threshold"]:
+        message = ciphertext.decrypt(shares)
+    else:
+        message = None
     return {"valid": verdicts, "message": None if message is None else to_hex(message)}
 
 
@@ -50,7 +53,8 @@ def _run_allocation(given: Json) -> Json:
     )
     if (allocation := allocate_shares(Committee(0, validators, ZERO_DIGEST))) is None:
         return {"valid": False}
-    counts, recipients = " ".join(str(len(each)) for each in allocation.indices), allocation.recipients
+    counts = " ".join(str(len(index)) for index in allocation.indices)
+    recipients = allocation.recipients
     return {"valid": True, "counts": counts, "threshold": recipients.threshold, "digest": to_hex(recipients.digest)}
 
 

@@ -33,10 +33,8 @@ def _follow(given: Json) -> Json:
 
 def _verify_with_light_client(given: Json) -> Json:
     trust = given["trust"] and TrustedEpoch(given["trust"]["epoch"], from_hex(given["trust"]["digest"]))
-    light, now_ms = (
-        LightClient(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519, trust),
-        int(given["now_ms"]),
-    )
+    light = LightClient(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519, trust)
+    now_ms = int(given["now_ms"])
     try:
         for change in given["changes"]:
             light.apply(decode(from_hex(change), EpochChange, "changes"), now_ms)

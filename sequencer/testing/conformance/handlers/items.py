@@ -30,7 +30,8 @@ from sequencer.testing.conformance.vectors import Json, from_hex
 
 
 def _check_item(given: Json) -> Json:
-    item, rules = from_hex(given["item"]), Genesis.from_bytes(from_hex(given["genesis"])).item_rules
+    item = from_hex(given["item"])
+    rules = Genesis.from_bytes(from_hex(given["genesis"])).item_rules
     checks = DeferredChecks(rules, verify_ed25519_batch)  # This is how a running node checks a batch.
     checks.add(item)
     checks.verify()
@@ -40,7 +41,8 @@ def _check_item(given: Json) -> Json:
 
 
 def _check_limits(given: Json) -> Json:
-    item, rules = from_hex(given["item"]), Genesis.from_bytes(from_hex(given["genesis"])).item_rules
+    item = from_hex(given["item"])
+    rules = Genesis.from_bytes(from_hex(given["genesis"])).item_rules
     checked: CheckedItem
     if "encrypted" in given:
         checked = check_plaintext(
@@ -51,7 +53,7 @@ def _check_limits(given: Json) -> Json:
     else:
         checked = check_item(item, rules, verify_ed25519)
     transactions = checked.transactions if isinstance(checked, EvmBundle) else ()
-    return {**_describe(item, checked), "senders": [to_hex(each.sender) for each in transactions]}
+    return {**_describe(item, checked), "senders": [to_hex(transaction.sender) for transaction in transactions]}
 
 
 def _describe(item: bytes, checked: CheckedItem) -> Json:
@@ -64,17 +66,17 @@ def _list_legs(checked: CheckedItem) -> list[tuple[int, bytes]]:
         case SignedBundle(bundle) if not bundle.is_system:
             return [(leg.rollup, leg.digest) for leg in bundle.legs]
         case EvmBundle(transactions, rollups):
-            return [(rollup, each.hash) for rollup, each in zip(rollups, transactions, strict=True)]
+            return [(rollup, transaction.hash) for rollup, transaction in zip(rollups, transactions, strict=True)]
         case _:
             return []
 
 
 def _measure(given: Json) -> Json:
-    genesis, bundle = (
-        Genesis.from_bytes(from_hex(given["genesis"])),
-        decode(from_hex(given["bundle"]), Bundle, "bundle"),
-    )
-    secured, uses, step_fees = genesis.item_rules.securities, Counter[str](), 0
+    genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+    bundle = decode(from_hex(given["bundle"]), Bundle, "bundle")
+    secured = genesis.item_rules.securities
+    uses = Counter[str]()
+    step_fees = 0
     for usage in list_usage(bundle, secured):
         step_fees += compute_step_fee(usage, secured, genesis.parameters)
         if usage.resource is not Resource.STATE:
@@ -84,7 +86,8 @@ def _measure(given: Json) -> Json:
 
 def _price_state(given: Json) -> Json:
     genesis = Genesis.from_bytes(from_hex(given["genesis"]))
-    rules, system = make_meter_rules(genesis), Journal(StateTree())
+    rules = make_meter_rules(genesis)
+    system = Journal(StateTree())
     Meters(rules, system, genesis.time_ms).add(given["rollup"], Resource.STATE, given["bytes"])
     later = Meters(rules, system, genesis.time_ms + given["elapsed_ms"])
     return {"price": str(later.get_price(given["rollup"], Resource.STATE))}

@@ -75,11 +75,11 @@ def _sign_bundle(given: Json) -> Json:
 def _compute_binding(given: Json) -> Json:
     conditions = [
         EvmCondition(
-            each["chain_id"],
-            EvmConditionKind(each["kind"]),
-            *(from_hex(each[key]) for key in ("value", "address", "slot")),
+            condition["chain_id"],
+            EvmConditionKind(condition["kind"]),
+            *(from_hex(condition[key]) for key in ("value", "address", "slot")),
         )
-        for each in given["conditions"]
+        for condition in given["conditions"]
     ]
     legs = [
         Transaction(
@@ -111,7 +111,8 @@ def _verify_signature(given: Json) -> Json:
 
 
 def _verify_certificate(schema: object, given: Json) -> Json:
-    genesis, certificate = _read_genesis(given), _read(given, "certificate", schema)
+    genesis = _read_genesis(given)
+    certificate = _read(given, "certificate", schema)
     certificate.verify(genesis.hash, genesis.committee, verify_ed25519)
     return {"signers": list(certificate.signers)}
 
@@ -166,7 +167,7 @@ def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json
             facts = {"namespace": proven.namespace, "key": proven.key, "value": state_value_to_json(proven.value)}
             facts["resolved_height"] = str(proven.resolved_height)
         case light.VerifiedEffects():
-            facts = {"transactions": [to_hex(each.transaction_hash) for each in proven.effects]}
+            facts = {"transactions": [to_hex(effect.transaction_hash) for effect in proven.effects]}
     return {"height": str(proven.height), **facts}
 
 
@@ -186,15 +187,21 @@ def _verify_data(given: Json) -> Json:
         from_hex(given["network_id"]),
     )
     published = [
-        {"bundle_id": to_hex(each.bundle_id), "leg": each.leg_index, "entries": [*map(to_hex, each.entries)]}
-        for each in publications
+        {
+            "bundle_id": to_hex(publication.bundle_id),
+            "leg": publication.leg_index,
+            "entries": [*map(to_hex, publication.entries)],
+        }
+        for publication in publications
     ]
     return {"published": published}
 
 
 def _decode_object(given: Json) -> Json:
     value = _read(given, "bytes", _TYPES[given["type"]])
-    return {"digest": to_hex(value.digest)} if given["type"] in _DIGESTED_TYPES else {}
+    if given["type"] in _DIGESTED_TYPES:
+        return {"digest": to_hex(value.digest)}
+    return {}
 
 
 def _read_payload(given: Json) -> Json:
@@ -220,8 +227,9 @@ def _decode_message(given: Json) -> Json:
 
 
 def _compare_signatures(given: Json) -> Json:
-    genesis, pair = _read_genesis(given), [_read(given, name, SignedDigest) for name in ("first", "second")]
-    is_signed = all(each.has_valid_signature(genesis.hash, genesis.committee, verify_ed25519) for each in pair)
+    genesis = _read_genesis(given)
+    pair = [_read(given, name, SignedDigest) for name in ("first", "second")]
+    is_signed = all(signed.has_valid_signature(genesis.hash, genesis.committee, verify_ed25519) for signed in pair)
     evidence = find_equivocation(*pair) if is_signed else None
     return {"evidence": evidence and to_hex(encode_evidence(evidence))}
 
@@ -244,10 +252,11 @@ def _verify_vote(given: Json) -> Json:
 
 
 def _cut_ranges(given: Json) -> Json:
-    runs = [[from_hex(each["bytes"]).ljust(each["length"], b"\0")] * each["count"] for each in given["entries"]]
+    runs = [[from_hex(entry["bytes"]).ljust(entry["length"], b"\0")] * entry["count"] for entry in given["entries"]]
     entries = tuple(entry for run in runs for entry in run)
     block = InboxRange(int(given["first_index"]), from_hex(given["previous_hash"]), entries)
-    genesis_hash, epoch = from_hex(given["genesis_hash"]), int(given["epoch"])
+    genesis_hash = from_hex(given["genesis_hash"])
+    epoch = int(given["epoch"])
     return {
         "ranges": [
             {

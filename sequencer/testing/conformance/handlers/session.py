@@ -51,7 +51,8 @@ class _Script(EventHandler):
             await self._changed.park()
 
     def receive(self, on_plaintext: Callable[[bytes], None]) -> int:
-        data, self._input = self._input, b""
+        data = self._input
+        self._input = b""
         if data:
             on_plaintext(data)
         return len(data)
@@ -83,7 +84,8 @@ async def _run_steps(given: Json) -> Json:
         async def accept_stream(self) -> Stream:
             return await self.muxer.accept_stream()
 
-    script, closed_at = _Script(), None
+    script = _Script()
+    closed_at = None
     connection = NegotiatedConnection("peer", Muxer(script, is_initiator=False))
     session = Session(connection, given["stream"], [""], Counter())
     async with trio.open_nursery() as nursery:

@@ -24,7 +24,8 @@ class _L1:
     def __init__(self, given: Json) -> None:
         self._journal = Journal(StateTree())
         self._environment = Environment(given["chain_id"], 1, 0, GAS, base_fee=0)
-        self._deployer, self._contract = from_hex(given["deployer"]), from_hex(given["contract"])
+        self._deployer = from_hex(given["deployer"])
+        self._contract = from_hex(given["contract"])
         self._accounts = [*map(from_hex, given["accounts"])]
         for address in self._accounts:
             self._set_account(address, INITIAL_WEI)
@@ -34,7 +35,9 @@ class _L1:
     def call(self, call: Json) -> Json:
         """Make a call of a case and return its result."""
         self._environment = self._environment._replace(timestamp=call["time"])
-        balances, views, callback = self._read_balances(), self._read_views(), call.get("callback")
+        balances = self._read_balances()
+        views = self._read_views()
+        callback = call.get("callback")
         if callback:
             self._set_code(from_hex(callback["address"]), from_hex(callback["code"]))
         for _ in range(call.get("count", 1)):
@@ -60,7 +63,10 @@ class _L1:
         self._set_account(address, layout.read_account(self._journal, address).balance, code)
 
     def _read_balances(self) -> dict[bytes, int]:
-        return {each: layout.read_account(self._journal, each).balance for each in (self._contract, *self._accounts)}
+        return {
+            address: layout.read_account(self._journal, address).balance
+            for address in (self._contract, *self._accounts)
+        }
 
     def _read_views(self) -> dict[str, str]:
         views = {name: str(int.from_bytes(self._read_word(f"{name}()"))) for name in NUMBER_VIEWS}

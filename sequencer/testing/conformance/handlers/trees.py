@@ -14,11 +14,14 @@ from sequencer.vm.evm.execution import run_to_end
 
 class _Nodes(dict[tuple[bytes, bytes], bytes]):
     def load(self, path: bytes, digest: bytes) -> TreeNode:
-        return state_tree.EMPTY if digest == ZERO_DIGEST else state_tree.decode_node(self[path, digest])
+        if digest == ZERO_DIGEST:
+            return state_tree.EMPTY
+        return state_tree.decode_node(self[path, digest])
 
 
 def _update_state(given: Json) -> Json:
-    nodes, versions = _Nodes(), []
+    nodes = _Nodes()
+    versions = []
     saved = StateTree(source=nodes)
     for writes in given["updates"]:
         tree = saved.update({key: value or None for key, value in writes.items()}).unload(saved)
@@ -33,9 +36,10 @@ def _update_state(given: Json) -> Json:
 
 
 def _update_claims(given: Json) -> Json:
-    tree, versions = SumTree(index := Journal(StateTree()), "eth"), []
+    tree = SumTree(index := Journal(StateTree()), "eth")
+    versions = []
     for changes in given["updates"]:
-        run_to_end(tree.update([(compute_position(each), each) for each in map(from_hex, changes)]))
+        run_to_end(tree.update([(compute_position(key), key) for key in map(from_hex, changes)]))
         versions.append({"root": to_hex(tree.root.digest), "index_root": to_hex(index.compute_state().root)})
     return {"versions": versions}
 

@@ -66,7 +66,8 @@ async def _report_progress(session: Session) -> None:
     await session.add_block()
     session.enter_view()
     await session.propose(header := session.chain.make_header())
-    hello, head = await (await session.connect()).expect("a Hello", wire.Hello), session.chain.head
+    hello = await (await session.connect()).expect("a Hello", wire.Hello)
+    head = session.chain.head
     require("view", header.view, hello.view)
     require("finalized block", (head.height, head.digest), (hello.finalized_height, hello.finalized_digest))
     require("finalization", [(VoteKind.FINALIZE, head.digest)], [(c.kind, c.digest) for c in hello.certificates[:1]])
@@ -107,19 +108,21 @@ async def _include_gossip(session: Session) -> None:
 @_case("gossip", "p2p#items.7", "forwards a follower's bundle under the follower's signature")
 async def _forward_gossip(session: Session) -> None:
     def find(items: list[bytes]) -> GossipArrived | None:
-        return session.leader.find(GossipArrived, lambda m: m.peer_id != own and any(each in m.data for each in items))
+        return session.leader.find(GossipArrived, lambda m: m.peer_id != own and any(item in m.data for item in items))
 
-    own, follower = session.chain.genesis.validators[NODE].open, await session.connect(session.make_peer(None))
+    own = session.chain.genesis.validators[NODE].open
+    follower = await session.connect(session.make_peer(None))
     await session.gossip_until(follower, session.chain.make_item, "its message to reach a validator", find)
 
 
 @_case("gossip", "p2p#items.4 p2p#bans.1", "bans the origin of forged bundles, and forwards none")
 async def _refuse_gossip(session: Session) -> None:
-    follower, signature = await session.connect(session.make_peer(None)), b"\x01" * 64
+    follower = await session.connect(session.make_peer(None))
+    signature = b"\x01" * 64
     await session.gossip_until(
         follower, lambda: session.chain.make_item()[:-64] + signature, "a ban", lambda _: follower.disconnections
     )
-    forwarded = session.leader.find(GossipArrived, lambda each: signature in each.data)
+    forwarded = session.leader.find(GossipArrived, lambda message: signature in message.data)
     require("forwarded message", None, forwarded and forwarded.data)
 
 
@@ -180,7 +183,7 @@ async def _skip_view(session: Session) -> None:
     chain = session.chain
     withheld = chain.nullify()
     session.enter_view()
-    justification = tuple(each for each in chain.justification if each != withheld)
+    justification = tuple(certificate for certificate in chain.justification if certificate != withheld)
     await _expect_withheld_vote(session, replace(chain.make_proposal(chain.make_header()), justification=justification))
 
 
@@ -193,7 +196,8 @@ async def _withhold_batch(session: Session) -> None:
 
 @_case("voting", "V11 V12", "casts no other vote in a view after its nullify vote")
 async def _keep_nullify(session: Session) -> None:
-    chain, leader = session.chain, session.leader
+    chain = session.chain
+    leader = session.leader
     session.enter_view()
     leader.send(chain.make_vote(VoteKind.NULLIFY))
     await session.expect_vote(VoteKind.NULLIFY)
@@ -201,7 +205,7 @@ async def _keep_nullify(session: Session) -> None:
     leader.send(chain.certify(VoteKind.NOTARIZE, header.digest))
     session.enter_view()
     await session.propose(chain.make_header())
-    vote = leader.find(Vote, lambda each: each.digest == header.digest)
+    vote = leader.find(Vote, lambda message: message.digest == header.digest)
     require("vote after the nullify vote", None, vote)
 
 
@@ -212,7 +216,7 @@ async def _expect_proposal(session: Session) -> Proposal:
     proposal = await session.leader.expect(
         f"a proposal in view {chain.view}",
         Proposal,
-        lambda each: (each.header.epoch, each.header.view) == (chain.committee.epoch, chain.view),
+        lambda proposal: (proposal.header.epoch, proposal.header.view) == (chain.committee.epoch, chain.view),
     )
     verify_proposal(proposal, chain.genesis.hash, chain.committee, verify_ed25519)
     return proposal
@@ -221,7 +225,8 @@ async def _expect_proposal(session: Session) -> Proposal:
 @_case("leading", "P1 P3", "proposes a child of the finalized block, and justifies the skipped views")
 async def _lead(session: Session) -> None:
     proposal = await _expect_proposal(session)
-    header, head = proposal.header, session.chain.head
+    header = proposal.header
+    head = session.chain.head
     require(
         "parent", (head.height, head.view, head.digest), (header.height - 1, header.parent_view, header.parent_digest)
     )
@@ -250,9 +255,10 @@ async def _catch_up(session: Session) -> None:
 @_case("syncing", "R2 p2p#serving-followers.1", "serves finalized blocks to a follower")
 async def _serve_blocks(session: Session) -> None:
     await session.add_block()
-    follower, blocks = await session.connect(session.make_peer(None)), session.chain.blocks[-MIN_BEHIND_HEIGHTS:]
+    follower = await session.connect(session.make_peer(None))
+    blocks = session.chain.blocks[-MIN_BEHIND_HEIGHTS:]
     follower.send(wire.SyncRequest(blocks[0].header.height, len(blocks)))
-    served = (await follower.expect("blocks", wire.SyncResponse, lambda each: bool(each.blocks))).blocks
+    served = (await follower.expect("blocks", wire.SyncResponse, lambda response: bool(response.blocks))).blocks
     expected = blocks[: len(served)]
     require("blocks", [(b.header, b.batches) for b in expected], [(b.header, b.batches) for b in served])
     require("finalization", expected[-1].finalization, served[-1].finalization)
@@ -260,7 +266,8 @@ async def _serve_blocks(session: Session) -> None:
 
 @_case("syncing", "R2", "bans a peer that serves a forged finalization")
 async def _refuse_blocks(session: Session) -> None:
-    chain, peer = session.chain, session.make_peer(next(session.spares))
+    chain = session.chain
+    peer = session.make_peer(next(session.spares))
     header = chain.make_header()
     block = FinalizedBlock(header, _forge(chain.certify(VoteKind.FINALIZE, header.digest)), ())
     peer.make_hello = lambda: replace(chain.make_hello(), finalized_height=header.height + MIN_BEHIND_HEIGHTS)
@@ -328,7 +335,8 @@ async def _expect_epoch(session: Session) -> None:
 
 @_case("epochs", "E5 E6", "enters the next epoch, drops an old vote, and serves the epoch change")
 async def _change_epoch(session: Session) -> None:
-    chain, leader = session.chain, session.leader
+    chain = session.chain
+    leader = session.leader
     session.enter_view()
     await session.propose(header := _make_closing_header(chain))
     late = chain.make_vote(VoteKind.FINALIZE, header.digest)
@@ -356,4 +364,4 @@ async def _time_out(session: Session) -> None:
     session.enter_view()
     vote = await session.expect_vote(VoteKind.NULLIFY)
     require("entry certificate", session.chain.make_vote(VoteKind.NULLIFY).entry_certificate, vote.entry_certificate)
-    await session.leader.expect("the resent vote", Vote, lambda each: each.view == vote.view and each.is_resend)
+    await session.leader.expect("the resent vote", Vote, lambda resent: resent.view == vote.view and resent.is_resend)

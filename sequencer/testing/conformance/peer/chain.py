@@ -54,7 +54,8 @@ def make_network(view_timeout_ms: int) -> NetworkSpec:
     config = NetworkConfig("conformance", parse_rollups("alpha"), parameters=entries)
     network = create_network(config, [f"val{index}" for index in range(len(POWERS))])
     seeds = sorted((secrets.token_bytes(32) for _ in POWERS for _ in VALIDATOR_HOSTS), key=compute_peer_id)
-    keys, validators = [], []
+    keys = []
+    validators = []
     for own, validator, power in zip(network.keys, network.genesis.validators, POWERS, strict=True):
         hosts = [seeds.pop() for _ in VALIDATOR_HOSTS]
         votes, data, public = map(compute_peer_id, hosts)
@@ -68,7 +69,9 @@ class ScriptedChain:
 
     def __init__(self, network: NetworkSpec) -> None:
         self.genesis = genesis = network.genesis
-        self.committee, self.head, self.view = genesis.committee, genesis.header, 1
+        self.committee = genesis.committee
+        self.head = genesis.header
+        self.view = 1
         self.closing_time_ms = genesis.time_ms + genesis.parameters.epoch_ms
         self.blocks: list[FinalizedBlock] = []
         self.changes: list[EpochChange] = []
@@ -77,14 +80,19 @@ class ScriptedChain:
         self._engine = ExecutionEngine(genesis)
         self._batches: dict[Digest, Batch] = {}
         self._signers = {
-            each.public_key: Ed25519Signer(each.consensus) for own in network.keys for each in own.key_sets
+            key_set.public_key: Ed25519Signer(key_set.consensus) for own in network.keys for key_set in own.key_sets
         }
-        self._account, self._nonce_keys = Account(network.accounts[0].seed), count()
+        self._account = Account(network.accounts[0].seed)
+        self._nonce_keys = count()
 
     @property
     def justification(self) -> tuple[Certificate, ...]:
         """The certificates that justify a child of the head in the current view (P3)."""
-        return tuple(sorted(self._certificates, key=lambda each: (each.kind is VoteKind.NULLIFY, -each.view)))
+        return tuple(
+            sorted(
+                self._certificates, key=lambda certificate: (certificate.kind is VoteKind.NULLIFY, -certificate.view)
+            )
+        )
 
     def _sign(self, signer: ValidatorIndex, kind: int, number: int, digest: Digest) -> Signature:
         message = compute_signing_bytes(self.genesis.hash, self.committee.epoch, SignatureKind(kind), number, digest)
@@ -97,7 +105,7 @@ class ScriptedChain:
     def _sign_together(
         self, signers: Sequence[ValidatorIndex], kind: int, number: int, digest: Digest
     ) -> tuple[bytes, tuple[Signature, ...]]:
-        signatures = tuple(self._sign(each, kind, number, digest) for each in sorted(signers, key=self.get_index))
+        signatures = tuple(self._sign(signer, kind, number, digest) for signer in sorted(signers, key=self.get_index))
         return encode_signers(map(self.get_index, signers)), signatures
 
     def make_vote(self, kind: VoteKind, digest: Digest = ZERO_DIGEST, signer: ValidatorIndex = LEADER) -> Vote:
@@ -121,9 +129,19 @@ class ScriptedChain:
 
     def make_batch(self, owner: ValidatorIndex, *, is_served: bool = True) -> Batch:
         """Return the batch after the owner's finalized one, with one bundle."""
-        lane, payload = self.get_index(owner), encode_payload([self.make_item()])
-        tip, digest = self.head.cut[lane], compute_payload_hash(payload)
-        header = BatchHeader(self.committee.epoch, lane, tip.position + 1, tip.digest, digest, len(payload), 1)
+        lane = self.get_index(owner)
+        payload = encode_payload([self.make_item()])
+        tip = self.head.cut[lane]
+        digest = compute_payload_hash(payload)
+        header = BatchHeader(
+            epoch=self.committee.epoch,
+            lane=lane,
+            position=tip.position + 1,
+            parent=tip.digest,
+            payload_hash=digest,
+            payload_bytes=len(payload),
+            item_count=1,
+        )
         batch = Batch(header, self._sign(owner, SignatureKind.BATCH_HEADER, header.position, header.digest), payload)
         if is_served:
             self._batches[batch.digest] = batch
@@ -131,10 +149,20 @@ class ScriptedChain:
 
     def make_header(self, batch: Batch | None = None) -> BlockHeader:
         """Return a child of the head for the current view."""
-        head, cut = self.head, list(self.head.cut)
+        head = self.head
+        cut = list(self.head.cut)
         if batch is not None:
             cut[batch.header.lane] = Tip(batch.header.position, batch.digest)
-        return BlockHeader(head.epoch, self.view, head.height + 1, head.view, head.digest, head.time_ms + 1, 0, (*cut,))
+        return BlockHeader(
+            epoch=head.epoch,
+            view=self.view,
+            height=head.height + 1,
+            parent_view=head.view,
+            parent_digest=head.digest,
+            time_ms=head.time_ms + 1,
+            flags=0,
+            cut=(*cut,),
+        )
 
     def make_proposal(self, header: BlockHeader, signer: ValidatorIndex = LEADER) -> Proposal:
         signature = self._sign(signer, SignatureKind.PROPOSAL, header.view, header.digest)
@@ -161,7 +189,8 @@ class ScriptedChain:
 
     def finalize(self, header: BlockHeader) -> tuple[Certificate, CommitmentCertificate]:
         """Finalize and execute a block of at most one batch, and enter the next view or epoch."""
-        engine, finalization = self._engine, self.certify(VoteKind.FINALIZE, header.digest)
+        engine = self._engine
+        finalization = self.certify(VoteKind.FINALIZE, header.digest)
         batches = tuple(self._batches[tip.digest] for tip in header.cut if tip not in self.head.cut)
         items = [item for batch in batches for item in decode_payload(batch.payload)]
         engine.begin(header, [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items])
@@ -185,11 +214,14 @@ class ScriptedChain:
         match request:
             case wire.SyncRequest(first, limit):
                 blocks = self.blocks[max(first, 1) - 1 :][:limit]
-                blocks = [each for each in blocks if each.header.epoch == blocks[0].header.epoch]
-                change = self.changes[blocks[-1].header.epoch] if blocks and blocks[-1].header.is_closing else None
+                blocks = [block for block in blocks if block.header.epoch == blocks[0].header.epoch]
+                if blocks and blocks[-1].header.is_closing:
+                    change = self.changes[blocks[-1].header.epoch]
+                else:
+                    change = None
                 return wire.SyncResponse(tuple(blocks), None, 0, len(self.blocks), change)
             case wire.GetBlockHeaders(digest, limit):
-                headers = [each.header for each in reversed(self.blocks)]
+                headers = [block.header for block in reversed(self.blocks)]
                 for index, header in enumerate(headers):
                     if header.digest == digest:
                         return wire.BlockHeaders(tuple(h for h in headers[index:][:limit] if h.epoch == header.epoch))

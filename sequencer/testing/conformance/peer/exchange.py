@@ -17,8 +17,10 @@ def describe(value: object) -> str:
     """Abbreviate a message. Signatures are omitted, and bytes and lists are cut short."""
     match value:
         case Struct():
-            shown = [(name, each) for name, each in structs.asdict(value).items() if not name.startswith("signature")]
-            return f"{type(value).__name__}({', '.join(f'{name}={describe(each)}' for name, each in shown)})"
+            shown = [
+                (name, content) for name, content in structs.asdict(value).items() if not name.startswith("signature")
+            ]
+            return f"{type(value).__name__}({', '.join(f'{name}={describe(element)}' for name, element in shown)})"
         case bytes():
             return f"0x{value[:SHOWN_BYTES].hex()}{'..' * (len(value) > SHOWN_BYTES)}"
         case tuple() | list():

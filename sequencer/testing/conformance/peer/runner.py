@@ -27,7 +27,8 @@ class PeerRunner:
             Check(case.group, case.name, case.rules, partial(trio.from_thread.run, self._run_case, case))
             for case in CASES
         ]
-        self._command, self._seconds = command, seconds
+        self._command = command
+        self._seconds = seconds
         self._session: Session | None = None
         self._is_reachable = True
 

@@ -43,7 +43,9 @@ class ScriptedPeer(events.EventHandler):
     """Greets the node, answers its requests, and keeps its newest messages for `expect`."""
 
     def __init__(self, config: events.NetworkConfig, chain: ScriptedChain, exchange: Exchange, seconds: float) -> None:
-        self.name, self.network, self.scope = config.name, Libp2pNetwork(config), trio.CancelScope()
+        self.name = config.name
+        self.network = Libp2pNetwork(config)
+        self.scope = trio.CancelScope()
         self.make_hello: Callable[[], Hello] = chain.make_hello
         self.answer: Callable[[PeerMessage], PeerMessage | None] = chain.answer
         self.connections = self.disconnections = 0
@@ -52,7 +54,9 @@ class ScriptedPeer(events.EventHandler):
         self.greeting: PeerMessage | None = None
         """The node's first message on the votes stream."""
         self._is_follower = config.votes is None
-        self._genesis, self._exchange, self._seconds = chain.genesis, exchange, seconds
+        self._genesis = chain.genesis
+        self._exchange = exchange
+        self._seconds = seconds
         self._received: deque[tuple[object, int]] = deque()
         self._received_bytes = 0
 
@@ -76,7 +80,10 @@ class ScriptedPeer(events.EventHandler):
 
     def _receive(self, stream: StreamName, payload: bytes) -> None:
         try:
-            message = decode_open_message(payload) if stream == "open" else decode_message(payload, Stream(stream))
+            if stream == "open":
+                message = decode_open_message(payload)
+            else:
+                message = decode_message(payload, Stream(stream))
         except DecodeError as error:
             self._exchange.record(NODE_NAME, self.name, payload)
             self._exchange.violation = f"the node sent an invalid message (messages#peer-messages.1): {error}"
@@ -117,7 +124,9 @@ class ScriptedPeer(events.EventHandler):
 
     def find(self, kind: type[T], condition: Callable[[T], bool] = lambda _: True) -> T | None:
         """Return the oldest matching message from the node."""
-        return next((each for each, _ in self._received if isinstance(each, kind) and condition(each)), None)
+        return next(
+            (message for message, _ in self._received if isinstance(message, kind) and condition(message)), None
+        )
 
     async def wait_for(
         self,

@@ -64,10 +64,13 @@ class Session:
         self, nursery: trio.Nursery, directory: Path, command: list[str], view_timeout_ms: int, seconds: float
     ) -> None:
         network = make_network(view_timeout_ms)
-        self.chain, self.exchange, self.spares = ScriptedChain(network), Exchange(), iter(SPARES)
-        self._nursery, self._seconds = nursery, seconds
+        self.chain = ScriptedChain(network)
+        self.exchange = Exchange()
+        self.spares = iter(SPARES)
+        self._nursery = nursery
+        self._seconds = seconds
         self._peers: list[ScriptedPeer] = []
-        names = [each.name for each in network.genesis.validators]
+        names = [validator.name for validator in network.genesis.validators]
         rpc, *addresses = find_free_addresses(1 + len(names), len(VALIDATOR_HOSTS))
         configs = make_configs(network, dict(zip(names, addresses, strict=True)))
         configs[NODE] = override(configs[NODE], {"rpc.listen": rpc})
@@ -114,9 +117,16 @@ class Session:
             RemoteHost(compute_peer_ids(node.keys)[role], "" if is_dialed else address.multiaddress)
             for role, address in get_p2p_addresses(node).items()
         )
-        host, remote = LocalHost(secrets.token_bytes(32), ANY_PORT), RemotePeer(NODE_NAME, None, None, public)
+        host = LocalHost(secrets.token_bytes(32), ANY_PORT)
+        remote = RemotePeer(NODE_NAME, None, None, public)
         config = NetworkConfig(
-            "follower", node.genesis.hash, host, None, None, (remote,), silence_seconds=START_SECONDS
+            name="follower",
+            genesis_hash=node.genesis.hash,
+            open=host,
+            votes=None,
+            data=None,
+            peers=(remote,),
+            silence_seconds=START_SECONDS,
         )
         if validator is not None:
             home = self._homes[validator]
@@ -148,12 +158,13 @@ class Session:
 
     async def expect_vote(self, kind: VoteKind, digest: Digest = ZERO_DIGEST) -> Vote:
         """Require the node's first vote in this view to be this one. A finalize vote may follow a notarize vote."""
-        epoch, view = self.chain.committee.epoch, self.chain.view
+        epoch = self.chain.committee.epoch
+        view = self.chain.view
         ignored = VoteKind.NOTARIZE if kind is VoteKind.FINALIZE else None
         vote = await self.leader.expect(
             f"a {kind.name} vote in view {view}",
             Vote,
-            lambda each: (each.epoch, each.view) == (epoch, view) and each.kind is not ignored,
+            lambda vote: (vote.epoch, vote.view) == (epoch, view) and vote.kind is not ignored,
         )
         require(f"vote in view {view}", (kind, digest), (vote.kind, vote.digest))
         return vote
@@ -172,7 +183,9 @@ class Session:
     async def expect_commitment(self, certificate: CommitmentCertificate) -> None:
         """Require the node to sign a commitment before it has seen the certificate, and then send that."""
         subject = f"commitment vote at height {certificate.height} (E2)"
-        vote = await self.leader.expect(f"a {subject}", CommitmentVote, lambda each: each.height == certificate.height)
+        vote = await self.leader.expect(
+            f"a {subject}", CommitmentVote, lambda message: message.height == certificate.height
+        )
         require(subject, (certificate.epoch, certificate.digest), (vote.epoch, vote.digest))
         self.leader.send(certificate)
 

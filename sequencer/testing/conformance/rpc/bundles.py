@@ -38,8 +38,19 @@ class _Sender:
             Leg(self.rollups[0].id, self.address, (), (Operation("set", (KEY, self.value)),), None),
             Leg(self.rollups[1].id, self.address, conditions, (Operation("set", (key, self.value)),), None),
         )
-        sequence, height = account["sequences"][NONCE_KEY], account["height"]
-        return Bundle(self.client.genesis.network_id, self.address, NONCE_KEY, sequence, height, 2**40, 0, (), legs)
+        sequence = account["sequences"][NONCE_KEY]
+        height = account["height"]
+        return Bundle(
+            network_id=self.client.genesis.network_id,
+            payer=self.address,
+            nonce_key=NONCE_KEY,
+            sequence=sequence,
+            valid_from=height,
+            valid_until=2**40,
+            decide_within=0,
+            deps=(),
+            legs=legs,
+        )
 
     def sign(self, bundle: Bundle) -> Json:
         """Return the parameters of `seq_sendTransaction`."""
@@ -56,7 +67,8 @@ class _Sender:
 
     def read_account(self, height: int) -> tuple[int, int]:
         """Return the proven fee balance and next sequence number."""
-        owner, read = self.address.hex(), partial(self.client.read_proven, 0)
+        owner = self.address.hex()
+        read = partial(self.client.read_proven, 0)
         balance = read(f"deposit/{owner}", height, {"kind": "fee_balance", "address": self.address})
         sequence = read(
             f"sequence/{owner}/{NONCE_KEY}",
@@ -79,12 +91,13 @@ def _start(client: Client) -> _Sender:
 def _check_commit(client: Client) -> None:
     sender = _start(client)
     bundle = sender.build()
-    height, value = sender.execute(bundle).height, to_hex(sender.value)
+    height = sender.execute(bundle).height
+    value = to_hex(sender.value)
     require_equal("values after the commit", [value, value], sender.read_values(height))
     require_equal("number of values written before the commit", 0, sender.read_values(height - 1).count(value))
     block = client.call("seq_getBlock", {"height": height})
     verify_block(client, block, height)
-    outcomes = [each["outcome"] for each in block["outcomes"] if each["id"] == to_hex(bundle.id)]
+    outcomes = [outcome["outcome"] for outcome in block["outcomes"] if outcome["id"] == to_hex(bundle.id)]
     require_equal("outcomes of the bundle in its block", ["COMMIT"], outcomes)
 
 
@@ -99,7 +112,8 @@ def _check_abort(client: Client, is_condition: bool) -> None:
 
 
 def _check_fee(client: Client, is_abort: bool) -> None:
-    sender, prices = _start(client), client.genesis.parameters
+    sender = _start(client)
+    prices = client.genesis.parameters
     bundle, reason = sender.build_failing() if is_abort else (sender.build(), "")
     height, receipt = sender.execute(bundle, reason)
     # Two operations are one unit of work (A3). The state grows by a new nonce key and by the keys of a commit (A28).
@@ -109,7 +123,8 @@ def _check_fee(client: Client, is_abort: bool) -> None:
     fee = prices.fee_base + prices.fee_per_byte * (len(encode(bundle)) + 64)
     fee += prices.fee_per_state_byte * growth
     require_equal("fee in the receipt", str(fee), receipt["fee"])
-    (balance, sequence), after = sender.read_account(height - 1), sender.read_account(height)
+    balance, sequence = sender.read_account(height - 1)
+    after = sender.read_account(height)
     require_equal("fee balance and sequence number", [balance - fee, sequence + 1], list(after))
 
 

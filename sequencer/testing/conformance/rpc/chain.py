@@ -20,8 +20,8 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
     commitment: Commitment = decode(from_hex(block["commitment"]["bytes"]), Commitment)
     leaves = {entry["id"]: list(map(from_hex, entry["leaves"])) for entry in block["rollups"]}
     outcomes = [
-        encode((from_hex(each["id"]), Status[each["outcome"]], each["reason"], int(each["fee"])))
-        for each in block["outcomes"]
+        encode((from_hex(outcome["id"]), Status[outcome["outcome"]], outcome["reason"], int(outcome["fee"])))
+        for outcome in block["outcomes"]
     ]
     digests = {
         "genesis_hash": client.genesis.hash,
@@ -46,7 +46,8 @@ def _check_genesis(client: Client) -> None:
 
 
 def _check_members(client: Client) -> None:
-    genesis, current = client.genesis, client.call("seq_validators")
+    genesis = client.genesis
+    current = client.call("seq_validators")
     committee = client.get_committee(current["epoch"])
     total = committee.total_power
     expected = {
@@ -55,15 +56,22 @@ def _check_members(client: Client) -> None:
         "quorum_power": total - (total - 1) // 3,
         "validators_hash": to_hex(committee.digest),
         "validators": [
-            {"index": index, "name": each.name, "public_key": to_hex(each.public_key), "power": each.power}
-            for index, each in enumerate(committee.validators)
+            {
+                "index": index,
+                "name": validator.name,
+                "public_key": to_hex(validator.public_key),
+                "power": validator.power,
+            }
+            for index, validator in enumerate(committee.validators)
         ],
     }
     require_fields("result of seq_validators", expected, current)
     query = {"epoch": genesis.first_epoch}
     first = {**query, "validators_hash": to_hex(genesis.committee.digest)}
     require_fields("result of seq_validators for the first epoch", first, client.call("seq_validators", query))
-    rollups = [{"id": each.id, "name": each.name, "vm": each.vm, "kind": each.kind.value} for each in genesis.rollups]
+    rollups = [
+        {"id": rollup.id, "name": rollup.name, "vm": rollup.vm, "kind": rollup.kind.value} for rollup in genesis.rollups
+    ]
     require_fields("result of seq_rollups", rollups, client.call("seq_rollups"))
 
 
@@ -82,14 +90,15 @@ def _check_blocks(client: Client) -> None:
         require_equal("`next` of seq_getBlocks", height + max(1, len(page["blocks"])), page["next"])
         require_equal("presence of certified blocks", True, bool(page["blocks"]))
         commitments += [verify_block(client, block, number) for number, block in enumerate(page["blocks"], height)]
-    named = [*(each.parent for each in commitments[1:]), certificate.digest]
+    named = [*(commitment.parent for commitment in commitments[1:]), certificate.digest]
     for commitment, digest in zip(commitments, named, strict=True):
         subject = f"digest of commitment {commitment.height} in its successor or certificate"
         require_equal(subject, to_hex(commitment.digest), to_hex(digest))
 
 
 def _check_future(client: Client) -> None:
-    height, error = client.wait_for_certificate() + 10**9, {"code": NOT_FOUND, "data": {"reason": "future"}}
+    height = client.wait_for_certificate() + 10**9
+    error = {"code": NOT_FOUND, "data": {"reason": "future"}}
     client.require_error("seq_getBlock", {"height": height}, error)
     client.require_error("seq_getProof", {"kind": "fee_balance", "address": bytes(32), "height": height}, error)
 

@@ -21,7 +21,8 @@ from sequencer_spec.types.epoch_change import EpochChange
 from sequencer_spec.types.genesis import Genesis, Rollup
 
 POLL_SECONDS = 0.05
-METHOD_NOT_FOUND, NOT_FOUND = -32601, -32001
+METHOD_NOT_FOUND = -32601
+NOT_FOUND = -32001
 
 
 class RpcCheck(NamedTuple):
@@ -129,7 +130,7 @@ class Client:
 
     def select_rollups(self, *vms: str) -> tuple[Rollup, Rollup]:
         """Return two embedded rollups that run one of the VMs, or raise `CaseSkipped`."""
-        rollups = [each for each in self.genesis.rollups if each.vm in vms and not each.executors]
+        rollups = [rollup for rollup in self.genesis.rollups if rollup.vm in vms and not rollup.executors]
         if len(rollups) < 2:
             raise CaseSkipped(f"the network needs two embedded rollups whose VM is {' or '.join(vms)}")
         return rollups[0], rollups[1]
@@ -137,7 +138,7 @@ class Client:
     def wait_for_certificate(self, height: int = 1) -> int:
         """Return the certified height once it is at least `height`."""
         status = self.poll(
-            "a certificate", lambda: self.call("seq_status"), lambda each: each["certified_height"] >= height
+            "a certificate", lambda: self.call("seq_status"), lambda status: status["certified_height"] >= height
         )
         return int(status["certified_height"])
 
@@ -194,7 +195,9 @@ class Client:
 
 def to_json(value: int | bytes | None) -> Json:
     """Return a state value as the API writes it."""
-    return to_hex(value) if isinstance(value, bytes) else None if value is None else str(value)
+    if isinstance(value, bytes):
+        return to_hex(value)
+    return None if value is None else str(value)
 
 
 def require_fields(subject: str, expected: Json, actual: Json) -> None:

@@ -9,7 +9,10 @@ from sequencer.testing.conformance.results import require_equal
 from sequencer.testing.conformance.rpc.client import Client, RpcCheck, require_fields
 from sequencer.testing.conformance.vectors import Json
 
-PARSE_ERROR, INVALID_REQUEST, METHOD_NOT_FOUND, INVALID_PARAMS = -32700, -32600, -32601, -32602
+PARSE_ERROR = -32700
+INVALID_REQUEST = -32600
+METHOD_NOT_FOUND = -32601
+INVALID_PARAMS = -32602
 
 
 def _format_call(method: str = "seq_status", parameters: str = "{}") -> str:

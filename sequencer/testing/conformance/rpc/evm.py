@@ -26,14 +26,17 @@ class _Bundle:
         self.client = client
         self.rollups = client.select_rollups("evm")
         self.paths = [f"/evm/{rollup.name}" for rollup in self.rollups]
-        self.sender, self.recipient = ethereum.get_address(PRIVATE_KEY), secrets.token_bytes(20)
+        self.sender = ethereum.get_address(PRIVATE_KEY)
+        self.recipient = secrets.token_bytes(20)
         if 0 in self.read("eth_getBalance", self.sender):
             raise CaseSkipped(f"the account {to_hex(self.sender)} has no ether")
         block = client.call("seq_getBlock", {"height": client.wait_for_certificate()})
         self.terms = ethereum.EvmTerms(block["time_ms"] // 1_000 + 600)
         payment = ethereum.Transaction(gas=100_000, to=self.recipient, value=1, sender=self.sender)
         nonces = self.read("eth_getTransactionCount", self.sender)
-        legs = [replace(payment, chain_id=each.chain_id, nonce=n) for each, n in zip(self.rollups, nonces, strict=True)]
+        legs = [
+            replace(payment, chain_id=rollup.chain_id, nonce=n) for rollup, n in zip(self.rollups, nonces, strict=True)
+        ]
         if reverts:
             legs[1] = replace(legs[1], to=b"", data=REVERTING_INITCODE)
         marker = (ethereum.MARKER_ADDRESS, (ethereum.compute_binding(client.genesis.network_id, self.terms, legs),))
@@ -48,7 +51,8 @@ class _Bundle:
 
     def execute(self, reason: str = "") -> None:
         """Send the bundle, and require that both payments or neither took effect."""
-        client, paid = self.client, 0 if reason else 1
+        client = self.client
+        paid = 0 if reason else 1
         bundle_id = ethereum.compute_evm_item_id(self.terms, self.legs)
         result = client.call("seq_sendRawBundle", self.format(self.legs))
         require_fields("result of seq_sendRawBundle", {"bundleHash": to_hex(bundle_id)}, result)
@@ -70,7 +74,8 @@ def _check_outcome(client: Client, reverts: bool) -> None:
 
 
 def _check_lifted_leg(client: Client) -> None:
-    bundle, error = _Bundle(client), {"code": SERVER_ERROR}
+    bundle = _Bundle(client)
+    error = {"code": SERVER_ERROR}
     client.require_error("eth_sendRawTransaction", [bundle.legs[0].raw], error, bundle.paths[0])
     for legs in (bundle.legs[:1], bundle.legs[::-1]):
         client.require_error("seq_sendRawBundle", bundle.format(legs), error)

@@ -37,7 +37,8 @@ class FaultInjector:
     """Provides the network, disk and clock of a devnet's node. Construction blocks until the first settings arrive."""
 
     def __init__(self, durability: Durability, acknowledge: Callable[[], None]) -> None:
-        self._durability, self._acknowledge = durability, acknowledge
+        self._durability = durability
+        self._acknowledge = acknowledge
         continue_when_orphaned()
         with open(STDIN, "rb", buffering=0, closefd=False) as stdin:
             self._interface = Interface(msgspec.json.decode(stdin.readline() or b"{}", type=NodeFaults))

@@ -139,7 +139,8 @@ class _Link:
         self._interface = interface
         self._peer_id = peer_id
         self._socket = socket
-        self._outbound, self._inbound = _Queue(peer_id), _Queue(peer_id)
+        self._outbound = _Queue(peer_id)
+        self._inbound = _Queue(peer_id)
         self._arrived: deque[bytes] = deque()
         """What has left the inbound queue, but has not been received."""
         self._reading = trio.CancelScope()
@@ -195,7 +196,9 @@ class _Link:
         sender = self._interface.senders.get(self._peer_id)
         if sender is None or not (self._inbound.writes or sender.is_faulty(self._peer_id)):
             return self._socket.receive(on_plaintext)
-        return 0 if self._inbound.is_full else self._socket.receive(partial(self._inbound.add, sender))
+        if self._inbound.is_full:
+            return 0
+        return self._socket.receive(partial(self._inbound.add, sender))
 
     def close(self) -> None:
         self._socket.close()

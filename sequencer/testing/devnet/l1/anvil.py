@@ -55,7 +55,8 @@ def run_anvil(options: Sequence[str]) -> Iterator[Anvil]:
     Raises:
         LocalError: anvil is not installed or failed to start.
     """
-    host, port = _choose_host(), find_free_addresses(1)[0].port
+    host = _choose_host()
+    port = find_free_addresses(1)[0].port
     common = ["--host", host, "--port", str(port), "--no-cors", "--quiet", "--threads", "1"]
     anvil = ChildProcess([find_anvil(), *common, *options], STOP_TIMEOUT_SECONDS)
     try:

@@ -104,13 +104,14 @@ async def settle_devnet(
     network: NetworkSpec, access: L1Access, freeze_delay_seconds: int | None, accounts: FundedAccounts
 ) -> NetworkSpec:
     """Deploy the contract, and deposit for each user on every bridged rollup. Call `check_settlement` first."""
-    validators, delay = (
-        network.genesis.get_committee(0).validators,
-        freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS,
-    )
+    validators = network.genesis.get_committee(0).validators
+    delay = freeze_delay_seconds or DEFAULT_FREEZE_DELAY_SECONDS
     async with L1Client(access.url) as l1:
         contract = await SettlementContract.deploy(l1, access.key, validators, delay)
-        genesis = network.genesis if access.pid is not None else _lower_attested_balances(network.genesis, accounts)
+        if access.pid is not None:
+            genesis = network.genesis
+        else:
+            genesis = _lower_attested_balances(network.genesis, accounts)
         genesis = name_contract(genesis, contract.config, get_address(access.key), sum(accounts.balances.values()))
         network = replace(network, genesis=genesis)
         deposits = list(_list_backing_deposits(genesis))

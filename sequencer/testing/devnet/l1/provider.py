@@ -50,7 +50,9 @@ class L1Provider:
         """Answer one HTTP request."""
         try:
             call = json.loads(await read_body(request, MAX_BODY_BYTES))
-            method, parameters, envelope = str(call["method"]), list(call.get("params", ())), {"id": call.get("id")}
+            method = str(call["method"])
+            parameters = list(call.get("params", ()))
+            envelope = {"id": call.get("id")}
         except (ValueError, LookupError, TypeError):
             return _make_error({"id": None}, 400, -32600, "expected a single JSON-RPC call")
         if len(self.calls) < MAX_COUNTED_METHODS or method in self.calls:
@@ -108,7 +110,9 @@ class L1Provider:
             parameters = [*parameters[:position], hex(number), *parameters[position + 1 :]]
         result = await self._upstream.call(method, parameters)
         is_receipt = method == "eth_getTransactionReceipt" and result is not None
-        return None if is_receipt and int(result["blockNumber"], 16) > head else result
+        if is_receipt and int(result["blockNumber"], 16) > head:
+            return None
+        return result
 
 
 def _make_error(envelope: dict[str, Any], status: int, code: int, message: str, data: object = None) -> Response:

@@ -43,7 +43,8 @@ async def serve_proxy(
         listeners = await open_listeners(HostPort(HOST, port), LISTEN_BACKLOG)
     except ListenError:
         listeners = await open_listeners(HostPort(HOST, 0), LISTEN_BACKLOG)
-    guard, metrics = RequestGuard(config, is_devnet=True), RpcMetrics(CollectorRegistry())
+    guard = RequestGuard(config, is_devnet=True)
+    metrics = RpcMetrics(CollectorRegistry())
     timeout = DEVELOPMENT_LIMITS.max_request_seconds
     # anvil speaks plain HTTP, so loading the trusted certificates would only waste time.
     async with httpx.AsyncClient(base_url=anvil_url, trust_env=False, verify=False, timeout=timeout) as anvil:

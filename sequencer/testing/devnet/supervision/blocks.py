@@ -76,9 +76,10 @@ class BlockSummary(msgspec.Struct, frozen=True, tag=True):
 
 def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
     """Count a block's outcomes. On a development network, also describe its Ethereum transactions."""
-    leaves = {each.namespace: each.leaves for each in block.namespaces}
-    statuses = Counter(each.status for each in block.decisions)
-    decided, certificates = {each.item_id for each in block.decisions}, 0
+    leaves = {namespace.namespace: namespace.leaves for namespace in block.namespaces}
+    statuses = Counter(decision.status for decision in block.decisions)
+    decided = {decision.item_id for decision in block.decisions}
+    certificates = 0
     envelopes = leaves.pop(SYSTEM_NAMESPACE, ())
     for result in block.results:
         if result.item_id in decided and result.status is not Status.INADMISSIBLE:
@@ -87,24 +88,26 @@ def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
             certificates += result.status is Status.COMMIT
         else:
             statuses[result.status] += 1
-    bundles = islice((each for each in block.decisions if len(each.verdicts) > 1), MAX_BUNDLES_DESCRIBED)
+    bundles = islice((decision for decision in block.decisions if len(decision.verdicts) > 1), MAX_BUNDLES_DESCRIBED)
     return BlockSummary(
-        block.header.height,
-        tuple((genesis.get_rollup(rollup).name, len(legs)) for rollup, legs in leaves.items()),
-        statuses[Status.COMMIT],
-        statuses[Status.ABORT],
-        statuses[Status.INADMISSIBLE],
-        statuses[Status.PENDING],
-        certificates,
-        tuple(_describe_bundle(genesis, each) for each in bundles),
-        tuple(describe_transactions(genesis, block)) if genesis.is_development else (),
+        height=block.header.height,
+        items_by_rollup=tuple((genesis.get_rollup(rollup).name, len(legs)) for rollup, legs in leaves.items()),
+        committed=statuses[Status.COMMIT],
+        aborted=statuses[Status.ABORT],
+        inadmissible=statuses[Status.INADMISSIBLE],
+        pending=statuses[Status.PENDING],
+        certificates=certificates,
+        bundles=tuple(_describe_bundle(genesis, bundle) for bundle in bundles),
+        transactions=tuple(describe_transactions(genesis, block)) if genesis.is_development else (),
         follows_upgrade=genesis.predecessor is not None and block.header.height == genesis.header.height + 1,
     )
 
 
 def _describe_bundle(genesis: Genesis, decision: Decision) -> str:
     """Return text such as `9a31c2… alpha+beta committed`."""
-    rollups = (genesis.get_rollup(each.rollup).name for each in decision.verdicts if each.rollup != SYSTEM_NAMESPACE)
+    rollups = (
+        genesis.get_rollup(verdict.rollup).name for verdict in decision.verdicts if verdict.rollup != SYSTEM_NAMESPACE
+    )
     outcome = "committed"
     if decision.status is Status.ABORT:
         outcome = f"aborted: {explain_abort(decision.reason)[:MAX_REASON_LENGTH]}"
@@ -149,7 +152,9 @@ class BlockLog:
         """Return the lines to print for a block. `now` is monotonic time in seconds; `timestamp` is for display."""
         lines = self._open_window(now, timestamp)
         if summary.is_empty:
-            return lines + self._on_empty(summary, now, timestamp) if self.shows_idle else lines
+            if self.shows_idle:
+                return lines + self._on_empty(summary, now, timestamp)
+            return lines
         self._idle = 0
         if summary.transactions:
             return [*lines, format_block(timestamp, summary), *(f"    {line}" for line in summary.transactions)]
@@ -163,8 +168,10 @@ class BlockLog:
         """Start a new one-second window if one is due, and report the blocks suppressed in the previous window."""
         if now - self._window_start < 1.0:
             return []
-        count, self._suppressed = self._suppressed, 0
-        self._window_start, self._lines_in_window = now, 1 if count else 0
+        count = self._suppressed
+        self._suppressed = 0
+        self._window_start = now
+        self._lines_in_window = 1 if count else 0
         return [f" {timestamp}  +{count} blocks"] if count else []
 
     def _on_empty(self, summary: BlockSummary, now: float, timestamp: str) -> list[str]:
@@ -173,5 +180,6 @@ class BlockLog:
         self._idle += 1
         if now - self._idle_since < IDLE_SECONDS:
             return []
-        idle, self._idle = self._idle, 0
+        idle = self._idle
+        self._idle = 0
         return [f" {timestamp}  #{summary.height:<6} idle: {idle} empty blocks"]

@@ -27,7 +27,7 @@ class _Argument(NamedTuple):
 
 def format_console(genesis: Genesis, chain_id: int, output: ConsoleOutput) -> Iterator[str]:
     """Yield an indented entry for each call. One from another chain than `chain_id` starts with that chain's name."""
-    prefixes = {each.chain_id: f"[{each.name}] " for each in genesis.rollups if each.chain_id != chain_id}
+    prefixes = {rollup.chain_id: f"[{rollup.name}] " for rollup in genesis.rollups if rollup.chain_id != chain_id}
     for source, data in output.calls:
         yield f"  {prefixes.get(source, '')}{format_call(data)}"
     if output.omitted:
@@ -45,10 +45,15 @@ def format_call(data: bytes) -> str:
     def substitute(match: re.Match[str]) -> str:
         if match[1] == "%":
             return "%"
-        return _format_argument(match[1], arguments.popleft()) if arguments else match[0]
+        if arguments:
+            return _format_argument(match[1], arguments.popleft())
+        return match[0]
 
-    start = [_SPECIFIER.sub(substitute, arguments.popleft().text)] if kinds[:1] == ("string",) else []
-    text = " ".join([*start, *(each.text for each in arguments)])
+    if kinds[:1] == ("string",):
+        start = [_SPECIFIER.sub(substitute, arguments.popleft().text)]
+    else:
+        start = []
+    text = " ".join([*start, *(argument.text for argument in arguments)])
     return _CONTROL_CHARACTER.sub(lambda match: f"\\x{ord(match[0]):02x}", text)
 
 
@@ -86,7 +91,9 @@ def _decode(kind: str, data: bytes, position: int) -> str:
         case "string" | "bytes":
             offset = int.from_bytes(word)
             content = _read(data, offset + 32, int.from_bytes(_read(data, offset)))
-            return content.decode(errors="replace") if kind == "string" else f"0x{content.hex()}"
+            if kind == "string":
+                return content.decode(errors="replace")
+            return f"0x{content.hex()}"
     return f"0x{word[: int(kind.removeprefix('bytes'))].hex()}"
 
 

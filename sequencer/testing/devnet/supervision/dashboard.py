@@ -78,8 +78,9 @@ class Dashboard:
     ) -> None:
         """`children` must always hold the latest process of each node."""
         genesis = homes[0].genesis
-        self._children, self._list_faults = children, list_faults
-        self._evm_paths = [EVM_PATH_PREFIX + each.name for each in genesis.rollups if each.supports.evm_bundles]
+        self._children = children
+        self._list_faults = list_faults
+        self._evm_paths = [EVM_PATH_PREFIX + rollup.name for rollup in genesis.rollups if rollup.supports.evm_bundles]
         self._has_controls = genesis.is_development and bool(self._evm_paths)
         self._samples = SampleSender(genesis)
         self._gossiping_executors = {
@@ -134,7 +135,8 @@ class Dashboard:
 
     async def _describe_cluster(self) -> dict[str, Any]:
         """Extend the result of `fault_list` by a `text` for each fault and the `status` of each node that answers."""
-        cluster, heights = self._list_faults(), dict[int, int]()
+        cluster = self._list_faults()
+        heights = dict[int, int]()
 
         async def ask(index: int, node: dict[str, Any]) -> None:
             with suppress(SequencerError), trio.move_on_after(STATUS_SECONDS):

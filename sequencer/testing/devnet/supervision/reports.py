@@ -16,7 +16,8 @@ from sequencer.testing.devnet.supervision.console import format_console
 
 MAX_BACKLOG_BYTES = 16 << 20
 """A node drops reports rather than wait for a supervisor whose own output is blocked."""
-STDOUT, STDERR = 1, 2
+STDOUT = 1
+STDERR = 2
 
 
 class CallReport(msgspec.Struct, frozen=True, tag=True):

@@ -37,18 +37,22 @@ class SampleSender:
             LocalError: The network has no suitable rollup.
             ClientError: The nodes at `urls` are unreachable or refuse the bundle.
         """
-        legs, sender = Legs(self._genesis), EthereumSender(SAMPLE_KEY)
+        legs = Legs(self._genesis)
+        sender = EthereumSender(SAMPLE_KEY)
         turn, index = divmod(self._counts[should_commit], len(legs.groups))
         self._counts[should_commit] += 1
         group = sorted(legs.groups, key=_is_embedded)[index]
-        first, second = group[turn % len(group)], group[(turn + 1) % len(group)]
+        first = group[turn % len(group)]
+        second = group[(turn + 1) % len(group)]
         rollups = [first] if first is second and takes_one_payment(first) else [first, second]
         async with Client(urls) as client:
             await client.fetch_genesis()  # The nodes are this process's own, so no trusting period applies.
             await sender.synchronize(evm := EvmClient(client), rollups)
-            (hot,) = (Account(each.seed) for each in await client.get_dev_accounts() if each.name == HOT_ACCOUNT)
+            (hot,) = (
+                Account(account.seed) for account in await client.get_dev_accounts() if account.name == HOT_ACCOUNT
+            )
             state = await client.get_account(hot.address)
-            drafts = [legs.make_marked(each, hot.address, Mark.draw()) for each in rollups]
+            drafts = [legs.make_marked(rollup, hot.address, Mark.draw()) for rollup in rollups]
             if not should_commit:
                 drafts[-1] = legs.make_failing(second, hot.address)
             payer = Payer(hot, _NONCE_KEY, state.pending_sequences[_NONCE_KEY])

@@ -141,16 +141,19 @@ class Supervisor:
             byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
             height = await wait_until_ready(self.children, byzantine=byzantine)
             self._height = height if self.is_resumed else 0
-            genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children if not child.is_user_node]
+            genesis = self.homes[0].genesis
+            urls = [child.rpc for child in self.children if not child.is_user_node]
             if self.l1 is not None and not self.is_resumed:
                 await wait_for_funds(self.l1, genesis, urls)
             await self._call_controls()
             async with trio.open_nursery() as nursery:
-                start_node, add_node = partial(self._start_node, nursery), partial(self._add_node, nursery)
+                start_node = partial(self._start_node, nursery)
+                add_node = partial(self._add_node, nursery)
                 faults = FaultController(self.homes, self.children, start_node, add_node, self._on_fault, provider)
                 dashboard = Dashboard(self.homes, self.children, faults.describe)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), **dashboard.make_endpoints()}
-                endpoints["/timeline"], self._timeline.list_faults = self._timeline.serve, lambda: faults.faults
+                endpoints["/timeline"] = self._timeline.serve
+                self._timeline.list_faults = lambda: faults.faults
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
                 if self.l1 is not None and self.l1.pid is not None:
@@ -171,7 +174,7 @@ class Supervisor:
 
     async def _call_controls(self) -> None:
         for method, argument in self.controls.items():
-            rollup = next(each for each in self.homes[0].genesis.rollups if each.supports.evm_bundles)
+            rollup = next(rollup for rollup in self.homes[0].genesis.rollups if rollup.supports.evm_bundles)
             async with aclosing(Endpoint(self.children[0].rpc)) as endpoint:
                 await endpoint.call(method, [argument], EVM_PATH_PREFIX + rollup.name)
 
@@ -228,13 +231,14 @@ class Supervisor:
 
     async def _check_validators(self) -> tuple[str, bool]:
         """Count the running members of the current committee. Those started elsewhere are assumed to be running."""
-        genesis, urls = self.homes[0].genesis, [child.rpc for child in self.children if child.is_running]
+        genesis = self.homes[0].genesis
+        urls = [child.rpc for child in self.children if child.is_running]
         powers = {validator.open: validator.power for validator in genesis.validators}
         if urls:
             with suppress(SequencerError), trio.move_on_after(REQUEST_TIMEOUT_SECONDS):
                 async with Client(urls, genesis) as client:
                     committee = await client.call("seq_validators", {})
-                powers = {each["open"]["peer_id"]: each["power"] for each in committee["validators"]}
+                powers = {validator["open"]["peer_id"]: validator["power"] for validator in committee["validators"]}
         # A validator that has returned with a new home has its old name, but other hosts.
         nodes = zip(self.homes, self.children, strict=True)
         stopped = {compute_peer_ids(home.keys)["open"] for home, child in nodes if not child.is_running}

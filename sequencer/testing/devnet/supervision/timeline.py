@@ -34,7 +34,8 @@ class Timeline:
         return round(time.monotonic() - self._started_at, 3)
 
     def add_height(self, node: str, height: int) -> None:
-        points, now = self._heights[node], self._read_clock()
+        points = self._heights[node]
+        now = self._read_clock()
         if len(points) > 1 and points[-1][0] - points[-2][0] < now / MAX_POINTS:
             points.pop()
         if len(points) >= MAX_POINTS:

@@ -20,7 +20,7 @@ MAX_TRANSACTIONS_SHOWN = 200
 def describe_transactions(genesis: Genesis, block: ExecutedBlock) -> Iterator[str]:
     """Yield a line for each transaction on an embedded EVM rollup, followed by its output to `console.log`."""
     embedded = (sealed for sealed in block.evm_blocks if not sealed.is_external)
-    transactions = [(sealed.rollup, each) for sealed in embedded for each in sealed.transactions]
+    transactions = [(sealed.rollup, transaction) for sealed in embedded for transaction in sealed.transactions]
     for rollup_id, included in transactions[:MAX_TRANSACTIONS_SHOWN]:
         rollup = genesis.get_rollup(rollup_id)
         yield f"{rollup.name}  {_describe(included)}"

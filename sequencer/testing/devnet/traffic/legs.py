@@ -59,7 +59,9 @@ class Mark(NamedTuple):
         """Return the key that exists on a rollup with state once the leg has taken effect."""
         if takes_one_payment(rollup):
             return make_balance_key(LOAD_ASSET, self.recipient.rjust(32))
-        return make_account_key(self.recipient) if rollup.supports.ethereum else self.key
+        if rollup.supports.ethereum:
+            return make_account_key(self.recipient)
+        return self.key
 
 
 class Legs:
@@ -111,7 +113,7 @@ class Legs:
     def add_failure(self, drafts: Sequence[Draft], rollup: Rollup, signer: Address) -> list[Draft]:
         """Return the legs followed by a failing one. It replaces the leg on a rollup that takes only one."""
         if takes_one_payment(rollup):
-            drafts = [each for each in drafts if not (isinstance(each, Leg) and each.rollup == rollup.id)]
+            drafts = [draft for draft in drafts if not (isinstance(draft, Leg) and draft.rollup == rollup.id)]
         return [*drafts, self.make_failing(rollup, signer)]
 
     def make_failing(self, rollup: Rollup, signer: Address) -> Draft:
@@ -129,7 +131,9 @@ class Legs:
 
 def make_creations(rollups: Sequence[Rollup], salt: bytes) -> list[Draft]:
     """Return legs on the first rollup of a call group that create an empty contract with CREATE2 on each (A45)."""
-    calls = [encode_call("call(uint256,address,bytes)", each.chain_id, CREATE2_DEPLOYER, salt) for each in rollups[1:]]
+    calls = [
+        encode_call("call(uint256,address,bytes)", rollup.chain_id, CREATE2_DEPLOYER, salt) for rollup in rollups[1:]
+    ]
     return [
         Transaction(chain_id=rollups[0].chain_id, gas=CREATION_GAS, to=to, data=data)
         for to, data in ((CREATE2_DEPLOYER, salt), *((CALLS_ADDRESS, call) for call in calls))

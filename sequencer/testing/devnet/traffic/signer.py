@@ -50,7 +50,9 @@ class EthereumSender:
     """An Ethereum key and its next nonce for each chain id."""
 
     def __init__(self, key: bytes, max_fee_per_gas: int = MAX_FEE_PER_GAS) -> None:
-        self.key, self.address, self._max_fee = key, get_address(key), max_fee_per_gas
+        self.key = key
+        self.address = get_address(key)
+        self._max_fee = max_fee_per_gas
         self.nonces = Counter[int | None]()
 
     async def synchronize(self, client: EvmClient, rollups: Iterable[Rollup]) -> None:
@@ -74,14 +76,15 @@ class EthereumSender:
     def record(self, signed: Signed, is_committed: bool) -> None:
         """Use up the nonces of a bundle that has run. A wrapper that aborts uses none (A36)."""
         if is_committed or isinstance(signed.item, EvmBundle):
-            self.nonces.update(each.chain_id for each in signed.transactions)
+            self.nonces.update(transaction.chain_id for transaction in signed.transactions)
 
 
 class Signer:
     """Signs items that are valid from `height`."""
 
     def __init__(self, genesis: Genesis, height: Height = 0) -> None:
-        self._genesis, self._window = genesis, (height, NO_EXPIRY)
+        self._genesis = genesis
+        self._window = (height, NO_EXPIRY)
 
     def make_header(self, payer: Payer) -> BundleHeader:
         """Return the header of the payer's next encrypted bundle."""
@@ -106,29 +109,41 @@ class Signer:
             cosigners: The other accounts that the legs name.
             is_encrypted: Whether the item will be the plaintext of the payer's next encrypted bundle (H5).
         """
-        genesis, (account, nonce_key, sequence), (first, last) = self._genesis, payer, self._window
-        if len(legs := [each for each in drafts if isinstance(each, Leg)]) == len(drafts):
+        genesis = self._genesis
+        account, nonce_key, sequence = payer
+        first, last = self._window
+        if len(legs := [draft for draft in drafts if isinstance(draft, Leg)]) == len(drafts):
             builder = BundleBuilder(genesis).add_legs(legs)
             bundle = builder.build(account, sequence, first, nonce_key=nonce_key, valid_until=last)
             return Signed(sign_bundle(bundle, [account, *cosigners]))
         assert sender is not None
-        parts, transactions = list[Transaction | BundleBuilder](), list[Transaction]()
+        parts = list[Transaction | BundleBuilder]()
+        transactions = list[Transaction]()
         for draft in drafts:
             if isinstance(draft, Leg):
                 parts.append(BundleBuilder(genesis).add_legs([draft]))
             else:
-                earlier = sum(each.chain_id == draft.chain_id for each in transactions)
+                earlier = sum(transaction.chain_id == draft.chain_id for transaction in transactions)
                 transactions.append(sender.complete(draft, earlier))
                 parts.append(transactions[-1])
-        keys, embedded = [sender.key] * len(transactions), genesis.item_rules.evm_rollups
-        if legs or any(each.chain_id not in embedded for each in transactions):
-            wrapper = draft_wrapper(genesis, account.address, parts, keys, NO_EXPIRY, (), self.make_header(payer))
+        keys = [sender.key] * len(transactions)
+        embedded = genesis.item_rules.evm_rollups
+        if legs or any(transaction.chain_id not in embedded for transaction in transactions):
+            wrapper = draft_wrapper(
+                genesis=genesis,
+                payer=account.address,
+                parts=parts,
+                keys=keys,
+                valid_until=NO_EXPIRY,
+                messages=(),
+                header=self.make_header(payer),
+            )
             bundle = replace(wrapper.build(sequence, first, nonce_key), valid_until=last)
             return Signed(sign_bundle(bundle, [account, *cosigners]), wrapper.item.transactions)
         if is_encrypted:
-            transactions = [add_payer_marker(each, self.make_header(payer)) for each in transactions]
+            transactions = [add_payer_marker(transaction, self.make_header(payer)) for transaction in transactions]
         bound = bind_and_sign(genesis.network_id, transactions, keys, NO_EXPIRY)
-        rollups = tuple(embedded[each.chain_id or 0] for each in transactions)
+        rollups = tuple(embedded[transaction.chain_id or 0] for transaction in transactions)
         item = EvmBundle(bound.transactions, rollups, EvmTerms(valid_until=NO_EXPIRY), bound.item_bytes)
         return Signed(item, bound.transactions)
 

@@ -62,6 +62,7 @@ class RecordingSigner:
         if len(message) == SIGNING_BYTES and message[4:36] == self._history.genesis.hash:
             epoch = self._history.epochs.get(int.from_bytes(message[36:44], "big"))
             if epoch is not None and self.public_key in epoch.public_keys:
-                kind, number = SignatureKind(message[44]), int.from_bytes(message[45:53], "big")
+                kind = SignatureKind(message[44])
+                number = int.from_bytes(message[45:53], "big")
                 epoch.add_signed(epoch.public_keys.index(self.public_key), kind, number, message[53:])
         return self._signer.sign(message)

@@ -28,15 +28,16 @@ ATTACKER = "paying attacker"
 _TARGET: RollupId = 3
 _QUOTA, _VALUES = 96 << 10, 56
 """Half of this quota has the lowest price, and this many values of a KiB exceed that but leave room for others."""
-_BALANCE, _PENNILESS_KEY = 10**13, bytes([9]) * 32
+_BALANCE = 10**13
+_PENNILESS_KEY = bytes([9]) * 32
 
 
 def add_paying_attacker(genesis: Genesis, scheme: SimulatedScheme) -> Genesis:
     """Fund the attacker and the bystander, and lower the quota of the rollup that it grows."""
     balances = dict(genesis.fee_balances) | {
-        scheme.make_signer(each).public_key: _BALANCE for each in (ATTACKER, BYSTANDER)
+        scheme.make_signer(name).public_key: _BALANCE for name in (ATTACKER, BYSTANDER)
     }
-    rollups = (replace(each, state_quota=_QUOTA) if each.id == _TARGET else each for each in genesis.rollups)
+    rollups = (replace(rollup, state_quota=_QUOTA) if rollup.id == _TARGET else rollup for rollup in genesis.rollups)
     return replace(genesis, rollups=tuple(rollups), fee_balances=tuple(sorted(balances.items())))
 
 
@@ -46,8 +47,11 @@ class PayingAttacker:
     def __init__(
         self, scheduler: Scheduler, rng: random.Random, scheme: SimulatedScheme, reference: ReferenceInterpreter
     ) -> None:
-        self._scheduler, self._rng, self._reference = scheduler, rng, reference
-        self._signer, self._written = scheme.make_signer(ATTACKER), 0
+        self._scheduler = scheduler
+        self._rng = rng
+        self._reference = reference
+        self._signer = scheme.make_signer(ATTACKER)
+        self._written = 0
         self.counts: Counter[str] = Counter()
 
     def start(self, client: Client) -> None:
@@ -66,27 +70,28 @@ class PayingAttacker:
 
     def _grow_state(self, account: Address) -> list[Draft]:
         numbers = range(self._written, min(self._written + 14, _VALUES))
-        writes, self._written = (
-            tuple(Operation("set", (f"kv/fill/{each}", bytes(1_024))) for each in numbers),
-            numbers.stop,
-        )
-        return [((Leg(_TARGET, account, (), writes, None),), False)] if writes else []
+        writes = tuple(Operation("set", (f"kv/fill/{number}", bytes(1_024))) for number in numbers)
+        self._written = numbers.stop
+        if writes:
+            return [((Leg(_TARGET, account, (), writes, None),), False)]
+        return []
 
     def _hold_key(self, account: Address) -> list[Draft]:
         """Wait for any external rollup with a key of the target, and queue further bundles behind that key."""
         slow = [
-            each.id
-            for each in self._reference.network.rollups
-            if each.supports.attestations and not (each.chain_id or each.supports.steps)
+            rollup.id
+            for rollup in self._reference.network.rollups
+            if rollup.supports.attestations and not (rollup.chain_id or rollup.supports.steps)
         ]
         held = Leg(_TARGET, account, (), (), (("kv/held", AccessMode.WRITE),))
-        return (
-            [((held, Leg(self._rng.choice(slow), account, (), (), ())), True), *[((held,), False)] * 8] if slow else []
-        )
+        if slow:
+            return [((held, Leg(self._rng.choice(slow), account, (), (), ())), True), *[((held,), False)] * 8]
+        return []
 
     def _declare_gas(self, account: Address) -> list[Draft]:
         """Take a second of an embedded EVM rollup's gas per bundle, with transactions that can never run."""
-        rules, rate = self._reference.network.item_rules, self._reference.parameters.evm_gas_per_second
+        rules = self._reference.network.item_rules
+        rate = self._reference.parameters.evm_gas_per_second
         if not rules.evm_rollups:
             return []
         unsigned = Transaction(

@@ -14,7 +14,7 @@ from sequencer.testing.simulation.byzantine.slow_reader import SlowReader
 from sequencer.testing.simulation.byzantine.twins import Twins
 
 _ALL: list[type[Behaviour]] = [*VALIDATOR_BEHAVIOURS.values(), SlowReader, Twins]
-BEHAVIOURS: dict[str, type[Behaviour]] = {each.name: each for each in _ALL if each.is_simulated}
+BEHAVIOURS: dict[str, type[Behaviour]] = {behaviour.name: behaviour for behaviour in _ALL if behaviour.is_simulated}
 """Every behaviour of the simulator by its command-line name."""
 MAX_BEHAVIOURS_PER_VALIDATOR = 2
 """A small limit prevents behaviours from masking each other."""
@@ -44,8 +44,8 @@ def draw_behaviours(
     """
     allowed = names or tuple(
         name
-        for name, each in BEHAVIOURS.items()
-        if (has_epochs or not each.needs_epochs) and (has_encrypted or not each.needs_encrypted)
+        for name, behaviour in BEHAVIOURS.items()
+        if (has_epochs or not behaviour.needs_epochs) and (has_encrypted or not behaviour.needs_encrypted)
     )
     exceeds_tolerance = committee.get_power(members) > committee.fault_power
     return {member: allowed if exceeds_tolerance else _draw_names(rng, allowed) for member in sorted(members)}

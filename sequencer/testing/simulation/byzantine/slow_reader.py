@@ -50,7 +50,8 @@ class SlowReader(SimulatedBehaviour):
 
     def _resume(self) -> None:
         self._is_stalled = False
-        unread, self._unread = self._unread, []
+        unread = self._unread
+        self._unread = []
         for event in unread:
             self.node.handle(event)
         self.node.call_later(self.rng.randint(*READ_SECONDS) * SECOND, self._stall)

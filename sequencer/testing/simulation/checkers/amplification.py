@@ -88,7 +88,8 @@ class AmplificationChecker(Observer):
         self._check_response(node.index, peer, message)
 
     def _count_request(self, node: SimulatedNode, message: GetBatches | GetBlockHeaders | SyncRequest) -> None:
-        name, now_ms = _get_request_key(message), node.get_instant().mono_ms
+        name = _get_request_key(message)
+        now_ms = node.get_instant().mono_ms
         times = self._request_times[node.index].setdefault(name, deque(maxlen=MAX_REQUESTS))
         if len(times) == MAX_REQUESTS and now_ms - times[0] < self._window_ms:
             detail = f"requested {name.hex()[:16]} {MAX_REQUESTS} times in {self._window_ms} ms"

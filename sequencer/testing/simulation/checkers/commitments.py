@@ -69,7 +69,8 @@ class CommitmentChecker(Observer):
         interval = self._genesis.parameters.snapshot_interval_heights
         for node in nodes:
             durable = node.store.durable
-            newest, saved = max(durable.blocks, default=0), max(durable.snapshots, default=0)
+            newest = max(durable.blocks, default=0)
+            saved = max(durable.snapshots, default=0)
             if newest > saved + MAX_SNAPSHOTS_BEHIND * interval:
                 self._history.report("L7", newest, node.index, f"the latest snapshot is at height {saved}")
 
@@ -110,7 +111,8 @@ class SignedHeightChecker(Observer):
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         if not self._due:
             return
-        due, self._due = self._due, []
+        due = self._due
+        self._due = []
         # Blocks replayed after a restart are not persisted again and need no new signature.
         new = {effect.block.header.height for effect in effects if isinstance(effect, PersistBlock)}
         broadcasts = [effect.message for effect in effects if isinstance(effect, Broadcast)]

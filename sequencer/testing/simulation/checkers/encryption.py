@@ -44,25 +44,31 @@ class _ExpectedShares:
         self._allocation = allocation
         self._ciphertexts: list[Ciphertext | None] = []
         self._verified: set[ValidatorShares] = set()
-        for each in admitted:
-            if each.has_valid_proof and (entry := _find_entry(each, allocation)) is not None:
-                label = compute_label(each.bundle, get_declared_gas(each.bundle))
+        for item in admitted:
+            if item.has_valid_proof and (entry := _find_entry(item, allocation)) is not None:
+                label = compute_label(item.bundle, get_declared_gas(item.bundle))
                 self._ciphertexts.append(Ciphertext.verify(entry, label, allocation.recipients))
 
     def includes(self, shares: ValidatorShares) -> bool:
         """Return whether these are exactly one validator's shares."""
         if shares in self._verified:
             return True
-        slots = [(each, index) for each in self._ciphertexts for index in self._allocation.indices[shares.validator]]
+        slots = [
+            (ciphertext, index)
+            for ciphertext in self._ciphertexts
+            for index in self._allocation.indices[shares.validator]
+        ]
         parts = [shares.shares[start : start + SHARE_BYTES] for start in range(0, len(shares.shares), SHARE_BYTES)]
         pairs = zip(slots, parts, strict=False)
-        if len(slots) == len(parts) and all(each and each.is_valid_share(at, part) for (each, at), part in pairs):
+        if len(slots) == len(parts) and all(
+            ciphertext and ciphertext.is_valid_share(at, part) for (ciphertext, at), part in pairs
+        ):
             self._verified.add(shares)
         return shares in self._verified
 
     def can_decrypt(self, shares: Sequence[ValidatorShares]) -> bool:
         """Return whether all the shares are valid and reach the threshold, if the block needs any."""
-        count = len({index for each in shares for index in self._allocation.indices[each.validator]})
+        count = len({index for share in shares for index in self._allocation.indices[share.validator]})
         is_enough = not self._ciphertexts or count >= self._allocation.recipients.threshold
         return is_enough and all(map(self.includes, shares))
 
@@ -85,10 +91,11 @@ class SecrecyChecker(Observer):
         if isinstance(effect, PublishItems):
             self._search(node, b"".join(effect.items), "gossiped")
         elif isinstance(effect, StoreExecution) and effect.block.header.height not in self._expected:
-            header, results = effect.block.header, effect.block.results
-            ids = (each.item_id for each in results if each.status is not Status.INADMISSIBLE)
+            header = effect.block.header
+            results = effect.block.results
+            ids = (result.item_id for result in results if result.status is not Status.INADMISSIBLE)
             admitted = [self._submissions[item_id] for item_id in ids if item_id in self._submissions]
-            self._admitted.update((each.bundle.id, (header.epoch, header.height)) for each in admitted)
+            self._admitted.update((item.bundle.id, (header.epoch, header.height)) for item in admitted)
             self._expected[header.height] = _ExpectedShares(_get_allocation(self._history, header.epoch), admitted)
             self._check_released(header.height)
 

@@ -82,10 +82,10 @@ class EpochHistory(Observer):
         """The header in view 0, from which the epoch starts."""
         self.node_committee = committee
         """The committee as the nodes represent it."""
-        validators = tuple(translate(each, spec.Validator) for each in committee.validators)
+        validators = tuple(translate(validator, spec.Validator) for validator in committee.validators)
         self.committee = spec.make_committee(run.genesis.hash, committee.epoch, validators)
         """The specification's thresholds and leader schedule, which are independent of the node's."""
-        self.public_keys = tuple(each.public_key for each in committee.validators)
+        self.public_keys = tuple(validator.public_key for validator in committee.validators)
         self.nodes = tuple(run.owners[key] for key in self.public_keys)
         """The node number of each member."""
         self.holders: dict[Digest, set[int]] = defaultdict(set)
@@ -227,4 +227,6 @@ class EpochHistory(Observer):
 
 def get_unit(kind: Enum) -> str:
     """Return the `Violation.unit` of the number in a signature or a vote record of this kind."""
-    return "view" if kind.name in ("PROPOSAL", *VoteKind.__members__) else "number"
+    if kind.name in ("PROPOSAL", *VoteKind.__members__):
+        return "view"
+    return "number"

@@ -51,7 +51,9 @@ class _Member:
     def replica(self) -> Replica | None:
         """The replica while it is in this epoch."""
         replica = self._node.replica
-        return replica if replica is not None and replica.committee.epoch == self._epoch else None
+        if replica is not None and replica.committee.epoch == self._epoch:
+            return replica
+        return None
 
 
 class _Instance:
@@ -87,8 +89,10 @@ class _Instance:
     def translate_effects(self, effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
         if self._has_ids_in_order:
             return effects
-        kept = (each for each in effects if not isinstance(each, Send) or each.peer in self._by_id)
-        return tuple(Send(self._by_id[each.peer], each.message) if isinstance(each, Send) else each for each in kept)
+        kept = (effect for effect in effects if not isinstance(effect, Send) or effect.peer in self._by_id)
+        return tuple(
+            Send(self._by_id[event.peer], event.message) if isinstance(event, Send) else event for event in kept
+        )
 
 
 class EpochRouter(Observer):
@@ -184,10 +188,10 @@ class EpochRouter(Observer):
             instance.observers.on_handled(member, instance.translate_event(event), instance.translate_effects(effects))
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
-        stored = [each for each in records if isinstance(each, Batch | FinalizedBlock)]
-        for epoch in sorted({*(each.epoch for each in votes), *(each.header.epoch for each in stored)}):
+        stored = [record for record in records if isinstance(record, Batch | FinalizedBlock)]
+        for epoch in sorted({*(vote.epoch for vote in votes), *(batch.header.epoch for batch in stored)}):
             if found := self._find(node, epoch):
-                own_votes = [each for each in votes if each.epoch == epoch]
+                own_votes = [vote for vote in votes if vote.epoch == epoch]
                 found[0].observers.on_durable(found[1], own_votes, [r for r in stored if r.header.epoch == epoch])
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
@@ -215,4 +219,6 @@ class EpochRouter(Observer):
 
 
 def _get_epoch(message: PeerMessage) -> Epoch | None:
-    return message.epoch if isinstance(message, Hello) else get_message_epoch(message)
+    if isinstance(message, Hello):
+        return message.epoch
+    return get_message_epoch(message)

@@ -80,7 +80,8 @@ class EpochChecker(Observer):
             case UpdateMembership(membership):
                 self._on_membership(node, membership)
             case InstallSnapshot(manifest):
-                state.height, state.is_installing = manifest.height, True
+                state.height = manifest.height
+                state.is_installing = True
 
     def _check_block(self, node: int, header: BlockHeader) -> None:
         parent = self._history.headers.get(header.parent_digest)
@@ -90,7 +91,8 @@ class EpochChecker(Observer):
             self._history.report("E3", header.height, node, f"executed a block with the flags {header.flags:#x}")
 
     def _check_change(self, node: int, change: EpochChange) -> None:
-        state, report = self._states[node], self._history.report
+        state = self._states[node]
+        report = self._history.report
         if change.epoch != state.proofs:
             report("E5", change.epoch, node, f"stored the end of this epoch after {state.proofs} others", "epoch")
         elif change.commitment != self._closing.get(change.epoch):
@@ -102,7 +104,9 @@ class EpochChecker(Observer):
         state.proofs += 1
 
     def _on_membership(self, node: SimulatedNode, membership: Membership) -> None:
-        state, number, report = self._states[node.index], membership.committee.epoch, self._history.report
+        state = self._states[node.index]
+        number = membership.committee.epoch
+        report = self._history.report
         if number == state.epoch:
             return
         state.epoch, state.is_late = number, number < max(state.proofs, node.store.durable.epoch)

@@ -79,7 +79,8 @@ class EvidenceChecker(Observer):
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
         if node.index in self._history.faulty:
             return
-        rule, signer = evidence.kind.rule, self._history.epochs[evidence.epoch].nodes[evidence.signer]
+        rule = evidence.kind.rule
+        signer = self._history.epochs[evidence.epoch].nodes[evidence.signer]
         self._proven[evidence.kind, signer, evidence.epoch, evidence.number] = None
         try:
             decode_evidence(encode_evidence(evidence)).verify(self._history.genesis, self._verifier, self._history)
@@ -119,7 +120,8 @@ class EquivocationChecker(Observer):
         if not expected or not isinstance(message, Vote | Proposal | Batch):
             return
         kind, number, digest = _get_signed_fields(message)
-        rules, now_us = _RULES[kind], self._history.now_us
+        rules = _RULES[kind]
+        now_us = self._history.now_us
         if expected.isdisjoint(rules):
             return
         received_us, first = self._first.setdefault((node.index, peer, rules, number), (now_us, message))

@@ -69,7 +69,7 @@ class RunHistory(Observer):
         self.verifier = verifier
         self.faulty = set(faulty)
         """Nodes exempt from checks, because they are Byzantine or an injected fault has made them unreliable."""
-        self.owners = {each.public_key: index for index, each in enumerate(genesis.validators)}
+        self.owners = {validator.public_key: index for index, validator in enumerate(genesis.validators)}
         """The node that holds each consensus key."""
         self.violations: list[Violation] = []
         self.differences: Sequence[Difference] = ()
@@ -97,7 +97,17 @@ class RunHistory(Observer):
         """Record a violation, unless `node` is faulty. See `Violation` for the arguments."""
         if node in self.faulty:
             return
-        self.violations.append(Violation(rule, number, node, self._scheduler.now_us // 1_000, detail, unit, epoch))
+        self.violations.append(
+            Violation(
+                rule=rule,
+                number=number,
+                node=node,
+                time_ms=self._scheduler.now_us // 1_000,
+                detail=detail,
+                unit=unit,
+                epoch=epoch,
+            )
+        )
         self.has_failed |= rule in ("I1", "RAISED", "STOPPED") or not self.is_beyond_fault_power
         if self.has_failed and self.on_failure is not None:
             self.on_failure()

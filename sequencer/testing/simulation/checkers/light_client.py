@@ -23,7 +23,8 @@ class LightClientChecker(Observer):
 
     def __init__(self, history: RunHistory, rng: random.Random, verifier: Verifier, is_expiring: bool) -> None:
         """`is_expiring` must be off if a fault can outlast the trusting period."""
-        self._history, self._rng = history, rng
+        self._history = history
+        self._rng = rng
         self._client = LightClient(history.genesis, verifier, is_expiring=is_expiring)
         self._blocks: dict[Height, ExecutedBlock] = {}
         self._height: Height = 0
@@ -48,8 +49,10 @@ class LightClientChecker(Observer):
             self._history.report("E8", certificate.height, node.index, f"served a proof that does not verify: {error}")
 
     def _check(self, decision: Decision, certificate: CommitmentCertificate, node: int, now_ms: int) -> None:
-        ordered, *later = (self._blocks[each] for each in range(decision.ordered_height, certificate.height + 1))
-        commitments = [each.commitment for each in later]
+        ordered, *later = (
+            self._blocks[later_height] for later_height in range(decision.ordered_height, certificate.height + 1)
+        )
+        commitments = [block.commitment for block in later]
         receipt = build_receipt(ordered, commitments, certificate, decision.item_id, self._blocks[self._height])
         proven = [verify_trusted(verify_receipt, receipt, self._client, now_ms)]
         damaged = bytearray(receipt)
@@ -57,7 +60,10 @@ class LightClientChecker(Observer):
         with suppress(VerificationError):
             proven.append(verify_trusted(verify_receipt, bytes(damaged), self._client, now_ms))
         expected = decision.item_id, decision.status, decision.reason, self._height
-        if any((each.bundle_id, each.status, each.reason, each.decided_height) != expected for each in proven):
+        if any(
+            (receipt.bundle_id, receipt.status, receipt.reason, receipt.decided_height) != expected
+            for receipt in proven
+        ):
             detail = f"convinced the light client of a wrong outcome of bundle {decision.item_id.hex()[:8]}"
             self._history.report("E8", self._height, node, detail)
         self.counts["light_client_receipts"] += 1

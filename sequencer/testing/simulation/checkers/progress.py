@@ -140,7 +140,8 @@ class BanChecker(Observer):
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         """Count a ban when the replica decides it, because a disk sync in progress delays the effect."""
-        forger, self._forger = self._forger, None
+        forger = self._forger
+        self._forger = None
         if forger is not None and any(isinstance(effect, BanPeer) for effect in effects):
             self._banned.add(forger)
 

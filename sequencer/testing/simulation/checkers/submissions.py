@@ -85,7 +85,9 @@ class SubmissionChecker(Observer):
         reason = None if submission.rejection is None else submission.rejection.reason
         if reason is None:
             return "rejected without a reason"
-        return "" if self._is_justified(reason, bundle, node.replica.engine) else f"rejected as {reason.value}"
+        if self._is_justified(reason, bundle, node.replica.engine):
+            return ""
+        return f"rejected as {reason.value}"
 
     def _is_final(self, node: SimulatedNode, item_id: Digest) -> bool:
         """Return whether one of the validator's durable blocks contains the item."""

@@ -111,7 +111,9 @@ class DoubleSignChecker(Observer):
 
     def _check_order(self, node: int, record: VoteRecord) -> None:
         """Check a new vote against those sent before it."""
-        signed, report, view = self._signed[node], self._history.report, record.number
+        signed = self._signed[node]
+        report = self._history.report
+        view = record.number
         if view < self._floor[node]:
             report("R1", view, node, f"new {_name(record)} below view {self._floor[node]} of the vote log")
         if conflict := voting.find_conflict(record.kind, view, signed):
@@ -168,7 +170,9 @@ class VotingRulesChecker(Observer):
             self._check_header(node, header)
 
     def _check_parent(self, node: int, header: BlockHeader) -> None:
-        has, report, view = self._history.has_certificate, self._history.report, header.view
+        has = self._history.has_certificate
+        report = self._history.report
+        view = header.view
         if not header.parent_view < view or not has(VoteKind.NOTARIZE, header.parent_view, header.parent_digest):
             notarized = self._history.certificates.get((VoteKind.NOTARIZE, header.parent_view), ())
             actual = notarized[0].hex()[:8] if notarized else "no block"
@@ -179,7 +183,8 @@ class VotingRulesChecker(Observer):
                 report("V3", view, node, f"it voted for a block that skips view {skipped}, which is not nullified")
 
     def _check_header(self, node: SimulatedNode, header: BlockHeader) -> None:
-        report, view = self._history.report, header.view
+        report = self._history.report
+        view = header.view
         if header.flags & FLAG_OPTIMISTIC:
             report("V9", view, node.index, f"the block has the unknown flags {header.flags:#x}")
         parent = self._history.headers.get(header.parent_digest)

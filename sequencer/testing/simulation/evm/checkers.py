@@ -23,7 +23,8 @@ from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer_spec.generators.evm_programs import HEADER_BYTES, MARKER_BYTES, MARKER_CONTRACT
 
 _Legs = list[tuple[RollupId, IncludedTransaction]]
-_FORCING_USER, _CONDITIONAL_USER = get_address(FORCING_KEY), get_address(CONDITIONAL_KEY)
+_FORCING_USER = get_address(FORCING_KEY)
+_CONDITIONAL_USER = get_address(CONDITIONAL_KEY)
 
 
 class EvmChecker(Observer):
@@ -68,7 +69,7 @@ class EvmChecker(Observer):
             elif result.status in (Status.COMMIT, Status.ABORT) and (legs := items.pop(result.item_id, None)):
                 self._spend(legs, is_decrypted=result.index < len(block.plaintexts))
                 self._expect(legs, is_committed=result.status is Status.COMMIT)
-        committed = {each.item_id for each in block.decisions if each.status is Status.COMMIT}
+        committed = {decision.item_id for decision in block.decisions if decision.status is Status.COMMIT}
         for item_id, legs in items.items():  # The legs of mixed bundles remain, whose gas was taken at admission.
             if item_id not in committed:
                 self._history.report_shared("A48", self._height, "a block has a leg whose bundle has not committed")
@@ -118,7 +119,8 @@ class EvmChecker(Observer):
         self.counts[f"{kind}_{'committed' if is_committed else 'aborted'}"] += 1
 
     def _expect_call(self, item_id: bytes, leg: Transaction, is_committed: bool) -> None:
-        chain_id, marker = int.from_bytes(leg.data[:32]), int.from_bytes(leg.data[HEADER_BYTES:][:MARKER_BYTES])
+        chain_id = int.from_bytes(leg.data[:32])
+        marker = int.from_bytes(leg.data[HEADER_BYTES:][:MARKER_BYTES])
         rollup = self._history.genesis.item_rules.evm_rollups[chain_id]
         self._markers.append((item_id, rollup, MARKER_CONTRACT, marker, is_committed))
         self.counts[f"calls_{'committed' if is_committed else 'aborted'}"] += 1
@@ -128,7 +130,8 @@ class EvmChecker(Observer):
             self._unexplained.discard(system)
 
     def _check_state(self, engine: ExecutionEngine) -> None:
-        markers, self._markers = self._markers, []
+        markers = self._markers
+        self._markers = []
         for item_id, rollup, address, slot, is_committed in markers:
             if bool(read_storage(engine.get_state(rollup), address, slot)) != is_committed:
                 problem = "committed, but lacks" if is_committed else "aborted, but has left"
@@ -140,7 +143,7 @@ class EvmChecker(Observer):
         for rollup, burned in self._burned.items():
             state = engine.get_state(rollup)
             addresses = (bytes.fromhex(key[2:]) for key, _ in state.get_entries() if key.startswith("a/"))
-            surplus = sum(read_account(state, each).balance for each in addresses) + burned - supply
+            surplus = sum(read_account(state, address).balance for address in addresses) + burned - supply
             if surplus:
                 self._history.report_shared("I27", self._height, f"rollup {rollup} has {surplus} wei too many")
 

@@ -152,7 +152,8 @@ class EvmClients:
 
         Some calls go to the other chain. Those that carry ether revert after the remote call has returned.
         """
-        rng, marker = self._rng, self._rng.randbytes(MARKER_BYTES)
+        rng = self._rng
+        marker = self._rng.randbytes(MARKER_BYTES)
         to, data, gas = rng.choices(
             (
                 (MARKER_CONTRACT, marker, 60_000),
@@ -166,7 +167,9 @@ class EvmClients:
         chain, other = rng.sample(self._chains, 2)
         value = rng.choice((0, 1, 10**15))
         if data and rng.random() < 0.3:
-            to, data, gas = CALLS_ADDRESS, encode_crossing(other, data), gas + 25_000
+            to = CALLS_ADDRESS
+            data = encode_crossing(other, data)
+            gas = gas + 25_000
             value *= rng.random() < 0.2
         user.nonces[chain] += 1
         return Transaction(
@@ -183,10 +186,13 @@ class EvmClients:
 
     def _make_delegation(self, user: _User) -> Transaction:
         """Return a transaction that sets or removes the delegation of its sender or of the frugal user."""
-        leg, target = self._make_leg(user), self._rng.choice((MARKER_CONTRACT, bytes(ADDRESS_BYTES)))
-        chain, authority = leg.chain_id or 0, self._rng.choice((user, self._frugal))
+        leg = self._make_leg(user)
+        target = self._rng.choice((MARKER_CONTRACT, bytes(ADDRESS_BYTES)))
+        chain = leg.chain_id or 0
+        authority = self._rng.choice((user, self._frugal))
         if authority is user:
-            nonce, user.nonces[chain] = leg.nonce + 1, leg.nonce + 2
+            nonce = leg.nonce + 1
+            user.nonces[chain] = leg.nonce + 2
             if target == MARKER_CONTRACT == leg.to:
                 leg = structs.replace(leg, to=user.address)
         else:
@@ -205,9 +211,11 @@ class EvmClients:
 
     def _draw_conditions(self, user: _User) -> list[EvmCondition]:
         """Return conditions on values near the current ones, so that the order of items decides whether they hold."""
-        rng, conditions = self._rng, list[EvmCondition]()
+        rng = self._rng
+        conditions = list[EvmCondition]()
         for _ in range(rng.randint(1, 2)):
-            chain, kind = rng.choice(self._chains), rng.choice(list(EvmConditionKind))
+            chain = rng.choice(self._chains)
+            kind = rng.choice(list(EvmConditionKind))
             account = self._reference.get_evm(chain).get_account(user.address)
             seconds = self._history.genesis.time_ms // 1_000 + self._scheduler.now_us // SECOND + rng.randint(0, 3)
             value = {
@@ -220,10 +228,12 @@ class EvmClients:
         return conditions
 
     def _encrypt(self, user: _User, encrypting: EncryptingClients) -> _SignedItem:
-        payer, nonce_key = encrypting.payer, FIRST_NONCE_KEY + user.index
+        payer = encrypting.payer
+        nonce_key = FIRST_NONCE_KEY + user.index
         sequence = self._reference.sequences.get((payer, nonce_key), 0)
         outer = BundleHeader(self._history.genesis.network_id, payer, nonce_key, sequence, 0, FOREVER)
         access_list = ((PAYER_MARKER_ADDRESS, (compute_payer_marker(outer),)),)
         legs = [structs.replace(leg, access_list=access_list) for leg in self._make_legs(user)]
-        plaintext, gas = self._sign(user, legs).data, sum(leg.gas for leg in legs)
+        plaintext = self._sign(user, legs).data
+        gas = sum(leg.gas for leg in legs)
         return _SignedItem(encrypting.encrypt_transactions(plaintext, outer, gas).item_bytes, legs[0], outer)

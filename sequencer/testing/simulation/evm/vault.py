@@ -154,7 +154,10 @@ class VaultTransfers(Observer):
         source = ESCROW_ROLLUP if is_deposit else rollup
         destination = rollup if is_deposit else ESCROW_ROLLUP
         chain_ids = self._rules.chain_ids
-        attack = self._rng.choice(("excessive_advance", "inflated_message")) if self._rng.random() < 0.25 else None
+        if self._rng.random() < 0.25:
+            attack = self._rng.choice(("excessive_advance", "inflated_message"))
+        else:
+            attack = None
         locked = abs(backing_change)
         claimed = 2 * locked if attack == "inflated_message" else locked
         advance = 2 * locked if attack == "excessive_advance" else ADVANCE

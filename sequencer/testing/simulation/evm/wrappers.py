@@ -80,7 +80,10 @@ class WrapperClients(Observer):
         vault: VaultTransfers,
         counts: Counter[str],
     ) -> None:
-        self._scheduler, self._rng, self._workload, self._reference = scheduler, rng, workload, reference
+        self._scheduler = scheduler
+        self._rng = rng
+        self._workload = workload
+        self._reference = reference
         self._vault = vault
         self._counts = counts
         self._rules = workload.genesis.item_rules
@@ -115,11 +118,12 @@ class WrapperClients(Observer):
         """Check that each execution client has run all legs of the committed bundles, and no others (I16)."""
         self._vault.check_executors(self._executors)
         for node, geth in self._geths.items():
-            results = {each.hash: each.is_success for block in geth.blocks for each in block.head.receipts}
+            results = {receipt.hash: receipt.is_success for block in geth.blocks for receipt in block.head.receipts}
             found = [
-                (each, {results.get(leg) for leg in self._geth_legs[each.item_id]}) for each in self._geth_decisions
+                (decision, {results.get(leg) for leg in self._geth_legs[decision.item_id]})
+                for decision in self._geth_decisions
             ]
-            reached = max((each.ordered_height for each, legs in found if legs != {None}), default=0)
+            reached = max((outcome.ordered_height for outcome, legs in found if legs != {None}), default=0)
             for decision, legs in found:
                 is_run = not decision.reason and (decision.ordered_height < reached or legs != {None})
                 self._counts["geth_bundles_checked"] += is_run
@@ -130,12 +134,12 @@ class WrapperClients(Observer):
 
     def _read_nonce(self, rollup: RollupId, address: bytes) -> int:
         if rollup == GETH_ROLLUP:
-            return max(read_account(each.blocks[-1].state, address).nonce for each in self._geths.values())
+            return max(read_account(geth.blocks[-1].state, address).nonce for geth in self._geths.values())
         return read_account(self._reference.states[rollup], address).nonce
 
     def _submit(self, user: _User) -> None:
         sequence = self._reference.sequences.get((user.payer, NONCE_KEY), 0)
-        if not any(each.id in self._kinds for each in user.pending) and self._scheduler.now_us <= STOP_US:
+        if not any(item.id in self._kinds for item in user.pending) and self._scheduler.now_us <= STOP_US:
             user.nonces = {rollup: self._read_nonce(rollup, get_address(user.key)) for rollup in self._rules.chain_ids}
             drafts = list(self._draw_vault_wrappers(user)) if self._external else []
             drafts += [draft for _ in range(self._rng.randint(1, 3)) for draft in self._draw_wrappers(user)]
@@ -191,7 +195,17 @@ class WrapperClients(Observer):
 
     def _sign(self, user: _User, sequence: int, draft: _Draft) -> SignedBundle:
         kind, legs, within, transfer = draft
-        bundle = Bundle(self._rules.network_id, user.payer, NONCE_KEY, sequence, 0, FOREVER, within, (), legs)
+        bundle = Bundle(
+            network_id=self._rules.network_id,
+            payer=user.payer,
+            nonce_key=NONCE_KEY,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=FOREVER,
+            decide_within=within,
+            deps=(),
+            legs=legs,
+        )
         self._kinds[bundle.id] = kind
         if transfer is not None:
             self._vault.track(bundle.id, transfer)
@@ -202,9 +216,11 @@ class WrapperClients(Observer):
 
     def _draw_legs(self, user: _User) -> tuple[Leg, ...]:
         """Return two Ethereum legs, which may exchange a message, and often a leg of operations on a contended key."""
-        rng, chain_ids = self._rng, self._rules.chain_ids
+        rng = self._rng
+        chain_ids = self._rules.chain_ids
         source, destination = rng.choices([*self._embedded, *self._external * 2], k=2)
-        first, second = self._draw_call(user, source), self._draw_call(user, destination)
+        first = self._draw_call(user, source)
+        second = self._draw_call(user, destination)
         messages: dict[int, list[Message]] = {}
         if rng.random() < 0.4:
             sent = evm_mailbox.Message(bytes(20), chain_ids[destination], bytes(20), bytes(32), rng.randbytes(40))
@@ -217,16 +233,19 @@ class WrapperClients(Observer):
             failing = (Operation("require_equal", (1, 2)),) * (rng.random() < 0.1)
             parts.append(make_marked_leg(rng.choice(self._workload.rollups).id, user.payer, "kv/mixed", *failing))
         binding = compute_binding(self._rules.network_id, FOREVER, compute_extra(parts), (first, second))
-        parts[:2] = (sign_transaction(add_marker(each, binding), user.key) for each in (first, second))
+        parts[:2] = (sign_transaction(add_marker(transaction, binding), user.key) for transaction in (first, second))
         return make_legs(parts, messages, user.payer, FOREVER, self._rules)
 
     def _draw_call(self, user: _User, rollup: RollupId) -> Transaction:
         """Return a call that writes a marker, perhaps on the other chain, and sometimes reverts."""
-        rng, chain_ids = self._rng, self._rules.chain_ids
-        to, data = MARKER_CONTRACT, rng.randbytes(MARKER_BYTES) + b"!" * (rng.random() < 0.1)
+        rng = self._rng
+        chain_ids = self._rules.chain_ids
+        to = MARKER_CONTRACT
+        data = rng.randbytes(MARKER_BYTES) + b"!" * (rng.random() < 0.1)
         if rollup in self._embedded and rng.random() < 0.3:
             (other,) = set(self._embedded) - {rollup}
-            to, data = CALLS_ADDRESS, encode_crossing(chain_ids[other], data)
+            to = CALLS_ADDRESS
+            data = encode_crossing(chain_ids[other], data)
         gas = 2_000_000 if rollup in self._external and rng.random() < 0.5 else 90_000
         user.nonces[rollup] += 1
         return Transaction(

@@ -49,9 +49,9 @@ class AttestationChecker(Observer):
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         if type(node) is not Executor or node.replica is None:
             return
-        published = (each for each in effects if isinstance(each, PublishExecutorVotes))
-        signed = [vote.attestation for each in published for vote in each.votes]
-        executed = [each.block for each in effects if isinstance(each, StoreExecution)]
+        published = (effect for effect in effects if isinstance(effect, PublishExecutorVotes))
+        signed = [vote.attestation for publication in published for vote in publication.votes]
+        executed = [effect.block for effect in effects if isinstance(effect, StoreExecution)]
         if not signed and not executed:
             return
         engine = node.replica.engine
@@ -77,15 +77,17 @@ class AttestationChecker(Observer):
 
     def _check_due(self, node: Executor, replica: Replica, block: ExecutedBlock, signed: list[Attestation]) -> None:
         """Check the heartbeat and the roots of the newest block. They do not depend on the wall clock."""
-        rollup, height = node.identity.rollup, block.header.height
+        rollup = node.identity.rollup
+        height = block.header.height
         if block.header.is_closing:
             return  # The executor may have had no seat in the epoch that this block ends (A52).
         if node.geth is not None:
             return  # It signs once its geth has built the sealed blocks (A38).
-        genesis, idle = replica.engine.genesis, height - replica.engine.get_active_height(rollup)
+        genesis = replica.engine.genesis
+        idle = height - replica.engine.get_active_height(rollup)
         if rollup in genesis.dormant_rollups or (genesis.get_first_height(rollup) and idle >= IDLE_HEIGHTS):
             return  # It may have used its allowance (A14).
-        kinds = {type(each) for each in signed if each.number == height}
+        kinds = {type(attestation) for attestation in signed if attestation.number == height}
         if replica.engine.is_suspended(rollup) and height % 2 == 0 and HeartbeatAttestation not in kinds:
             self._history.report("A13", height, node.index, "signed no heartbeat for a suspended rollup")
         if RootAttestation not in kinds and (cause := self._find_cause_for_roots(replica, rollup, block)):
@@ -110,7 +112,9 @@ class AttestationChecker(Observer):
 
 def _find_obstacle(node: Executor, replica: Replica, chain_height: Height) -> tuple[str, str] | None:
     """Return the rule and the reason why the executor must not attest now, if there is one."""
-    engine, identity, statistics = replica.engine, node.identity, replica.get_statistics()
+    engine = replica.engine
+    identity = node.identity
+    statistics = replica.get_statistics()
     seats = engine.genesis.item_rules.executor_sets.get(identity.rollup)
     if seats is None or identity.signer.public_key not in seats.public_keys:
         return "A9", "without a seat"

@@ -84,14 +84,15 @@ class ExecutorChecker(Observer):
         self._history.report_divergence(divergence or reordered, height, node.index, rule="I16")
 
     def _record(self, block: ExecutedBlock) -> None:
-        reference, height = self._reference, block.header.height
+        reference = self._reference
+        height = block.header.height
         for decision in block.decisions:
             self.counts.update(self._classify(decision, height))
             if decision.status is Status.COMMIT and decision.item_id in self._bundles:
                 self._markers.update(find_markers(self._bundles[decision.item_id]))
         self.counts["false_verdicts_certified"] = len(reference.false_verdicts)
         self.counts["rollups_frozen"] = len(reference.frozen)
-        self._compromised |= {each.id for each in reference.network.rollups if each.name.startswith(HOSTILE)}
+        self._compromised |= {rollup.id for rollup in reference.network.rollups if rollup.name.startswith(HOSTILE)}
         if any(rollup not in self._compromised for _, rollup in reference.false_verdicts):
             self._history.report_shared("A9", height, "an honest majority certified a false verdict")
         live = reference.network.item_rules.executor_sets.keys() - reference.frozen.keys()
@@ -99,7 +100,9 @@ class ExecutorChecker(Observer):
         self._expected[height] = _Expected(block, states, frozenset(self._markers))
 
     def _check_state(self, node: Executor, expected: _Expected) -> None:
-        height, rollup, report = expected.block.header.height, node.identity.rollup, self._history.report
+        height = expected.block.header.height
+        rollup = node.identity.rollup
+        report = self._history.report
         if node.replica is None or node.replica.engine.height != height:
             return
         if rollup not in node.replica.engine.genesis.item_rules.executor_sets:
@@ -119,10 +122,13 @@ class ExecutorChecker(Observer):
         elif wrong := {key for key in state if key.startswith(MARKER)} ^ {
             key for at, key in expected.markers if at == rollup
         }:
-            ids = (key.hex()[:8] for key, each in self._bundles.items() if (rollup, min(wrong)) in find_markers(each))
-            problem = (
-                "has the writes of the uncommitted" if min(wrong) in state else "lacks the writes of the committed"
+            ids = (
+                key.hex()[:8] for key, bundle in self._bundles.items() if (rollup, min(wrong)) in find_markers(bundle)
             )
+            if min(wrong) in state:
+                problem = "has the writes of the uncommitted"
+            else:
+                problem = "lacks the writes of the committed"
             report("I16", height, node.index, f"its state {problem} bundle {next(ids, min(wrong))}")
         if divergence:
             self._history.report_divergence(divergence, height, node.index, rule="I16")
@@ -132,7 +138,7 @@ class ExecutorChecker(Observer):
         bundle = self._bundles.get(decision.item_id)
         if decision.status is Status.ABORT:
             yield f"aborted_{decision.reason.split(':')[0].lower()}"
-        elif any(each.item_id == decision.item_id and each.transfer for each in self._reference.decided):
+        elif any(entry.item_id == decision.item_id and entry.transfer for entry in self._reference.decided):
             yield "transfers_delivered"
         elif bundle is not None and not bundle.is_encrypted:
             features = {
@@ -216,19 +222,31 @@ class RecoveryChecker(Observer):
         """Return whether the executor can get its next block, or else its rollup's state (A49)."""
         if not self._is_behind(node):
             return True
-        rollup, reference = node.identity.rollup, self._reference
+        rollup = node.identity.rollup
+        reference = self._reference
         changed = reference.changed.get(rollup, 0)
-        sources = [each for each in self._honest if each in node.others and not self._is_behind(each)]
+        sources = [other for other in self._honest if other in node.others and not self._is_behind(other)]
         is_certified = rollup in reference.roots and reference.roots[rollup].height >= changed
         seats = reference.network.item_rules.executor_sets[rollup]
-        signers = sum(each.identity.signer.public_key in seats.public_keys for each in sources)
+        signers = sum(source.identity.signer.public_key in seats.public_keys for source in sources)
         return changed <= node.store.durable.height or (bool(sources) if is_certified else signers >= seats.threshold)
 
     def _is_behind(self, node: Executor) -> bool:
         return self._reference.height - node.store.durable.height > self._history.genesis.parameters.retain_heights
 
     def _make_probe(self, rollup: RollupId) -> Bundle:
-        genesis, payer = self._history.genesis, self._workload.accounts[rollup % (len(self._workload.accounts) - 1)]
+        genesis = self._history.genesis
+        payer = self._workload.accounts[rollup % (len(self._workload.accounts) - 1)]
         within = 2 * genesis.item_rules.min_decide_within
         legs = tuple(make_marked_leg(target, payer, f"kv/probe/{rollup}") for target in (genesis.rollups[0].id, rollup))
-        return Bundle(genesis.network_id, payer, PROBE_NONCE_KEY, 0, 0, FOREVER, within, (), legs)
+        return Bundle(
+            network_id=genesis.network_id,
+            payer=payer,
+            nonce_key=PROBE_NONCE_KEY,
+            sequence=0,
+            valid_from=0,
+            valid_until=FOREVER,
+            decide_within=within,
+            deps=(),
+            legs=legs,
+        )

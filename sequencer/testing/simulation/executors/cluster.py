@@ -59,7 +59,11 @@ class ExecutorCluster:
         self._add_nodes(replace(environment, observer=observers), scheme, history, (*newcomers, *watchers))
         seated = [node for node in self.nodes if node.identity not in watchers]
         for node in self.nodes:
-            node.others = [each for each in seated if each is not node and each.identity.rollup == node.identity.rollup]
+            node.others = [
+                executor
+                for executor in seated
+                if executor is not node and executor.identity.rollup == node.identity.rollup
+            ]
         self.checker = ExecutorChecker(history, reference, users, self.nodes)
         self.recovery = RecoveryChecker(history, reference, client, users.workload, self.nodes, self.checker.counts)
         for observer in (recorder, NodeHealthChecker(history), self.checker, AttestationChecker(history, validators)):
@@ -72,7 +76,8 @@ class ExecutorCluster:
         history: RunHistory,
         newcomers: Sequence[ExecutorIdentity],
     ) -> None:
-        genesis, rng = history.genesis, random.Random(f"{environment.seed}/executors")
+        genesis = history.genesis
+        rng = random.Random(f"{environment.seed}/executors")
         follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item, vms=VMS)
         for rollup in genesis.rollups:
             faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == EXTERNAL_ROLLUP else ()
@@ -92,7 +97,9 @@ class ExecutorCluster:
     def enabled(self) -> tuple[str, ...]:
         """The name of the faulty behaviour, if the run has one."""
         has_rollup = any(node.identity.rollup == EXTERNAL_ROLLUP for node in self.nodes)
-        return (self._behaviour,) if has_rollup and EXECUTOR_BEHAVIOURS[self._behaviour] else ()
+        if has_rollup and EXECUTOR_BEHAVIOURS[self._behaviour]:
+            return (self._behaviour,)
+        return ()
 
     @property
     def fired(self) -> Counter[str]:

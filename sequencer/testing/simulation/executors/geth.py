@@ -48,12 +48,12 @@ class SimulatedGeth:
             raise InvariantViolation("the executor called its geth with another head than the last block")
         match call:
             case api.FetchBlocks(number, digest):
-                chains = (each.blocks[: number + 1] for each in peers)
-                if (chain := next((each for each in chains if each[-1].head.hash == digest), None)) is None:
+                chains = (peer.blocks[: number + 1] for peer in peers)
+                if (chain := next((blocks for blocks in chains if blocks[-1].head.hash == digest), None)) is None:
                     return api.ExecutionCallError("no executor serves the blocks")
                 self.blocks = chain
             case api.ReadAccounts(_, addresses):
-                return api.GethAccounts({each: _read(last.state, each) for each in addresses})
+                return api.GethAccounts({address: _read(last.state, address) for address in addresses})
             case api.SimulateBlock(_, timestamp, transactions):
                 return api.SimulatedBlock(self._build(timestamp, b"", transactions).head.receipts)
             case api.SealBlock(_, timestamp, extra_data, raws):
@@ -64,17 +64,27 @@ class SimulatedGeth:
         parent, parent_timestamp, state = self.blocks[-1]
         if timestamp <= parent_timestamp:
             raise InvariantViolation("the executor asked its geth for a block that is not later than its parent")
-        limit, number, base_fee = get_block_gas_limit(self._rollup), parent.number + 1, parent.next_base_fee
+        limit = get_block_gas_limit(self._rollup)
+        number = parent.number + 1
+        base_fee = parent.next_base_fee
         environment = Environment(self._rollup.chain_id, number, timestamp, limit, base_fee)
-        journal, receipts, gas = Journal(state), [], 0
-        for each in transactions:
-            if each.nonce != read_account(journal, each.sender).nonce or gas + each.gas > limit:
-                raise InvariantViolation(f"the executor gave its geth the invalid transaction 0x{each.hash.hex()}")
-            result = run_to_end(Engine(Fork.CANCUN).execute(journal, environment, each, {}))
+        journal = Journal(state)
+        receipts = []
+        gas = 0
+        for transaction in transactions:
+            if transaction.nonce != read_account(journal, transaction.sender).nonce or gas + transaction.gas > limit:
+                raise InvariantViolation(
+                    f"the executor gave its geth the invalid transaction 0x{transaction.hash.hex()}"
+                )
+            result = run_to_end(Engine(Fork.CANCUN).execute(journal, environment, transaction, {}))
             output = result.output if result.error == REVERTED else None
-            receipts.append(api.GethReceipt(each.hash, result.error is None, result.logs, output, result.error or ""))
+            receipts.append(
+                api.GethReceipt(transaction.hash, result.error is None, result.logs, output, result.error or "")
+            )
             gas += result.gas_used
-        digest = keccak(b"".join((parent.hash, timestamp.to_bytes(8), extra_data, *(each.hash for each in receipts))))
+        digest = keccak(
+            b"".join((parent.hash, timestamp.to_bytes(8), extra_data, *(receipt.hash for receipt in receipts)))
+        )
         hashes = (*parent.hashes, digest)[-api.RECENT_HASHES :]
         head = api.GethHead(number, hashes, api.adjust_base_fee(base_fee, gas, limit), tuple(receipts))
         journal.flush()

@@ -44,7 +44,9 @@ LEAVE_UNTIL_US = STOP_US + 10 * SECOND
 """Rents run out at about `STOP_US`, so a run with this registrant gives users more time to leave."""
 MAX_PENDING = 48
 """A backlog that is cheap to fill in the reference interpreter."""
-_DEAD, _LIAR, _BALANCE = f"{HOSTILE}-dead", f"{HOSTILE}-liar", 10**13
+_DEAD = f"{HOSTILE}-dead"
+_LIAR = f"{HOSTILE}-liar"
+_BALANCE = 10**13
 
 
 def add_hostile_registrant(genesis: Genesis, scheme: SimulatedScheme) -> Genesis:
@@ -67,8 +69,12 @@ class HostileRegistrant:
         reference: ReferenceInterpreter,
         unpaid: set[Signature],
     ) -> None:
-        self._scheduler, self._rng, self._scheme, self._reference = scheduler, rng, scheme, reference
-        self._unpaid, self._signer = unpaid, scheme.make_signer(HOSTILE)
+        self._scheduler = scheduler
+        self._rng = rng
+        self._scheme = scheme
+        self._reference = reference
+        self._unpaid = unpaid
+        self._signer = scheme.make_signer(HOSTILE)
         self.counts: Counter[str] = Counter()
 
     def start(self, client: Client) -> None:
@@ -78,29 +84,34 @@ class HostileRegistrant:
 
     def _list_started(self) -> list[Rollup]:
         return [
-            each
-            for each in self._reference.network.rollups
-            if each.name.startswith(HOSTILE) and each.supports.attestations
+            rollup
+            for rollup in self._reference.network.rollups
+            if rollup.name.startswith(HOSTILE) and rollup.supports.attestations
         ]
 
     def _draw(self, account: Address) -> list[Draft]:
-        reference, rng = self._reference, self._rng
-        own = [each.rollup for each in reference.directory.rollups.values() if each.rollup.name.startswith(HOSTILE)]
+        reference = self._reference
+        rng = self._rng
+        own = [
+            rollup.rollup for rollup in reference.directory.rollups.values() if rollup.rollup.name.startswith(HOSTILE)
+        ]
         if not own:  # The team's executor expects the first free id.
             return [
-                self._call(REGISTER, encode(each)) for each in _list_requests(account) if reference.directory.requests
+                self._call(REGISTER, encode(request))
+                for request in _list_requests(account)
+                if reference.directory.requests
             ]
         if vacant := [
-            each for each in own if each.executors and f"seat/{each.id}/0" not in reference.directory.entries
+            rollup for rollup in own if rollup.executors and f"seat/{rollup.id}/0" not in reference.directory.entries
         ]:
             keys = (
                 make_executor_key(
-                    reference.network.network_id, account, each.id, 0, self._scheme.make_signer(each.name)
+                    reference.network.network_id, account, rollup.id, 0, self._scheme.make_signer(rollup.name)
                 )
-                for each in vacant
+                for rollup in vacant
             )
             bond = max(reference.parameters.executor_bond, reference.parameters.stake_unit)
-            return [*(self._call(SET_EXECUTOR, encode(each)) for each in keys), self._call(BOND, bond)]
+            return [*(self._call(SET_EXECUTOR, encode(key)) for key in keys), self._call(BOND, bond)]
         drafts = [self._call(RENEW, rng.choice(own).id)] if rng.random() < 0.2 else []
         for rollup in self._list_started():
             leg = Leg(rollup.id, account, (), (), ())
@@ -118,9 +129,9 @@ class HostileRegistrant:
     def _vote(self, nodes: Sequence[SimulatedNode]) -> None:
         for rollup in self._list_started():
             if rollup.name != _DEAD:
-                votes = [self._sign(rollup, each) for each in self._list_unsolicited(rollup)]
-                self._unpaid.update(each.signature for each in votes)
-                votes += [self._sign(rollup, each) for each in self._list_lies(rollup)]
+                votes = [self._sign(rollup, attestation) for attestation in self._list_unsolicited(rollup)]
+                self._unpaid.update(vote.signature for vote in votes)
+                votes += [self._sign(rollup, attestation) for attestation in self._list_lies(rollup)]
                 self.counts["hostile_votes"] += len(votes)
                 for node in self._rng.sample(nodes, 2):
                     node.handle(ExecutorVotesReceived(tuple(votes)))
@@ -134,25 +145,36 @@ class HostileRegistrant:
 
     def _list_unsolicited(self, rollup: Rollup) -> Iterator[Attestation]:
         """Yield verdicts on bundles that do not exist or are for other rollups, and a heartbeat from the future."""
-        others = [each.item_id for each in self._reference.undecided if rollup.id not in each.access]
+        others = [entry.item_id for entry in self._reference.undecided if rollup.id not in entry.access]
         for bundle_id in (*others[:4], *(self._rng.randbytes(32) for _ in range(8))):
             yield VerdictAttestation(rollup.id, bundle_id, Verdict.YES, "", (), bundle_id)
         yield HeartbeatAttestation(rollup.id, self._reference.height + 10_000)
 
     def _list_lies(self, rollup: Rollup) -> Iterator[Attestation]:
-        reference, rng, key = self._reference, self._rng, rollup.id
-        height, account = reference.height, self._signer.public_key
+        reference = self._reference
+        rng = self._rng
+        key = rollup.id
+        height = reference.height
+        account = self._signer.public_key
         yield HeartbeatAttestation(key, height)
         for _ in range(8):
             yield RootAttestation(key, height, rng.randint(0, height), rng.randbytes(32), rng.randbytes(32))
-        for entry in (each for each in reference.undecided if key in each.access):
+        for entry in (entry for entry in reference.undecided if key in entry.access):
             assumption = entry.compute_assumption(key) if key in entry.ready else rng.randbytes(32)
             verdict, reason = (Verdict.NO, "LIE@legs") if rng.random() < 0.2 else (Verdict.YES, "")
             yield VerdictAttestation(key, entry.item_id, verdict, reason, (), assumption)
         secured = reference.secured.get(key)
         if secured is not None and (number := len(secured.assertions)) < secured.closed:
             theft = Transfer(
-                key, reference.network.rollups[0].id, ASSETS[0], account, account, 1, rng.randbytes(32), 0, 0
+                source=key,
+                destination=reference.network.rollups[0].id,
+                asset=ASSETS[0],
+                sender=account,
+                to=account,
+                amount=1,
+                bundle_id=rng.randbytes(32),
+                leg=0,
+                operation=0,
             )
             results = (
                 Void(rng.randbytes(32)) if rng.random() < 0.2 else Applied(rng.randbytes(32), theft)

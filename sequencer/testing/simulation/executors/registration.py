@@ -52,11 +52,12 @@ class RollupTeam:
         requests = [RollupRequest("ledger", "transfer", (account,))] if newcomers else []
         requests += [RollupRequest("news", DATA_VM), RollupRequest("notes", "transfer", state_quota=QUOTA_UNIT)]
         keys = [
-            make_executor_key(workload.genesis.network_id, account, each.rollup, 0, each.signer) for each in newcomers
+            make_executor_key(workload.genesis.network_id, account, newcomer.rollup, 0, newcomer.signer)
+            for newcomer in newcomers
         ]
-        self._operations = [Operation(REGISTER, (encode(each),)) for each in requests]
-        self._operations += [Operation(SET_EXECUTOR, (encode(each),)) for each in rng.sample(keys, len(keys))]
-        self._operations += [Operation(RENEW, (each.rollup,)) for each in newcomers[:1]]
+        self._operations = [Operation(REGISTER, (encode(request),)) for request in requests]
+        self._operations += [Operation(SET_EXECUTOR, (encode(key),)) for key in rng.sample(keys, len(keys))]
+        self._operations += [Operation(RENEW, (newcomer.rollup,)) for newcomer in newcomers[:1]]
 
     def start(self, client: Client) -> None:
         """Schedule the first operation."""
@@ -64,12 +65,14 @@ class RollupTeam:
 
     def count_changes(self) -> Counter[str]:
         """Return how many rollups have started and keys have been replaced."""
-        before, after = self._workload.genesis, self._reference.network
-        replaced = (each.executor_set != after.get_rollup(each.id).executor_set for each in before.rollups)
+        before = self._workload.genesis
+        after = self._reference.network
+        replaced = (rollup.executor_set != after.get_rollup(rollup.id).executor_set for rollup in before.rollups)
         return Counter(rollups_started=len(after.rollups) - len(before.rollups), executors_replaced=sum(replaced))
 
     def _act(self, client: Client) -> None:
-        network, sequence = self._reference.network, self._reference.sequences.get((self._account, NONCE_KEY), 0)
+        network = self._reference.network
+        sequence = self._reference.sequences.get((self._account, NONCE_KEY), 0)
         if sequence < len(self._operations):
             legs = [Leg(SYSTEM_NAMESPACE, self._account, (), (self._operations[sequence],), None)]
         else:
@@ -77,7 +80,17 @@ class RollupTeam:
         is_external = any(leg.rollup in network.item_rules.executor_sets for leg in legs)
         within = (network.item_rules.min_decide_within + 3) * is_external
         if legs:
-            bundle = Bundle(network.network_id, self._account, NONCE_KEY, sequence, 0, FOREVER, within, (), tuple(legs))
+            bundle = Bundle(
+                network_id=network.network_id,
+                payer=self._account,
+                nonce_key=NONCE_KEY,
+                sequence=sequence,
+                valid_from=0,
+                valid_until=FOREVER,
+                decide_within=within,
+                deps=(),
+                legs=tuple(legs),
+            )
             item = self._workload.sign_bundle(bundle).item_bytes
             client.submit((item,))
         if self._scheduler.now_us < HEAL_US:
@@ -85,14 +98,16 @@ class RollupTeam:
 
     def _draw_legs(self, key: str) -> list[Leg]:
         """Return legs that move an asset into or out of a new rollup, and publish an entry."""
-        founders, account = self._workload.genesis.rollups, self._account
+        founders = self._workload.genesis.rollups
+        account = self._account
         started = [
-            each for each in self._reference.network.rollups[len(founders) :] if not each.name.startswith(HOSTILE)
+            rollup for rollup in self._reference.network.rollups[len(founders) :] if not rollup.name.startswith(HOSTILE)
         ]
-        legs = [Leg(each.id, account, (), (), (), (key.encode(),)) for each in started if each.supports.entries]
-        if ledgers := [each.id for each in started if each.supports.operations]:
+        legs = [Leg(rollup.id, account, (), (), (), (key.encode(),)) for rollup in started if rollup.supports.entries]
+        if ledgers := [rollup.id for rollup in started if rollup.supports.operations]:
             source, target = self._rng.sample((founders[0].id, self._rng.choice(ledgers)), 2)
-            asset, amount = ASSETS[0], self._rng.randint(1, 9)
+            asset = ASSETS[0]
+            amount = self._rng.randint(1, 9)
             if self._rng.random() < 0.3:
                 return [make_marked_leg(source, account, key, Operation("send", (target, asset, account, amount)))]
             legs.append(make_marked_leg(source, account, key, Operation("burn", (asset, amount))))

@@ -30,13 +30,13 @@ def find_suspect(
     latest: dict[Digest, tuple[Height, bool]] = {}
     for block in blocks:
         if differences and (height := block.header.height) <= differences[0].height:
-            latest |= {each.item_id: (height, True) for each in block.results if each.status is Status.PENDING}
-            latest |= {each.item_id: (height, each.status is not Status.COMMIT) for each in block.decisions}
+            latest |= {result.item_id: (height, True) for result in block.results if result.status is Status.PENDING}
+            latest |= {decision.item_id: (height, decision.status is not Status.COMMIT) for decision in block.decisions}
     ranked = []
     for difference in differences:
-        users = [each for each in latest if each in items and _names_key(items[each], difference)]
-        ranked += [((len(users) == 1, latest[each], -len(users)), (each, difference)) for each in users]
-    return max(ranked, key=lambda each: each[0])[1] if ranked else None
+        users = [item for item in latest if item in items and _names_key(items[item], difference)]
+        ranked += [((len(users) == 1, latest[user], -len(users)), (user, difference)) for user in users]
+    return max(ranked, key=lambda pair: pair[0])[1] if ranked else None
 
 
 def _names_key(item: CheckedItem, difference: Difference) -> bool:
@@ -46,7 +46,7 @@ def _names_key(item: CheckedItem, difference: Difference) -> bool:
     values = list(_list_values(item, difference.rollup))
     if difference.key.startswith("kv/"):
         return difference.key in values
-    text = " ".join(each.hex() if isinstance(each, bytes) else str(each) for each in values)
+    text = " ".join(value.hex() if isinstance(value, bytes) else str(value) for value in values)
     return bool(values) and all(part in text for part in difference.key.replace("-", "/").split("/")[1:])
 
 
@@ -54,8 +54,12 @@ def _list_values(item: CheckedItem, rollup: RollupId) -> Iterator[object]:
     if isinstance(item, SignedBundle):
         for leg in item.bundle.legs:
             if leg.rollup == rollup:
-                yield from (leg.signer, *leg.entries, *(value for each in leg.operations for value in each.arguments))
+                yield from (
+                    leg.signer,
+                    *leg.entries,
+                    *(value for operation in leg.operations for value in operation.arguments),
+                )
     elif isinstance(item, EvmBundle):  # Its calls can reach rollups on which it has no leg.
-        yield from (value for each in item.transactions for value in (each.sender, each.raw))
+        yield from (value for transaction in item.transactions for value in (transaction.sender, transaction.raw))
     elif isinstance(item, Transfer) and item.destination == rollup:
         yield from (item.asset, item.to)

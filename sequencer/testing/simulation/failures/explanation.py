@@ -56,33 +56,45 @@ def read_rule_titles() -> dict[str, str]:
 
 class _Explanation:
     def __init__(self, simulation: Simulation, transcript: Transcript) -> None:
-        self._simulation, self._transcript, self._history = simulation, transcript, simulation.history
+        self._simulation = simulation
+        self._transcript = transcript
+        self._history = simulation.history
         self._differences = transcript.differences or simulation.history.differences
-        deliveries = (each for _, _, block in transcript.blocks.values() for each in list_deliveries(block))
+        deliveries = (delivery for _, _, block in transcript.blocks.values() for delivery in list_deliveries(block))
         self._items = dict(index_items((*simulation.checked.values(), *simulation.plaintexts, *deliveries)))
-        self._rollups = {each.id: each.name for each in simulation.reference.network.rollups}
+        self._rollups = {rollup.id: rollup.name for rollup in simulation.reference.network.rollups}
         self._nodes = [NodeHistory(f"val{node.index}", self._describe_role(node.index)) for node in simulation.nodes]
         for node in simulation.executors.nodes:
             role = f"{'faulty ' * (type(node) is not Executor)}executor of {self._name(node.identity.rollup)}"
             self._nodes.append(NodeHistory(f"node{node.index}", role))
 
     def _name(self, rollup: RollupId) -> str:
-        return self._rollups.get(rollup, f"rollup {rollup}") if rollup else SYSTEM_NAME
+        if rollup:
+            return self._rollups.get(rollup, f"rollup {rollup}")
+        return SYSTEM_NAME
 
     def _describe_role(self, node: int) -> str:
         if node in self._simulation.behaviours:
             return "Byzantine validator"
-        return "validator" if node < len(self._history.genesis.validators) else "candidate"
+        if node < len(self._history.genesis.validators):
+            return "validator"
+        return "candidate"
 
     def make_report(self) -> Report:
-        simulation, seconds = self._simulation, self._transcript.seconds
+        simulation = self._simulation
+        seconds = self._transcript.seconds
         report = Report(f"The simulation of seed {simulation.seed}", seconds, self._nodes)
         for index, node in enumerate(self._nodes):
             node.heights = self._transcript.heights[index]
         self._add_faults()
-        report.notes = [f"val{node} is Byzantine: {', '.join(each)}." for node, each in simulation.behaviours.items()]
+        report.notes = [
+            f"val{node} is Byzantine: {', '.join(behaviour)}." for node, behaviour in simulation.behaviours.items()
+        ]
         committee = simulation.genesis.committee
-        if 3 * sum(committee.validators[each].power for each in simulation.behaviours) >= committee.total_power:
+        if (
+            3 * sum(committee.validators[behaviour].power for behaviour in simulation.behaviours)
+            >= committee.total_power
+        ):
             report.notes.append(
                 "A third or more of the voting power is Byzantine, which the protocol does not tolerate."
             )
@@ -153,7 +165,8 @@ class _Explanation:
 
     def _add_bundle(self, report: Report, violations: list[Violation]) -> None:
         """Describe an item that a violation names. One with wrong writes comes first, since it can cause the others."""
-        transcript, users = self._transcript, self._simulation.users
+        transcript = self._transcript
+        users = self._simulation.users
         report.values = [
             Value(f"After block {height}, {key} on {self._name(rollup)}", *format_values(expected, actual))
             for height, rollup, key, expected, actual in self._differences[:MAX_VALUES]
@@ -161,10 +174,14 @@ class _Explanation:
         if violations[0].unit == CONTINUATION_HEIGHT:
             return  # The transcript has only the blocks of the original network.
         ordered = (result.item_id for _, _, block in transcript.blocks.values() for result in block.results)
-        known = {each.hex()[:8]: each for each in (*users.bundles, *transcript.submissions, *ordered) if any(each)}
-        words = (word for each in violations for word in re.findall(r"\b[0-9a-f]{8}\b", each.detail))
+        known = {
+            item_id.hex()[:8]: item_id
+            for item_id in (*users.bundles, *transcript.submissions, *ordered)
+            if any(item_id)
+        }
+        words = (word for violation in violations for word in re.findall(r"\b[0-9a-f]{8}\b", violation.detail))
         found = [known[word] for word in words if word in known]
-        wrong_keys = {each.key for each in self._differences}
+        wrong_keys = {difference.key for difference in self._differences}
         blocks = (block for _, (_, _, block) in sorted(transcript.blocks.items()))
         is_explained = bool(found) and users.get_marker(found[0]) in wrong_keys
         if not is_explained and (suspect := find_suspect(self._differences, blocks, self._items)):
@@ -178,7 +195,8 @@ class _Explanation:
             report.bundle_id, report.bundle_history = found[0].hex()[:8], list(self._list_steps(found[0]))
 
     def _list_steps(self, item_id: Digest) -> Iterator[str]:
-        transcript, users = self._transcript, self._simulation.users
+        transcript = self._transcript
+        users = self._simulation.users
         item = self._items.get(item_id)
         if bundle := item.bundle if isinstance(item, SignedBundle) else users.bundles.get(item_id):
             legs = (f"{self._name(leg.rollup)} ({', '.join(op.name for op in leg.operations)})" for leg in bundle.legs)
@@ -186,15 +204,16 @@ class _Explanation:
         if item_id in transcript.submissions:
             seconds, node, status = transcript.submissions[item_id]
             yield f"At {seconds:.3f} s, val{node} reported it to its client as {status}."
-        marker, is_decided = users.get_marker(item_id), False
+        marker = users.get_marker(item_id)
+        is_decided = False
         for height, (seconds, _, block) in sorted(transcript.blocks.items()):
             events = list(self._list_events(item_id, block))
-            for each in self._differences:
-                if (each.height, each.key) == (height, marker):
-                    verb = "wrongly ended without" if each.actual is None else "wrongly ended with"
-                    events.append(f"{verb} its writes on {self._name(each.rollup)}")
+            for difference in self._differences:
+                if (difference.height, difference.key) == (height, marker):
+                    verb = "wrongly ended without" if difference.actual is None else "wrongly ended with"
+                    events.append(f"{verb} its writes on {self._name(difference.rollup)}")
             yield from (f"At {seconds:.3f} s, block {height} {event}." for event in events)
-            is_decided |= any(each.item_id == item_id for each in block.decisions)
+            is_decided |= any(decision.item_id == item_id for decision in block.decisions)
         if not is_decided:
             yield "No block had decided it when the run ended."
 
@@ -210,12 +229,12 @@ class _Explanation:
                 verdict = certificate.attestation
                 if isinstance(verdict, VerdictAttestation) and verdict.bundle_id == item_id:
                     yield f"ordered the verdict {verdict.verdict.name} of the executors of {self._name(verdict.rollup)}"
-        for each in block.decisions:
-            if each.item_id == item_id:
+        for decision in block.decisions:
+            if decision.item_id == item_id:
                 yield (
                     "committed it"
-                    if each.status is Status.COMMIT
-                    else f"aborted it: {explain_abort(each.reason).removesuffix('.')}"
+                    if decision.status is Status.COMMIT
+                    else f"aborted it: {explain_abort(decision.reason).removesuffix('.')}"
                 )
 
     def _read_verdict(self, block: ExecutedBlock, index: int) -> ExecutorCertificate | None:
@@ -232,7 +251,9 @@ def _describe_message(message: ConsensusMessage) -> str:
         parent = f"parent {header.parent_digest.hex()[:8]} of view {header.parent_view}"
         return f"proposal {header.digest.hex()[:8]}: height {header.height}, {parent}"
     label = f"{message.kind.name.lower()} {'vote' if isinstance(message, Vote) else 'certificate'}"
-    return label if message.kind is VoteKind.NULLIFY else f"{label} for {message.digest.hex()[:8]}"
+    if message.kind is VoteKind.NULLIFY:
+        return label
+    return f"{label} for {message.digest.hex()[:8]}"
 
 
 def _shorten(key: str) -> str:

@@ -23,7 +23,9 @@ class Shrinker:
     """Holds the smallest failing run found so far."""
 
     def __init__(self, failure: SeedResult, options: SimulationOptions, run: Run) -> None:
-        self.result, self.options, self._run = failure, options, run
+        self.result = failure
+        self.options = options
+        self._run = run
 
     def search(self) -> Iterator[bool]:
         """Make one run at a time, and yield whether it was kept. The caller may stop at any point."""
@@ -36,7 +38,7 @@ class Shrinker:
             yield self._try(byzantine=0, behaviours=(), plan=self.result.faults)
         for name in self.result.behaviours:
             if name in self.result.behaviours and len(self.result.behaviours) > 1:
-                others = tuple(each for each in self.result.behaviours if each != name)
+                others = tuple(behaviour for behaviour in self.result.behaviours if behaviour != name)
                 yield self._try(behaviours=others, plan=self.result.faults)
         yield from self._shrink_faults()
         too_few = -1
@@ -46,7 +48,7 @@ class Shrinker:
             too_few = too_few if is_kept else count
 
     def _shrink_faults(self) -> Iterator[bool]:
-        started = tuple(each for each in self.result.faults if each.start_us <= 1e6 * self.result.simulated_seconds)
+        started = tuple(fault for fault in self.result.faults if fault.start_us <= 1e6 * self.result.simulated_seconds)
         if started != self.result.faults:
             yield self._try(plan=started)
         parts = 2
@@ -70,12 +72,14 @@ class Shrinker:
             return False
         if _identify(result) != _identify(self.result):
             return False
-        self.result, self.options = result, options
+        self.result = result
+        self.options = options
         return True
 
     def describe(self) -> str:
         """Return what is left of the run."""
-        result, features = self.result, ", ".join(self.options.list_features(self.result.seed)) or "none"
+        result = self.result
+        features = ", ".join(self.options.list_features(self.result.seed)) or "none"
         counts = f"faults: {len(result.faults)}; submissions: {result.submissions}"
         return f"features: {features}; behaviours: {', '.join(result.behaviours) or 'none'}; {counts}"
 
@@ -83,5 +87,7 @@ class Shrinker:
 def _identify(result: SeedResult) -> str | None:
     """Return the first violated rule or, for an exception, the line that raised it."""
     for violation in result.violations:
-        return violation.detail.rpartition(" at ")[2] if violation.rule == "RAISED" else violation.rule
+        if violation.rule == "RAISED":
+            return violation.detail.rpartition(" at ")[2]
+        return violation.rule
     return None

@@ -58,8 +58,8 @@ class Transcript(Observer):
             self.sent.setdefault((peer, message), (self.seconds, {}))[1].setdefault(node.index, self.seconds)
 
     def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
-        for each in response.submissions:
-            self.submissions.setdefault(each.item_id, (self.seconds, node.index, each.status.value))
+        for submission in response.submissions:
+            self.submissions.setdefault(submission.item_id, (self.seconds, node.index, submission.status.value))
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         self.blocks.setdefault(block.header.height, (self.seconds, node.index, block))

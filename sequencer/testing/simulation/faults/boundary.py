@@ -66,7 +66,8 @@ def _kill(fault: Fault, context: FaultContext, nodes: tuple[int, ...]) -> None:
 
 def _draw_absence(context: PlanContext) -> FaultFields:
     """Draw a long crash of the first candidate, which often has the fifth seat and can therefore be jailed (K5)."""
-    start_us, end_us = context.rng.randint(SECOND, 8 * SECOND), context.rng.randint(20 * SECOND, MAX_END_US)
+    start_us = context.rng.randint(SECOND, 8 * SECOND)
+    end_us = context.rng.randint(20 * SECOND, MAX_END_US)
     return start_us, end_us, (context.validators - CANDIDATE_COUNT,), (), 0
 
 

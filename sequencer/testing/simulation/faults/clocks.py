@@ -36,7 +36,8 @@ def _inject_skew(fault: Fault, context: FaultContext) -> None:
 def _inject_jump(fault: Fault, context: FaultContext) -> None:
     """Shift the wall clock by `magnitude` milliseconds, and reverse the sign halfway through the fault."""
     for node in fault.nodes:
-        clock, middle_us = context.nodes[node].clock, (fault.start_us + fault.end_us) // 2
+        clock = context.nodes[node].clock
+        middle_us = (fault.start_us + fault.end_us) // 2
         clock.set_shift(fault.magnitude, partial(context.record_fired, node))
         context.scheduler.call_at(middle_us, clock.set_shift, -fault.magnitude, partial(context.record_fired, node))
         context.scheduler.call_at(fault.end_us, clock.set_shift, 0, partial(context.record_fired, node))

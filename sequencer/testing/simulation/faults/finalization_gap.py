@@ -45,7 +45,8 @@ class FinalizationGap(Observer):
     """Drops all finalize votes for a while, during which one validator is isolated."""
 
     def __init__(self, scheduler: Scheduler, rng: random.Random, network: SimulatedNetwork, victim: int) -> None:
-        self._scheduler, self._network = scheduler, network
+        self._scheduler = scheduler
+        self._network = network
         self.start_us = rng.randint(SECOND, 5 * SECOND)
         self.victim = victim
         self.synced: set[int] = set()
@@ -55,10 +56,12 @@ class FinalizationGap(Observer):
 
     def _intercept(self, source: int, target: int, message: PeerMessage) -> int | None:
         is_finalize = isinstance(message, Vote) and message.kind is VoteKind.FINALIZE
-        return LOST if is_finalize and 0 <= self._scheduler.now_us - self.start_us < GAP_US else None
+        if is_finalize and 0 <= self._scheduler.now_us - self.start_us < GAP_US:
+            return LOST
+        return None
 
     def _isolate(self, victim: int) -> None:
-        pairs = [(min(victim, each), max(victim, each)) for each in range(self._network.validators) if each != victim]
+        pairs = [(min(victim, peer), max(victim, peer)) for peer in range(self._network.validators) if peer != victim]
         partition = self._network.partition(pairs, lambda *_: None)
         self._scheduler.call_after(GAP_US + CATCH_UP_US, self._network.heal, partition)
 

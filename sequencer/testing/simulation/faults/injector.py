@@ -63,7 +63,10 @@ class FaultInjector:
     def _make_context(self, fault: Fault) -> FaultContext:
         rng = random.Random(f"{self._seed}/fault/{ALL_FAULTS.index(fault.kind)}/{fault.number}")
         record_fired: Callable[..., None] = partial(self._record_fired, fault.kind)
-        nodes = self._nodes if CATALOGUE[fault.kind].targets_executors else self._nodes[: self._network.validators]
+        if CATALOGUE[fault.kind].targets_executors:
+            nodes = self._nodes
+        else:
+            nodes = self._nodes[: self._network.validators]
         return FaultContext(
             scheduler=self._scheduler,
             rng=rng,

@@ -58,7 +58,8 @@ def push_empty_batches(harness: FloodHarness) -> None:
 
 
 def _push_steadily(harness: FloodHarness, payload: bytes, item_count: int) -> None:
-    parent, position = ZERO_DIGEST, 0
+    parent = ZERO_DIGEST
+    position = 0
     for _ in range(80):
         for _ in range(4):
             position += 1
@@ -126,7 +127,8 @@ class UnknownTipsLeader(Behaviour):
     def on_event(self, event: Event) -> bool:
         """Respond to requests for the forked batches."""
         if isinstance(event, MessageReceived) and isinstance(event.message, GetBatches):
-            found, digest = [], event.message.tip_digest
+            found = []
+            digest = event.message.tip_digest
             while digest in self._forked_batches:
                 found.append(self._forked_batches[digest])
                 digest = found[-1].header.parent

@@ -109,5 +109,15 @@ class FloodHarness:
         writes = tuple(Operation("set", (f"kv/{number}", blob)) for number in range(operations))
         leg = Leg(3, signer.public_key, (), writes, None)
         network_id = self.simulation.genesis.network_id
-        bundle = Bundle(network_id, signer.public_key, nonce_key, sequence, 0, 2**40, 0, (), (leg,))
+        bundle = Bundle(
+            network_id=network_id,
+            payer=signer.public_key,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=2**40,
+            decide_within=0,
+            deps=(),
+            legs=(leg,),
+        )
         return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),)).item_bytes

@@ -43,7 +43,8 @@ def propose_in_future_views(harness: FloodHarness) -> None:
     """Propose two blocks in each future view that the attacker leads."""
     for view in filter(harness.attacker_leads, range(harness.view + 1, harness.view + 1 + FUTURE_VIEWS)):
         for step in (1, 2):
-            digest, time_ms = harness.attacker.draw_digest(), harness.head.time_ms + step
+            digest = harness.attacker.draw_digest()
+            time_ms = harness.head.time_ms + step
             header = replace(harness.head, view=view, parent_view=view - 1, parent_digest=digest, time_ms=time_ms)
             harness.receive(harness.attacker.make_proposal(header, ()))
 
@@ -51,7 +52,8 @@ def propose_in_future_views(harness: FloodHarness) -> None:
 def sign_future_commitments(harness: FloodHarness) -> None:
     """Send commitment votes for heights that have not been reached."""
     for ahead in range(1, 700):
-        height, digest = harness.head.height + ahead, harness.attacker.draw_digest()
+        height = harness.head.height + ahead
+        digest = harness.attacker.draw_digest()
         signature = harness.attacker.sign(SignatureKind.COMMITMENT, height, digest)
         harness.receive(CommitmentVote(harness.attacker.committee.epoch, height, digest, signature))
 
@@ -69,7 +71,8 @@ def send_evidence(harness: FloodHarness) -> None:
 
 def _sign_random_digest(harness: FloodHarness, kind: SignatureKind, number: int) -> SignedDigest:
     digest: Digest = ZERO_DIGEST if kind is SignatureKind.NULLIFY else harness.attacker.draw_digest()
-    index, epoch = harness.attacker.index, harness.attacker.committee.epoch
+    index = harness.attacker.index
+    epoch = harness.attacker.committee.epoch
     return SignedDigest(kind, epoch, index, number, digest, harness.attacker.sign(kind, number, digest))
 
 
@@ -83,7 +86,9 @@ def attest_unknown_bundles(harness: FloodHarness) -> None:
     """Send one executor's verdicts on one bundle under many assumptions, and then every seat's on unknown ones."""
     for number in range(20):
         harness.receive_attestation(_make_verdict(0, number), 0)
-    seats = [(each.id, seat) for each in harness.simulation.genesis.rollups for seat in range(len(each.executors))]
+    seats = [
+        (rollup.id, seat) for rollup in harness.simulation.genesis.rollups for seat in range(len(rollup.executors))
+    ]
     for index, (rollup, seat) in enumerate(seats):
         for number in range(1, 100 + MAX_EARLY_WEIGHT // (2 * len(seats) if index else 1)):
             harness.receive_attestation(replace(_make_verdict(number, 0), rollup=rollup), seat)

@@ -64,11 +64,9 @@ def make_config(seed: int) -> CaseConfig:
     config = draw_config(random, ALL if seed % 3 == 0 else None)
     if seed % 5 == 4:
         config = replace(config, room=seed % 3 * 40)
-    return (
-        replace(config, compromised=frozenset({random.choice(sorted(config.external))}))
-        if seed % 16 in (6, 15)
-        else config
-    )
+    if seed % 16 in (6, 15):
+        return replace(config, compromised=frozenset({random.choice(sorted(config.external))}))
+    return config
 
 
 def run_case(seed: int, is_optimistic: bool = False) -> Counter[str]:
@@ -77,7 +75,8 @@ def run_case(seed: int, is_optimistic: bool = False) -> Counter[str]:
     Raises:
         InvariantError: A check failed.
     """
-    random, config = Random(~seed), make_config(seed)
+    random = Random(~seed)
+    config = make_config(seed)
     if is_optimistic:
         compromised = frozenset({GAMMA} if seed % 4 == 2 else ())
         config = replace(config, external=config.external | {GAMMA}, compromised=compromised, is_optimistic=True)

@@ -21,7 +21,7 @@ from sequencer_spec.execution.security.execution import list_executed, make_true
 def list_open_assertions(reference: ReferenceInterpreter, rollup: RollupId) -> list[Assertion]:
     """Return the assertions that can be challenged, oldest first."""
     secured = reference.secured[rollup]
-    return [translate_back(each.assertion, Assertion) for each in secured.assertions[secured.final :]]
+    return [translate_back(assertion.assertion, Assertion) for assertion in secured.assertions[secured.final :]]
 
 
 def find_lie(reference: ReferenceInterpreter, assertion: Assertion) -> int | None:
@@ -39,7 +39,7 @@ def make_challenge(
     witness = make_witness(
         make_step_vm(reference.network, assertion.rollup), build_tree(executed[index].before.items()), step
     )
-    return Challenge(assertion, tuple(each.step.digest for each in executed), index, step, witness)
+    return Challenge(assertion, tuple(executed_step.step.digest for executed_step in executed), index, step, witness)
 
 
 def draw_invalid_challenge(reference: ReferenceInterpreter, assertion: Assertion, rng: random.Random) -> Challenge:
@@ -47,7 +47,17 @@ def draw_invalid_challenge(reference: ReferenceInterpreter, assertion: Assertion
     index = rng.randrange(1 + (find_lie(reference, assertion) or len(assertion.results) - 1))
     match rng.randrange(4):
         case 0:
-            deposit = Transfer(SYSTEM_NAMESPACE, assertion.rollup, ETHER, bytes(32), bytes(32), 1, bytes(32), 0, 0)
+            deposit = Transfer(
+                source=SYSTEM_NAMESPACE,
+                destination=assertion.rollup,
+                asset=ETHER,
+                sender=bytes(32),
+                to=bytes(32),
+                amount=1,
+                bundle_id=bytes(32),
+                leg=0,
+                operation=0,
+            )
             return make_challenge(reference, assertion, index, Step(None, deposit))
         case 1:
             results = (*assertion.results[:index], Applied(rng.randbytes(32)), *assertion.results[index + 1 :])

@@ -48,7 +48,8 @@ class ExecutionNode:
 
     def restart(self) -> None:
         """Replace the engine with one restored from a snapshot."""
-        snapshot, header = self.engine.take_snapshot(), self.engine.header
+        snapshot = self.engine.take_snapshot()
+        header = self.engine.header
         if not self.external_rollups:
             verify_snapshot(snapshot, self.engine.commitment)  # State sync verifies snapshots in the same way (R2).
         self.engine = ExecutionEngine.restore(self.genesis, snapshot, header, self.external_rollups)
@@ -100,7 +101,8 @@ class NodeChecker:
 
     def compare(self, node: ExecutionNode) -> None:
         """Compare a node's state, suspensions and resolved heights with the reference."""
-        reference, states = self._generator.reference, node.get_states()
+        reference = self._generator.reference
+        states = node.get_states()
         check_markers(self._log, states, self._log.lossy_rollups, self._log.recent)
         for rollup in states:
             require(rollup not in reference.frozen, "A12", f"frozen rollup {rollup} is still being executed")

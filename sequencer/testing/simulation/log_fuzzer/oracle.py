@@ -97,7 +97,9 @@ class VerdictOracle:
             return Status.COMMIT if commits else Status.ABORT
         waits = [self._statuses.get(dep, Status.COMMIT) for dep, _ in entry.pending_deps]
         can_commit = not rejections and len(post_states) == len(bundle.rollups) and entry.failed_dep is None
-        return Status.COMMIT if can_commit and Status.ABORT not in waits else Status.ABORT
+        if can_commit and Status.ABORT not in waits:
+            return Status.COMMIT
+        return Status.ABORT
 
     def _record(self, entry: LogEntry, status: Status, outputs: dict[int, Outputs]) -> None:
         self._statuses[entry.item_id] = status

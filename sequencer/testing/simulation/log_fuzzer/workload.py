@@ -19,7 +19,9 @@ from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 from sequencer.testing.simulation.workload import ASSETS, Mix, Workload
 
-ALPHA, BETA, GAMMA = 1, 2, 3
+ALPHA = 1
+BETA = 2
+GAMMA = 3
 ROLLUPS = ((ALPHA, "alpha", "transfer"), (BETA, "beta", "amm"), (GAMMA, "gamma", "transfer"))
 SPENDING = ("transfer", "burn", "send", "swap", "add_liquidity")
 """Operations that touch the signer's balances."""
@@ -80,7 +82,9 @@ def make_genesis(external: frozenset[RollupId], room: int | None = None) -> Gene
 def make_optimistic(genesis: Genesis, random: Random) -> Genesis:
     """Make gamma, which must be external, an optimistic rollup whose seats the first accounts own."""
     *others, gamma = genesis.rollups
-    seats = tuple(replace(each, account=account) for each, account in zip(gamma.executors, ACCOUNTS, strict=False))
+    seats = tuple(
+        replace(executor, account=account) for executor, account in zip(gamma.executors, ACCOUNTS, strict=False)
+    )
     gamma = replace(gamma, executors=seats, gas_per_second=MIN_GAS_PER_SECOND, security=Security.OPTIMISTIC)
     parameters = replace(genesis.parameters, challenge_ms=random.choice((1_000, 2_000)))
     parameters = replace(parameters, executor_bond=10**7, upload_deposit=10**6)
@@ -128,7 +132,8 @@ class ExternalWorkload(Workload):
     def _make_cross_rollup_legs(self, start: int, payer: Address) -> list[Leg]:
         """Return random extra legs, numbered from `start`: a burn and mint, a balance check, a send, or none."""
         first, second = self.random.sample([rollup.id for rollup in self.rollups if rollup.state], 2)
-        asset, amount = self.random.choice(ASSETS), self.random.choice((1, 50, 900))
+        asset = self.random.choice(ASSETS)
+        amount = self.random.choice((1, 50, 900))
         to = self.random.choice(ACCOUNTS)
         kind = self.random.randrange(6)
         if kind == 0:
@@ -151,12 +156,15 @@ class ExternalWorkload(Workload):
     def _declare(self, leg: Leg, is_required: bool) -> Leg:
         """Add an access set to the leg, except in `undeclared` percent of the cases in which it is optional."""
         stays_undeclared = self.random.randrange(100) < self.undeclared and not is_required
-        return leg if leg.access is not None or stays_undeclared else replace(leg, access=make_access_set(leg))
+        if leg.access is not None or stays_undeclared:
+            return leg
+        return replace(leg, access=make_access_set(leg))
 
 
 def make_access_set(leg: Leg) -> AccessSet:
     """Return an access set that covers every key that a generated leg may touch."""
-    reads, writes = {"kv/never", f"balance/USD/{leg.signer.hex()}"}, set[str]()
+    reads = {"kv/never", f"balance/USD/{leg.signer.hex()}"}
+    writes = set[str]()
     if any(isinstance(condition, NonceIs) for condition in leg.conditions):
         writes.add(f"nonce/{leg.signer.hex()}")
     for operation in leg.operations:

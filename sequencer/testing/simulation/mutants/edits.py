@@ -102,7 +102,8 @@ def _edit_modules(edits: Mapping[str, Edit]) -> Iterator[tuple[Path, ast.Module,
     if missing := sorted(edits.keys() - tags.keys()):
         raise StaleMutantError(f"no statement is tagged {', '.join(missing)}")
     for path in dict.fromkeys(tags[tag][0] for tag in edits):
-        tree, names = ast.parse(path.read_bytes()), []
+        tree = ast.parse(path.read_bytes())
+        names = []
         for tag, edit in edits.items():
             if tags[tag][0] == path:
                 name, function = _find_definition(tree, tags[tag][1])
@@ -193,7 +194,9 @@ def _edit_function(tag: str, edit: Edit, function: ast.FunctionDef, line: int) -
         def visit(self, node: ast.AST) -> ast.AST | list[ast.stmt]:
             if node is not target:
                 return self.generic_visit(node)
-            return first.value if isinstance(node, ast.expr) and isinstance(first, ast.Expr) else replacement.body
+            if isinstance(node, ast.expr) and isinstance(first, ast.Expr):
+                return first.value
+            return replacement.body
 
     Replace().visit(function)
 
@@ -222,7 +225,8 @@ def _match(pattern: object, node: object, captures: dict[str, str]) -> bool:
     if isinstance(name, str) and name.startswith(_PREFIX):
         if not isinstance(node, ast.expr | str):
             return False
-        name, source = name.removeprefix(_PREFIX), _to_source(node)
+        name = name.removeprefix(_PREFIX)
+        source = _to_source(node)
         return name == "_" or captures.setdefault(name, source) == source
     if type(pattern) is not type(node):
         return False
@@ -236,4 +240,6 @@ def _match(pattern: object, node: object, captures: dict[str, str]) -> bool:
 def _to_source(node: ast.AST | str) -> str:
     if isinstance(node, str):
         return node
-    return ast.unparse(node) if isinstance(node, ast.stmt | ast.Starred) else f"({ast.unparse(node)})"
+    if isinstance(node, ast.stmt | ast.Starred):
+        return ast.unparse(node)
+    return f"({ast.unparse(node)})"

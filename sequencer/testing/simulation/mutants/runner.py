@@ -137,7 +137,9 @@ def _find_violation(seed: int, options: SimulationOptions, external: bool) -> tu
             return error.rule, error.detail
         return "", ""
     violations = run_seed(seed, options).violations
-    return (violations[0].rule, violations[0].detail) if violations else ("", "")
+    if violations:
+        return (violations[0].rule, violations[0].detail)
+    return ("", "")
 
 
 @cache

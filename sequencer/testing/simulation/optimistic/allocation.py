@@ -31,7 +31,8 @@ USER_KEYS = tuple(sha256(f"user of the optimistic rollup {index}".encode()).dige
 PAYEE = b"\x77" * 20
 """The L1 address of all withdrawals, including forged ones."""
 WINDOWS_MS = (12_000, 12_000, 20_000, 30_000)
-BOND, DEPOSIT = 10**7, 10**6
+BOND = 10**7
+DEPOSIT = 10**6
 
 
 def add_optimistic_rollup(
@@ -42,14 +43,17 @@ def add_optimistic_rollup(
     vm = rng.choice(("transfer", PLUGIN_VM, *(EVM_VM,) * allows_evm * (1 if genesis.l1 is None else 2)))
     keys = [scheme.make_signer(name).public_key for name in (*SEATS, WATCHER)]
     is_ethereum = find_kind(vm, True, Security.OPTIMISTIC).ethereum
-    state = _make_evm_state(genesis.l1 is None) if is_ethereum else make_state(vm.replace(PLUGIN_VM, "amm"), accounts)
+    if is_ethereum:
+        state = _make_evm_state(genesis.l1 is None)
+    else:
+        state = make_state(vm.replace(PLUGIN_VM, "amm"), accounts)
     rollup = Rollup(
-        OPTIMISTIC_ROLLUP,
-        "omega",
-        vm,
-        RollupKind.EXTERNAL,
-        tuple(sorted(state)),
-        tuple(map(GenesisExecutor, SEATS, keys)),
+        id=OPTIMISTIC_ROLLUP,
+        name="omega",
+        vm=vm,
+        kind=RollupKind.EXTERNAL,
+        state=tuple(sorted(state)),
+        executors=tuple(map(GenesisExecutor, SEATS, keys)),
         chain_id=900 + OPTIMISTIC_ROLLUP if is_ethereum else 0,
         plugin=VMS[vm].describe() if vm == PLUGIN_VM else None,
         gas_per_second=MIN_GAS_PER_SECOND,

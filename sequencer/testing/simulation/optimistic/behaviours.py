@@ -70,7 +70,8 @@ class TransferForger(_DishonestSeat):
 
     def forge_result(self, assertion: Assertion, index: int) -> StepResult:
         """Return the false result of one step."""
-        genesis, origin = self.config.genesis, (assertion.start_root, 0, 0)
+        genesis = self.config.genesis
+        origin = (assertion.start_root, 0, 0)
         if genesis.l1 is None:
             thief = next(key for key, _ in genesis.rollups[0].state).rpartition("/")[2]
             transfer = genesis.rollups[0].id, ASSETS[0], bytes.fromhex(thief), bytes.fromhex(thief), 1_000
@@ -85,7 +86,9 @@ class PricingForger(TransferForger):
     def forge(self, attestation: Attestation) -> Attestation:
         assert self.replica is not None
         price = self.replica.engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)
-        return super().forge(attestation) if price > 1.5 * MAX_CHALLENGE_PRICE * MIN_PRICE else attestation
+        if price > 1.5 * MAX_CHALLENGE_PRICE * MIN_PRICE:
+            return super().forge(attestation)
+        return attestation
 
 
 class RootForger(TransferForger):
@@ -110,8 +113,10 @@ class RepeatingForger(TransferForger):
     def _on_store_execution(self, effect: StoreExecution) -> None:
         super()._on_store_execution(effect)
         assert self.replica is not None
-        engine, rollup = self.replica.engine, self.identity.rollup
-        log, context = engine.get_step_log(rollup), engine.make_security_context(rollup)
+        engine = self.replica.engine
+        rollup = self.identity.rollup
+        log = engine.get_step_log(rollup)
+        context = engine.make_security_context(rollup)
         if log.fraud is not None and (number := context.progress.asserted) < context.progress.closed:
             true = log.make_assertion(rollup, log.fraud.height, number, len(context.get_segment(number).steps))
             if true is not None:  # `_on_publish_votes` forges and signs it.

@@ -54,7 +54,9 @@ class FinalityChecker(SecuredChecker):
     def on_block(self, block: ExecutedBlock) -> None:
         super().on_block(block)
         self.counts["blocks_with_stopped_clock"] += self._reference.window_clock.cooldown_ms > 0
-        self.counts.update(each.reason.lower() for each in block.decisions if each.reason.startswith("UPLOAD_"))
+        self.counts.update(
+            decision.reason.lower() for decision in block.decisions if decision.reason.startswith("UPLOAD_")
+        )
 
     def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
         self._check_windows(read_progress(system.get, OPTIMISTIC_ROLLUP))
@@ -74,17 +76,18 @@ class FinalityChecker(SecuredChecker):
         self._final = progress.final
 
     def _check_truth(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
-        progress, executed = read_progress(system.get, OPTIMISTIC_ROLLUP), self._reference.executed[OPTIMISTIC_ROLLUP]
+        progress = read_progress(system.get, OPTIMISTIC_ROLLUP)
+        executed = self._reference.executed[OPTIMISTIC_ROLLUP]
         oldest = read_segment(system.get, OPTIMISTIC_ROLLUP, progress.final)
         count = progress.closed_steps if oldest is None else oldest.first_step
-        applied = [each.result for each in executed[:count] if isinstance(each.result, Applied)]
+        applied = [step.result for step in executed[:count] if isinstance(step.result, Applied)]
         if count and progress.final_root != (applied[-1].root if applied else compute_state_root(executed[0].before)):
             self._report("I28", f"the final root is not that of the true state after {count} steps")
-        transfers = [each.transfer for each in applied if each.transfer is not None]
+        transfers = [step.transfer for step in applied if step.transfer is not None]
         self._check_released(engine, system, transfers, PAYEE)
         owed = self._sum_true_balances()
-        for each in executed[count:]:
-            if isinstance(each.result, Applied) and (transfer := each.result.transfer) is not None:
+        for step in executed[count:]:
+            if isinstance(step.result, Applied) and (transfer := step.result.transfer) is not None:
                 owed[transfer.asset] += transfer.amount
         if any(amount > int(system.get(f"reserve/{OPTIMISTIC_ROLLUP}/{asset}", 0)) for asset, amount in owed.items()):
             self._report("I28", "the reserves do not cover the true balances and transfers")
@@ -97,7 +100,7 @@ class FinalityChecker(SecuredChecker):
         if self._history.genesis.l1 is None or OPTIMISTIC_ROLLUP not in self._reference.external_evms:
             return Counter(sum_assets(state.items()))
         addresses = {bytes.fromhex(key[2:]) for key in state if key.startswith("a/")} - {WITHDRAWALS_ADDRESS}
-        return Counter({ETHER: sum(read_account(state, each).balance for each in addresses) // WEI_PER_GWEI})
+        return Counter({ETHER: sum(read_account(state, address).balance for address in addresses) // WEI_PER_GWEI})
 
     def list_obligations(self) -> Iterator[Obligation]:
         """Yield the first segment that has no true assertion (I29)."""
@@ -116,24 +119,25 @@ class FinalityChecker(SecuredChecker):
     def count(self) -> dict[str, int]:
         """Return how often each feature was exercised."""
         reference = self._reference
-        secured, executed = self._secured, reference.executed[OPTIMISTIC_ROLLUP]
-        final = [result for each in secured.assertions[: secured.final] for result in each.assertion.results]
-        transfers = [each.transfer for each in final if isinstance(each, Applied) and each.transfer is not None]
+        secured = self._secured
+        executed = reference.executed[OPTIMISTIC_ROLLUP]
+        final = [result for assertion in secured.assertions[: secured.final] for result in assertion.assertion.results]
+        transfers = [step.transfer for step in final if isinstance(step, Applied) and step.transfer is not None]
         stakes = [reference.staking.stakes[account] for account in secured.rollup.seat_accounts]
         counts = Counter(
             seeds=1,
             unwatched=int(not self.is_watched),
             steps=len(executed),
-            void_steps=sum(isinstance(each.result, Void) for each in executed),
-            deliveries=sum(each.step.transfer is not None for each in executed),
+            void_steps=sum(isinstance(executed_step.result, Void) for executed_step in executed),
+            deliveries=sum(executed_step.step.transfer is not None for executed_step in executed),
             final_segments=secured.final,
             final_steps=len(final),
             seeds_with_final_segments=int(secured.final > 0),
-            account_assertions=sum(len(each.accounts) == 1 for each in secured.assertions),
+            account_assertions=sum(len(assertion.accounts) == 1 for assertion in secured.assertions),
             frauds_proven=secured.frauds,
             deposits_burned=reference.uploads.forfeited // reference.parameters.upload_deposit,
-            seats_slashed=sum(each.is_slashed for each in stakes),
+            seats_slashed=sum(stake.is_slashed for stake in stakes),
             transfers_delivered=len(self._delivered),
-            withdrawals=sum(each.destination == L1_DESTINATION for each in transfers),
+            withdrawals=sum(transfer.destination == L1_DESTINATION for transfer in transfers),
         )
         return dict(counts + self.counts + Counter([f"vm_{secured.rollup.vm}"]))

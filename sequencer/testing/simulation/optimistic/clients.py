@@ -60,10 +60,15 @@ class OptimisticClients:
         behaviour: str,
         counts: Counter[str],
     ) -> None:
-        self._scheduler, self._rng, self._scheme, self._reference = scheduler, rng, scheme, reference
-        self._behaviour, self._counts = behaviour, counts
+        self._scheduler = scheduler
+        self._rng = rng
+        self._scheme = scheme
+        self._reference = reference
+        self._behaviour = behaviour
+        self._counts = counts
         self._genesis = reference.network
-        self._rollup, self._embedded = self._genesis.get_rollup(OPTIMISTIC_ROLLUP), self._genesis.rollups[0].id
+        self._rollup = self._genesis.get_rollup(OPTIMISTIC_ROLLUP)
+        self._embedded = self._genesis.rollups[0].id
         self._users = [scheme.make_signer(name).public_key for name in USERS]
 
     def start(self, client: Client) -> None:
@@ -98,7 +103,9 @@ class OptimisticClients:
 
     def _draw_bundle(self, payer: Address) -> Draft:
         rng = self._rng
-        asset, to, amount = rng.choice(ASSETS), rng.choice(self._users), rng.choice((1, 50, 50, 10**15))
+        asset = rng.choice(ASSETS)
+        to = rng.choice(self._users)
+        amount = rng.choice((1, 50, 50, 10**15))
 
         def make_leg(name: str, *arguments: Argument) -> Leg:
             return Leg(OPTIMISTIC_ROLLUP, payer, (), (Operation(name, arguments),), None)
@@ -106,7 +113,8 @@ class OptimisticClients:
         def make_embedded_leg(name: str, *arguments: Argument) -> Leg:
             return make_marked_leg(self._embedded, payer, "kv/optimistic", Operation(name, arguments))
 
-        send, minted = make_leg("send", self._embedded, asset, to, amount), make_leg("mint", asset, to, 7)
+        send = make_leg("send", self._embedded, asset, to, amount)
+        minted = make_leg("mint", asset, to, 7)
         choices = [
             (make_leg("transfer", asset, to, amount),),
             (send,),
@@ -128,10 +136,14 @@ class OptimisticClients:
         return [self._draw_wrapper(key, payer, nonce + offset) for offset in range(self._rng.randint(0, 2))]
 
     def _draw_wrapper(self, key: bytes, payer: Address, nonce: int) -> Draft:
-        rng, rules = self._rng, self._genesis.item_rules
-        to, data, gwei = MARKER_CONTRACT, rng.randbytes(MARKER_BYTES) + b"!" * (rng.random() < 0.3), 0
+        rng = self._rng
+        rules = self._genesis.item_rules
+        to = MARKER_CONTRACT
+        data = rng.randbytes(MARKER_BYTES) + b"!" * (rng.random() < 0.3)
+        gwei = 0
         if rng.random() < 0.4:
-            to, data = WITHDRAWALS_ADDRESS, PAYEE.rjust(32, b"\0")
+            to = WITHDRAWALS_ADDRESS
+            data = PAYEE.rjust(32, b"\0")
             gwei = rng.choice((1, MIN_WITHDRAWAL_GWEI, MIN_WITHDRAWAL_GWEI, 10**16))
         transaction = Transaction(
             chain_id=self._rollup.chain_id,
@@ -152,7 +164,8 @@ class OptimisticClients:
 
     def _make_stake_operation(self, payer: Address, name: str) -> list[Draft]:
         """Return the bundle that bonds or unbonds the whole bond, unless the account has done so."""
-        stake, bond = self._reference.staking.stakes.get(payer), self._genesis.parameters.executor_bond
+        stake = self._reference.staking.stakes.get(payer)
+        bond = self._genesis.parameters.executor_bond
         if (stake is not None and stake.bonded > 0) == (name == BOND):
             return []
         self._counts[f"sent_{name}"] += 1
@@ -177,12 +190,18 @@ class OptimisticClients:
         if self._behaviour not in ("self_challenge", "unbonding_thieves"):
             return []
         assertions = challenges.list_open_assertions(reference, OPTIMISTIC_ROLLUP)
-        lies = [(each, index) for each in assertions if (index := challenges.find_lie(reference, each)) is not None]
+        lies = [
+            (assertion, index)
+            for assertion in assertions
+            if (index := challenges.find_lie(reference, assertion)) is not None
+        ]
         if self._behaviour == "unbonding_thieves":
             return self._make_stake_operation(payer, UNBOND) if lies else []
         if len(lies) < 2:  # Further steps let the next segment close as soon as the first lie is admitted.
             is_due = self._scheduler.now_us + 3 * SECOND >= get_first_lie_us(self._genesis)
-            return [self._make_escape(payer)] if is_due and not reference.staking.stakes[payer].is_slashed else []
+            if is_due and not reference.staking.stakes[payer].is_slashed:
+                return [self._make_escape(payer)]
+            return []
         self._counts["sent_self_challenges"] += 1
         return [((leg,), False) for leg in make_upload_legs(challenges.make_challenge(reference, *lies[-1]), payer)]
 

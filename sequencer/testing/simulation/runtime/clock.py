@@ -40,7 +40,8 @@ class NodeClock:
     def read(self) -> Instant:
         """Return the current time for the replica and run the pending `on_read` callbacks."""
         if self._read_callbacks:
-            callbacks, self._read_callbacks = self._read_callbacks, []
+            callbacks = self._read_callbacks
+            self._read_callbacks = []
             for callback in callbacks:
                 callback()
         return self.get_instant()
@@ -54,8 +55,10 @@ class NodeClock:
 
     def set_rate(self, rate: int, on_read: Callable[[], None] | None = None) -> None:
         """Run the monotonic clock at `rate` thousandths of virtual time from now on."""
-        self._base_us, self._rate_changed_us = self._get_monotonic_us(), self._scheduler.now_us
-        self._rate, self._is_exact = rate, False
+        self._base_us = self._get_monotonic_us()
+        self._rate_changed_us = self._scheduler.now_us
+        self._rate = rate
+        self._is_exact = False
         self._expect_read(on_read)
 
     def set_shift(self, shift_ms: int, on_read: Callable[[], None] | None = None) -> None:

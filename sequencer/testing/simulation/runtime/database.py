@@ -21,7 +21,9 @@ class SimulatedDatabase:
 
     def read(self, key: bytes) -> bytes | None:
         value = self.records.get(key)
-        return value[:-1] + bytes([value[-1] ^ 1]) if value and self.shows_damage and key in self.damaged else value
+        if value and self.shows_damage and key in self.damaged:
+            return value[:-1] + bytes([value[-1] ^ 1])
+        return value
 
     def write(self, records: Iterable[Record]) -> None:
         self.unsynced.append([self._put(*record) for record in records])

@@ -114,7 +114,8 @@ class Link:
 
     def start_recording(self, on_repeat: FaultCallback) -> None:
         """Start recording delivered messages so that they are delivered again after the next reconnection."""
-        self.recorded, self._on_repeat = deque(maxlen=MAX_REDELIVERED), on_repeat
+        self.recorded = deque(maxlen=MAX_REDELIVERED)
+        self._on_repeat = on_repeat
 
     def stop_recording(self) -> None:
         self.recorded = self._on_repeat = None
@@ -212,7 +213,8 @@ class SimulatedNetwork:
 
     def _send_impaired(self, link: Link, message: PeerMessage, arrival_us: int) -> None:
         """Apply the link's impairments, without delaying the message past `HEAL_US`, when they all end."""
-        stream, applied = get_stream(message), []
+        stream = get_stream(message)
+        applied = []
         latest_us = max(arrival_us, HEAL_US)
         for impairment in link.impairments:
             if impairment.stream in (None, stream):
@@ -266,7 +268,8 @@ class SimulatedNetwork:
 
     def _dial(self, left: int, right: int) -> None:
         """Connect two running nodes, retrying while they are partitioned or one has not detected the last break."""
-        forward, backward = self._links[left][right], self._links[right][left]
+        forward = self._links[left][right]
+        backward = self._links[right][left]
         is_connected = forward.is_up and backward.is_up
         if is_connected or not (self._endpoints[left].is_running and self._endpoints[right].is_running):
             return
@@ -287,7 +290,8 @@ class SimulatedNetwork:
 
     def _announce(self, link: Link, incarnation: int) -> None:
         if link.incarnation == incarnation:
-            link.is_open, link.is_new = True, False
+            link.is_open = True
+            link.is_new = False
             self._endpoints[link.source].on_connected(link.target)
             self._repeat(link)
 

@@ -334,7 +334,8 @@ class SimulatedNode:
     def pause(self, on_late: Callable[[], None]) -> None:
         """Suspend the process like SIGSTOP. `on_late` is called for each event that is delayed."""
         if self.is_running:
-            self.is_paused, self._on_late = True, on_late
+            self.is_paused = True
+            self._on_late = on_late
 
     def resume(self) -> None:
         """Resume the process and handle the queued events in order."""
@@ -417,7 +418,8 @@ class SimulatedNode:
             return
         due_us = max(self.clock.get_due_us(timer_ms), self._scheduler.now_us)
         if self._timer_us is None or due_us < self._timer_us:
-            self._timer_ms, self._timer_us = timer_ms, due_us
+            self._timer_ms = timer_ms
+            self._timer_us = due_us
             self._scheduler.call_at(due_us, self._on_timer, self._incarnation, due_us)
 
     def _on_timer(self, incarnation: int, due_us: int) -> None:
@@ -536,7 +538,8 @@ class SimulatedNode:
     # Effects
 
     def _on_send(self, effect: Send) -> None:
-        peer, network = self.directory.get_node(effect.peer), self._environment.network
+        peer = self.directory.get_node(effect.peer)
+        network = self._environment.network
         self._environment.observer.on_sent(self, peer, effect.message)
         route = network.get_link(self.index, peer).route
         if route.peer == effect.peer and (route.is_mesh or isinstance(effect.message, StoreRequest)):
@@ -595,7 +598,7 @@ class SimulatedNode:
 
     def _on_check_items(self, effect: CheckItems) -> None:
         rules = (self.config if self.replica is None else self.replica.engine).genesis.item_rules
-        event = ItemsChecked(effect.request, tuple(self._environment.check_item(each, rules) for each in effect.items))
+        event = ItemsChecked(effect.request, tuple(self._environment.check_item(item, rules) for item in effect.items))
         delay_us = self._rng.randint(0, MAX_CHECK_US)
         self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)
 

@@ -32,7 +32,9 @@ class PeerDirectory:
         """The follower whose turn it is."""
 
     def update(self, membership: Membership) -> None:
-        self.ids = {self._owners.get(each.public_key, each.id): each.id for each in membership.validators}
+        self.ids = {
+            self._owners.get(validator.public_key, validator.id): validator.id for validator in membership.validators
+        }
         self._nodes.update((peer, node) for node, peer in self.ids.items())
         self.is_following |= membership.index is None
 

@@ -40,7 +40,9 @@ class Scheduler:
 
     def run_until(self, time_us: int, max_event_count: float = inf) -> None:
         """Run all callbacks due up to `time_us`, unless `stop` is called or the event count exceeds the limit."""
-        heap, pop, self._is_stopped = self._heap, heapq.heappop, False
+        heap = self._heap
+        pop = heapq.heappop
+        self._is_stopped = False
         while heap and heap[0][0] <= time_us:
             self.now_us, _, callback, args = pop(heap)
             self.event_count += 1

@@ -70,13 +70,14 @@ class ContinuationChecker(Observer):
         return self._checked[key]
 
     def _apply(self, block: FinalizedBlock) -> tuple[ItemResult, ...]:
-        rules, self._height = self._reference.network.item_rules, block.header.height
+        rules = self._reference.network.item_rules
+        self._height = block.header.height
         items = [
-            (each, self.check_item(each, rules)) for batch in block.batches for each in decode_payload(batch.payload)
+            (item, self.check_item(item, rules)) for batch in block.batches for item in decode_payload(batch.payload)
         ]
         results = self._reference.apply(block.header, items, block.shares)
-        signed = {each.id for _, each in items if isinstance(each, ClientItem)}
-        admitted = signed.intersection(each.item_id for each in results if each.status is not Status.INADMISSIBLE)
+        signed = {checked.id for _, checked in items if isinstance(checked, ClientItem)}
+        admitted = signed.intersection(result.item_id for result in results if result.status is not Status.INADMISSIBLE)
         if not self._admitted.isdisjoint(admitted):
             self.report("a transaction has run again")
         self._admitted |= admitted

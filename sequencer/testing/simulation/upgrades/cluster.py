@@ -147,7 +147,7 @@ def _can_download(node: Executor, current: Sequence[Executor]) -> bool:
     if not engines:
         return False
     seats = max(engines, key=lambda engine: engine.height).genesis.item_rules.executor_sets.get(node.identity.rollup)
-    keys = {each.identity.signer.public_key for each in current}
+    keys = {executor.identity.signer.public_key for executor in current}
     if seats is None or node.identity.signer.public_key not in seats.public_keys:
         return False  # The key that this node replaces cannot vouch for a state.
     return len(keys.intersection(seats.public_keys)) >= seats.threshold

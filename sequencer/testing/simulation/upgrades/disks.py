@@ -65,5 +65,8 @@ def read_executor(node: Executor, max_height: Height) -> StoppedExecutor | None:
     engine = replay_disk(node, min(max_height, node.store.durable.height))
     if engine is None or engine.is_frozen(rollup):
         return None
-    blocks = node.geth.blocks[: read_cursor(engine.get_state(rollup)).sealed + 1] if node.geth else []
+    if node.geth:
+        blocks = node.geth.blocks[: read_cursor(engine.get_state(rollup)).sealed + 1]
+    else:
+        blocks = []
     return StoppedExecutor(node.identity, EngineSnapshot.from_bytes(engine.take_snapshot()), blocks)

@@ -40,27 +40,25 @@ def draw_recovery(
     validators = []
     keys: list[tuple[PrivateKeys, ...]] = []
     staying = [
-        each
-        for each in export.committee.validators
-        if not ledger.read_stake(export.system.get, each.account).is_slashed
+        validator
+        for validator in export.committee.validators
+        if not ledger.read_stake(export.system.get, validator.account).is_slashed
     ]
     for index in range(100 * number, 100 * number + rng.choice(COMMITTEE_SIZES)):
-        signer, l1_key, secret = (
-            scheme.make_signer(f"val{index}"),
-            make_l1_key(index),
-            make_decryption_key(index),
-        )
+        signer = scheme.make_signer(f"val{index}")
+        l1_key = make_l1_key(index)
+        secret = make_decryption_key(index)
         votes, data, public = (encode_peer_id(host.public_key) for host in make_hosts(scheme, index))
         new = GenesisValidator(
-            f"val{index}",
-            signer.public_key,
-            2,
-            votes,
-            data,
-            public,
-            None,
-            get_address(l1_key),
-            derive_public_key(secret),
+            name=f"val{index}",
+            public_key=signer.public_key,
+            power=2,
+            votes=votes,
+            data=data,
+            open=public,
+            account=None,
+            l1_address=get_address(l1_key),
+            encryption_key=derive_public_key(secret),
         )
         if staying and rng.random() < 0.5:
             previous = staying.pop()

@@ -118,7 +118,9 @@ class Rollout:
         if height < export.commitment.height:
             self._cluster.behind.add(node)
         engine = replay_disk(node, height) if height else None
-        return None if engine is None else EngineSnapshot.from_bytes(engine.take_snapshot())
+        if engine is None:
+            return None
+        return EngineSnapshot.from_bytes(engine.take_snapshot())
 
     def _move(self, node: SimulatedNode, export: VerifiedExport, snapshot: EngineSnapshot | None) -> None:
         cluster = self._cluster

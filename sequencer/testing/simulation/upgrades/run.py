@@ -68,7 +68,10 @@ class Upgrades:
         self, validators: Sequence[SimulatedNode], executors: Sequence[Executor], *, may_upgrade: bool = True
     ) -> None:
         """Export the end of an epoch for an upgrade or the newest block for a recovery, and roll the executors back."""
-        closing = export_newest(validators, is_closing=True) if may_upgrade and self.rng.random() < 0.75 else None
+        if may_upgrade and self.rng.random() < 0.75:
+            closing = export_newest(validators, is_closing=True)
+        else:
+            closing = None
         self._keeps_validators = closing is not None
         self._export = closing or export_newest(validators, is_closing=False)
         self._executors = []

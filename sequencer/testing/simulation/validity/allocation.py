@@ -30,12 +30,13 @@ def draw_validity_behaviour(seed: str) -> str:
 
 def add_validity_rollups(genesis: Genesis, scheme: SimulatedScheme, accounts: Sequence[Address]) -> Genesis:
     """Return the genesis with the rollups, their parameters, and the fee balances of their seats and provers."""
-    rollups, state = list(genesis.rollups), tuple(sorted(make_state("transfer", accounts)))
+    rollups = list(genesis.rollups)
+    state = tuple(sorted(make_state("transfer", accounts)))
     payers = [scheme.make_signer(name).public_key for name in (*PROVERS, FORGER)]
     for number, name in _NAMES.items():
         names = (f"{name}-{seat}" for seat in range(SEAT_COUNTS[number]))
-        seats = tuple(GenesisExecutor(each, scheme.make_signer(each).public_key) for each in names)
-        payers += [each.public_key for each in seats]
+        seats = tuple(GenesisExecutor(name, scheme.make_signer(name).public_key) for name in names)
+        payers += [seat.public_key for seat in seats]
         rollup = Rollup(number, name, "transfer", RollupKind.EXTERNAL, state, seats)
         rollups.append(replace(rollup, gas_per_second=MIN_GAS_PER_SECOND, security=Security.VALIDITY))
     parameters = replace(genesis.parameters, executor_bond=BOND, upload_deposit=DEPOSIT)

@@ -37,11 +37,11 @@ class ValidityChecker(SecuredChecker):
     def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
         transfers = []
         for rollup in SEAT_COUNTS:
-            final = [each.result for each in self._reference.executed[rollup]][
+            final = [step.result for step in self._reference.executed[rollup]][
                 : read_validity(system.get, rollup).proven_steps
             ]
-            transfers += [each.transfer for each in final if isinstance(each, Applied) and each.transfer is not None]
-            self._check_voids(system, rollup, [each.item_id for each in final if isinstance(each, Void)])
+            transfers += [step.transfer for step in final if isinstance(step, Applied) and step.transfer is not None]
+            self._check_voids(system, rollup, [step.item_id for step in final if isinstance(step, Void)])
         self._check_released(engine, system, transfers, PAYEE)
         for node in self.executors:
             if not node.forges and read_stake(system.get, node.identity.signer.public_key).is_slashed:
@@ -49,7 +49,7 @@ class ValidityChecker(SecuredChecker):
         self._check_reference(system)
 
     def _check_voids(self, system: dict[str, StateValue], rollup: RollupId, item_ids: list[Digest]) -> None:
-        is_marked = all(make_void_key(rollup, each) in system for each in item_ids)
+        is_marked = all(make_void_key(rollup, item_id) in system for item_id in item_ids)
         if not is_marked or read_progress(system.get, rollup).voids != len(item_ids):
             self._report("I28", f"the steps of rollup {rollup} that are proven void are not those that its VM refuses")
 
@@ -61,11 +61,14 @@ class ValidityChecker(SecuredChecker):
 
     def count(self) -> dict[str, int]:
         """Return how often each feature was exercised."""
-        reference, counts = self._reference, Counter(seeds=1, transfers_delivered=len(self._delivered))
+        reference = self._reference
+        counts = Counter(seeds=1, transfers_delivered=len(self._delivered))
         for rollup in reference.proven.values():
             counts.update(steps=len(rollup.payments), final_steps=rollup.proven_steps, void_steps=len(rollup.voids))
             counts.update(
-                seats_slashed=sum(reference.staking.stakes[each].is_slashed for each in rollup.rollup.seat_accounts)
+                seats_slashed=sum(
+                    reference.staking.stakes[account].is_slashed for account in rollup.rollup.seat_accounts
+                )
             )
         counts.update(deposits_burned=reference.uploads.forfeited // reference.parameters.upload_deposit)
         return dict(counts + self.counts)

@@ -39,7 +39,9 @@ PAYEE = b"\x78" * 20
 def find_engines(executors: Sequence[Executor], rollup: RollupId) -> list[ExecutionEngine]:
     """Return the engines of the running executors that can serve a rollup's proven balances."""
     engines = [node.replica.engine for node in executors if node.is_running and node.replica is not None]
-    return [each for each in engines if rollup in each.local_rollups and each.find_final_state(rollup) is not None]
+    return [
+        engine for engine in engines if rollup in engine.local_rollups and engine.find_final_state(rollup) is not None
+    ]
 
 
 class ValidityClients:
@@ -54,15 +56,21 @@ class ValidityClients:
         executors: Sequence[Executor],
         counts: Counter[str],
     ) -> None:
-        self._scheduler, self._rng, self._scheme, self._reference = scheduler, rng, scheme, reference
-        self._executors, self._counts, self._genesis = executors, counts, reference.network
+        self._scheduler = scheduler
+        self._rng = rng
+        self._scheme = scheme
+        self._reference = reference
+        self._executors = executors
+        self._counts = counts
+        self._genesis = reference.network
         self._users = [scheme.make_signer(name).public_key for name in USERS]
         self._saved_folds: dict[tuple[Address, RollupId], SavedFold] = {}
 
     def start(self, client: Client) -> None:
         """Schedule each sender's first turn. The honest provers go on after the others have stopped."""
         arguments = self._scheduler, self._rng, self._reference, client, NONCE_KEY
-        senders, provers = Senders(*arguments), Senders(*arguments, stop_us=math.inf)
+        senders = Senders(*arguments)
+        provers = Senders(*arguments, stop_us=math.inf)
         for name in USERS:
             senders.add(self._scheme.make_signer(name), self._draw_payments)
         senders.add(self._scheme.make_signer(FORGER), self._draw_forgery)
@@ -73,9 +81,11 @@ class ValidityClients:
         return [self._draw_payment(payer) for _ in range(self._rng.randint(1, 3))]
 
     def _draw_payment(self, payer: Address) -> Draft:
-        rng, embedded = self._rng, self._genesis.rollups[0].id
+        rng = self._rng
+        embedded = self._genesis.rollups[0].id
         rollup, other = rng.choice(((RHO, SIGMA), (RHO, SIGMA), (SIGMA, RHO)))
-        asset, amount = rng.choice(ASSETS), rng.choice((1, 50, 50, 10**15))
+        asset = rng.choice(ASSETS)
+        amount = rng.choice((1, 50, 50, 10**15))
         to = rng.choice((*self._users, rng.randbytes(32)))
 
         def make_leg(name: str, *arguments: Argument) -> Leg:
@@ -105,9 +115,14 @@ class ValidityClients:
     def _fold(self, payer: Address, rollup: RollupId) -> Folded | None:
         if not (engines := find_engines(self._executors, rollup)):
             return None
-        is_healed, definition = self._scheduler.now_us > HEAL_US, self._genesis.get_rollup(rollup)
-        engine = max(engines, key=lambda each: each.height) if is_healed else self._rng.choice(engines)
-        backlog, state = read_backlog(engine.get_system_value, rollup), engine.find_final_state(rollup)
+        is_healed = self._scheduler.now_us > HEAL_US
+        definition = self._genesis.get_rollup(rollup)
+        if is_healed:
+            engine = max(engines, key=lambda engine: engine.height)
+        else:
+            engine = self._rng.choice(engines)
+        backlog = read_backlog(engine.get_system_value, rollup)
+        state = engine.find_final_state(rollup)
         if not backlog.payments or state is None:
             return None
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))
@@ -123,9 +138,9 @@ class ValidityClients:
             folds = [self._rng.choice(folds)]
         if not folds:
             return None
-        proofs = [each.saved.fold for each in folds]
+        proofs = [fold.saved.fold for fold in folds]
         proof = SimulatedCircuits().aggregate(proofs) if len(folds) > 1 else proofs[0]
-        return ValidityProof(tuple(each.segments for each in folds), proof)
+        return ValidityProof(tuple(fold.segments for fold in folds), proof)
 
     def _draw_proof(self, payer: Address) -> list[Draft]:
         if (proof := self._prove(payer)) is None:

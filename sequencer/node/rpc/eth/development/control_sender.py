@@ -51,10 +51,19 @@ async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) 
 
 async def _send_entry(node: RpcBackend, backend: EvmBackend, entry: Control | Part) -> str:
     """Submit one item, and return its abort reason. That is `BUSY` if another node has taken its sequence number."""
-    payer, leg = CONTROLLER.public_key, controls.make_control_leg(CONTROLLER.public_key, entry)
+    payer = CONTROLLER.public_key
+    leg = controls.make_control_leg(CONTROLLER.public_key, entry)
     valid_until = 2**62 + secrets.randbits(62)  # Equal controls from two nodes must not have the same id.
     bundle = Bundle(
-        node.genesis.network_id, payer, 0, backend.get_pending_sequence(payer), 0, valid_until, 0, (), (leg,)
+        network_id=node.genesis.network_id,
+        payer=payer,
+        nonce_key=0,
+        sequence=backend.get_pending_sequence(payer),
+        valid_from=0,
+        valid_until=valid_until,
+        decide_within=0,
+        deps=(),
+        legs=(leg,),
     )
     item = SignedBundle(bundle, (CONTROLLER.sign(bundle.signing_bytes),))
     (submitted,) = await node.submit_items((item.item_bytes,))

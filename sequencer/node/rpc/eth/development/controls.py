@@ -129,7 +129,8 @@ class Controls:
                     await miner.apply(controls.SetTime(min(timestamp, MAX_SECONDS), is_exact=True))
                 sealed = 1 if has_items else min(count, MAX_MINED_BLOCKS)
                 await (miner.mine(Trigger.MANUAL) if has_items else miner.apply(controls.Mine(sealed, interval)))
-                count, follows_head = count - sealed, True
+                count = count - sealed
+                follows_head = True
 
     async def mine_at(self, chain: Chain, params: api.EvmMineParams) -> str:
         """Like `mine`, with the parameters of `evm_mine`."""
@@ -160,7 +161,7 @@ class Controls:
         """Remove a waiting transaction with the rest of its bundle. Return its hash, or None if it was not waiting."""
         async with self._miner.take_turn():
             found = self._miner.waiting.find(params.hash)
-            count = self._miner.waiting.drop(lambda each: each is found and chain.rollup.id in each.rollups)
+            count = self._miner.waiting.drop(lambda entry: entry is found and chain.rollup.id in entry.rollups)
         return params.hash if count else None
 
     async def drop_like_hardhat(self, chain: Chain, params: HashParams) -> bool:
@@ -168,12 +169,12 @@ class Controls:
 
     async def drop_all(self, chain: Chain, params: NoParams) -> None:
         async with self._miner.take_turn():
-            self._miner.waiting.drop(lambda each: chain.rollup.id in each.rollups)
+            self._miner.waiting.drop(lambda entry: chain.rollup.id in entry.rollups)
 
     async def drop_from_sender(self, chain: Chain, params: AddressParams) -> None:
         nonce_key = make_evm_account(chain.rollup.id, params.address), 0
         async with self._miner.take_turn():
-            self._miner.waiting.drop(lambda each: nonce_key in dict(each.nonces))
+            self._miner.waiting.drop(lambda entry: nonce_key in dict(entry.nonces))
 
     async def set_base_fee(self, chain: Chain, params: api.ValueParams) -> None:
         await self._apply(controls.EditChain(chain.rollup.id, base_fee=_check_limit(params.value, MAX_BASE_FEE)))
@@ -259,7 +260,8 @@ class Controls:
 
     async def get_metadata(self, chain: Chain, params: NoParams) -> Json:
         """Describe the chain. Ignition discards its record of a deployment when the instance id changes."""
-        head, pin = chain.head, chain.genesis.pins.get(chain.rollup.id)
+        head = chain.head
+        pin = chain.genesis.pins.get(chain.rollup.id)
         forked = pin and {"chainId": pin.chain_id, "forkBlockNumber": pin.number, "forkBlockHash": pin.hash}
         return {
             "clientVersion": CLIENT_VERSION,

@@ -44,10 +44,12 @@ class Miner:
     """Serves the embedded EVM rollups of one node, and orders its controls after the transactions that it accepted."""
 
     def __init__(self, node: RpcBackend, backend: EvmBackend) -> None:
-        self._node, self._backend = node, backend
+        self._node = node
+        self._backend = backend
         self._waiting = WaitingList()
         self._has_arrivals = trio.Event()
-        self._lock, self._pending_lock = trio.Lock(), trio.Lock()
+        self._lock = trio.Lock()
+        self._pending_lock = trio.Lock()
         self._pruned_at: object = None
         self._pending: tuple[object, list[EvmBundle], EvmRunner] | None = None
         """The state and time from which the pending blocks were last built, their items and their runner."""
@@ -104,7 +106,7 @@ class Miner:
             return True
         if any(offsets) or len(bundle.item_bytes) > MAX_ITEM_BYTES or self._waiting.by_nonce.keys() & bundle.nonces:
             return False
-        gas = bundle.gas + sum(each.gas for each in self._backend.list_pending_bundles())
+        gas = bundle.gas + sum(bundle.gas for bundle in self._backend.list_pending_bundles())
         has_room = all(gas <= runner.vms[rollup].gas_limit for rollup in bundle.rollups)
         return has_room and self.settings.is_automatic and not self._lock.locked()
 
@@ -115,7 +117,7 @@ class Miner:
             await self._wait_for_mempool()
             while self.settings.is_automatic and (ready := self.list_ready()):
                 await self.mine(Trigger.AUTOMATIC)
-                if all(each.id in self._waiting.bundles for each in ready):
+                if all(entry.id in self._waiting.bundles for entry in ready):
                     break  # They wait for their gas budget.
             yield
 
@@ -125,18 +127,21 @@ class Miner:
             pass
 
     async def _wait_for_mempool(self) -> None:
-        bundles, updates = self._backend.list_pending_bundles(), 0
+        bundles = self._backend.list_pending_bundles()
+        updates = 0
         while bundles:
             updates = await self._node.wait_for_update(updates)
             runner = self._backend.make_runner()
-            bundles = [each for each in bundles if self._backend.is_undecided(each.id)]
-            if not any(runner.check(each) is None and compute_tip(each, runner) >= 0 for each in bundles):
+            bundles = [bundle for bundle in bundles if self._backend.is_undecided(bundle.id)]
+            if not any(runner.check(bundle) is None and compute_tip(bundle, runner) >= 0 for bundle in bundles):
                 break
         await self._backend.wait_until_stored()
 
     def list_ready(self) -> list[EvmBundle]:
         """Return the waiting items that `mine` would name, in order."""
-        return self.waiting.list_ready(self._backend.make_runner()) if self._waiting.bundles else []
+        if self._waiting.bundles:
+            return self.waiting.list_ready(self._backend.make_runner())
+        return []
 
     async def apply(self, control: Control) -> bool:
         """Apply a control during a turn. `send_control` explains the result."""
@@ -147,7 +152,7 @@ class Miner:
 
     async def mine(self, trigger: Trigger) -> None:
         """Mine the ready items during a turn. Those that do not fit into the block keep waiting."""
-        await self.apply(MineItems(tuple(each.item_bytes for each in self.list_ready()), trigger))
+        await self.apply(MineItems(tuple(entry.item_bytes for entry in self.list_ready()), trigger))
 
     async def open_pending(self) -> EvmRunner:
         """Return a flushed runner on which the ready items have run. It is valid until the caller's next `await`."""
@@ -155,10 +160,13 @@ class Miner:
             self._pending = None
             return self._backend.make_runner()
         async with self._pending_lock:
-            runner, ready, done = self._backend.make_runner(), self.list_ready(), list[EvmBundle]()
+            runner = self._backend.make_runner()
+            ready = self.list_ready()
+            done = list[EvmBundle]()
             origin = self._get_version(), runner.evm_block.time_ms // 1_000
             # A client estimates the gas of each transaction that it adds, so the earlier ones must not run again.
-            cached, self._pending = self._pending, None
+            cached = self._pending
+            self._pending = None
             if cached is not None and cached[0] == origin and ready[: len(cached[1])] == cached[1]:
                 _, done, runner = cached
             for bundle in ready[len(done) :]:

@@ -19,7 +19,8 @@ class DevelopmentPool(MempoolView):
         self._miner = miner
 
     def _find_gap(self, address: bytes) -> int:
-        nonce, nonce_key = super()._find_gap(address), (make_evm_account(self._rollup, address), 0)
+        nonce = super()._find_gap(address)
+        nonce_key = (make_evm_account(self._rollup, address), 0)
         waiting = self._miner.waiting.by_nonce
         while (nonce_key, nonce) in waiting:
             nonce += 1

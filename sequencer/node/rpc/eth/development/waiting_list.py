@@ -52,9 +52,11 @@ class WaitingList:
             return Rejection(Reason.QUEUE_FULL, "item", "call evm_mine or anvil_dropAllTransactions")
         for old in replaced.values():
             self._remove(old)
-        settings, log = read_settings(runner.system.get), UndoLog(runner.system)
+        settings = read_settings(runner.system.get)
+        log = UndoLog(runner.system)
         self._arrivals[bundle.id] = _Arrival(log.newest_id, settings.revert_count, settings.reset_count)
-        self.bundles[bundle.id], self._size = bundle, size
+        self.bundles[bundle.id] = bundle
+        self._size = size
         self.by_nonce.update(dict.fromkeys(bundle.nonces, bundle))
         self.index.add(bundle)
         return None
@@ -79,7 +81,8 @@ class WaitingList:
 
     def prune(self, runner: EvmRunner) -> None:
         """Remove the items that are mined or invalid, or that arrived after a snapshot that has been restored."""
-        settings, log = read_settings(runner.system.get), UndoLog(runner.system)
+        settings = read_settings(runner.system.get)
+        log = UndoLog(runner.system)
 
         def is_obsolete(bundle: EvmBundle) -> bool:
             snapshot_id, revert_count, reset_count = self._arrivals[bundle.id]
@@ -92,7 +95,8 @@ class WaitingList:
         """Return the items that can run, by descending tip and then by arrival, as far as their nonces allow."""
         positions = {item_id: position for position, item_id in enumerate(self.bundles)}
         next_nonces = {key: _read_nonce(runner, key[0]) for key in {key for key, _ in self.by_nonce}}
-        heap, ready = list[tuple[int, int, EvmBundle]](), []
+        heap = list[tuple[int, int, EvmBundle]]()
+        ready = []
 
         def offer(bundle: EvmBundle | None) -> None:
             if bundle is not None and bundle.id in positions and (tip := compute_tip(bundle, runner)) >= 0:
@@ -112,7 +116,9 @@ class WaitingList:
 
 def compute_tip(bundle: EvmBundle, runner: EvmRunner) -> int:
     """Return the lowest tip of an item's legs in wei per gas. It is negative if one cannot pay the base fee."""
-    return min(min(each.max_priority_fee, each.max_fee - runner.vms[each.budget].base_fee) for each in bundle.demands)
+    return min(
+        min(demand.max_priority_fee, demand.max_fee - runner.vms[demand.budget].base_fee) for demand in bundle.demands
+    )
 
 
 def _read_nonce(runner: EvmRunner, account: bytes) -> int:

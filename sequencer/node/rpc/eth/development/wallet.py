@@ -31,7 +31,8 @@ class Wallet:
 
     def __init__(self, submit: submission.Submit, keys: Mapping[bytes, bytes]) -> None:
         """`keys` has the private key of each unlocked address."""
-        self._submit, self._keys = submit, keys
+        self._submit = submit
+        self._keys = keys
         self._impersonated: set[bytes] = set()
         self._impersonates_all = False
         self._lock = trio.Lock()
@@ -73,7 +74,10 @@ class Wallet:
             # A real signature is more useful to the client, but it is invalid for an account with code (EIP-3607).
             accounts = await chain.get_accounts(None)
             is_impersonated = is_contract(accounts, read_account(accounts, sender))
-        key = None if is_impersonated else self._get_key(sender, "call anvil_impersonateAccount first, or sign locally")
+        if is_impersonated:
+            key = None
+        else:
+            key = self._get_key(sender, "call anvil_impersonateAccount first, or sign locally")
         transaction = await complete_call(chain, structs.replace(params.transaction, sender=sender))
         return (transactions.sign_transaction(transaction, key) if key else transactions.impersonate(transaction)).raw
 

@@ -49,7 +49,7 @@ class Submission:
 
     @property
     def nonces(self) -> list[tuple[int | None, bytes, int]]:
-        return [(each.chain_id, each.sender, each.nonce) for each in self.transactions]
+        return [(transaction.chain_id, transaction.sender, transaction.nonce) for transaction in self.transactions]
 
 
 class BundleTable:
@@ -60,13 +60,15 @@ class BundleTable:
         """By bundle hash."""
         self.reserved: set[tuple[int | None, bytes, int]] = set()
         """The chain id, the sender and the nonce of each of their legs."""
-        self._node, self._payer, self._find_source = node, payer, find_source
+        self._node = node
+        self._payer = payer
+        self._find_source = find_source
         self._nonce_keys = cycle(range(PLAIN_NONCE_KEY + 1, MAX_NONCE_KEY + 1))
 
     async def submit(self, bundle: api.RawBundle) -> Digest:
         """Wrap a bundle unless it is in flight, and return its hash. Raise like a `ChainSource`, or `DecodeError`."""
         submission = self._read(bundle)
-        bundle_hash = compute_evm_bundle_id([each.hash for each in submission.transactions])
+        bundle_hash = compute_evm_bundle_id([transaction.hash for transaction in submission.transactions])
         if bundle_hash in self.submissions:
             return bundle_hash
         simulation = await self._simulate(submission)
@@ -74,9 +76,10 @@ class BundleTable:
             return bundle_hash
         if simulation.reason:
             failure = simulation.failure
-            cause = (
-                f"{failure.actual} (at txs{failure.path.removeprefix('legs')})" if failure else simulation.quota_error
-            )
+            if failure:
+                cause = f"{failure.actual} (at txs{failure.path.removeprefix('legs')})"
+            else:
+                cause = simulation.quota_error
             message = f"{cause}; the bundle was not sent"
             raise RpcError(ErrorCode.SERVER_ERROR, message, {"reason": simulation.reason})
         if not self.reserved.isdisjoint(submission.nonces):
@@ -93,7 +96,7 @@ class BundleTable:
         if not bundle.valid_until or bundle.valid_until > MAX_VALID_UNTIL:
             raise DecodeError("$.bundle.validUntil", f"must be a timestamp in seconds, from 1 to {MAX_VALID_UNTIL}")
         transactions = tuple(parse_leg(raw, f"$.bundle.txs[{index}]") for index, raw in enumerate(bundle.txs))
-        if (size := sum(len(each.raw) for each in transactions)) > MAX_ITEM_BYTES:
+        if (size := sum(len(transaction.raw) for transaction in transactions)) > MAX_ITEM_BYTES:
             raise make_error(f"oversized data: the bundle has {size} bytes, limit {MAX_ITEM_BYTES}")
         for index, transaction in enumerate(transactions):
             self._find_source(transaction.chain_id, f"$.bundle.txs[{index}].chainId")
@@ -106,7 +109,8 @@ class BundleTable:
         return Submission(tuple(leg.transaction for leg in wrapper.legs), bundle.valid_until)
 
     def _make_legs(self, submission: Submission, simulation: Simulation) -> tuple[Leg, ...]:
-        rules, payer = self._node.genesis.item_rules, self._payer.address
+        rules = self._node.genesis.item_rules
+        payer = self._payer.address
         return make_legs(submission.transactions, simulation.messages, payer, submission.valid_until, rules)
 
     async def _simulate(self, submission: Submission) -> Simulation:
@@ -125,7 +129,9 @@ class BundleTable:
             simulation = await simulate(submission.transactions, self._find_source)
             if not simulation.failure or simulation.failure.code != "NONCE" or trio.current_time() > deadline:
                 return simulation
-            leg = next(leg for leg, each in zip(submission.transactions, simulation.results, strict=True) if each.code)
+            leg = next(
+                leg for leg, result in zip(submission.transactions, simulation.results, strict=True) if result.code
+            )
             if leg.nonce < (await self._find_source(leg.chain_id, "$").read_account(leg.sender)).nonce:
                 return simulation
             await trio.sleep(NONCE_POLL_SECONDS)

@@ -32,15 +32,16 @@ class WrapperIndex:
         """The last block that has been indexed."""
         self.wrappers: OrderedDict[Digest, tuple[Digest, Status]] = OrderedDict()
         """The id and the outcome of a wrapper, by the hash of its bundle and of each of its transactions."""
-        self._node, self._rollup = node, rollup
+        self._node = node
+        self._rollup = rollup
 
     async def catch_up(self) -> None:
         """Index the blocks that have been stored since the last call."""
         node = self._node
         while self.height < node.stored_height:
             if blocks := await node.get_blocks(self.height + 1, node.stored_height + 1):
-                for each in blocks:
-                    await self._add_block(each.block)
+                for block in blocks:
+                    await self._add_block(block.block)
             else:  # The node has pruned the block, or skipped it with state sync.
                 self.height = max(self.height + 1, (await node.get_status()).oldest_height - 1)
 

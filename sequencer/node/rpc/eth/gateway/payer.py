@@ -40,7 +40,9 @@ class Payer:
 
     def __init__(self, node: RpcBackend, backend: EvmBackend, rollup: Rollup, signer: Signer) -> None:
         self.address = signer.public_key
-        self._node, self._backend, self._signer = node, backend, signer
+        self._node = node
+        self._backend = backend
+        self._signer = signer
         self._locks: defaultdict[int, trio.Lock] = defaultdict(trio.Lock)
         self._rollup = rollup
 
@@ -62,13 +64,17 @@ class Payer:
 
     def build(self, legs: tuple[Leg, ...], nonce_key: int) -> Bundle:
         """Return the wrapper that would be the nonce key's next."""
-        genesis, height = self._node.genesis, self._node.get_executed_state().height
-        within = 0 if nonce_key == PLAIN_NONCE_KEY else max(DEFAULT_DECIDE_WITHIN, genesis.item_rules.min_decide_within)
+        genesis = self._node.genesis
+        height = self._node.get_executed_state().height
+        if nonce_key == PLAIN_NONCE_KEY:
+            within = 0
+        else:
+            within = max(DEFAULT_DECIDE_WITHIN, genesis.item_rules.min_decide_within)
         sequence = self._backend.get_pending_sequence(self.address, nonce_key)
         window = height, choose_valid_until()
         wrapper = Bundle(genesis.network_id, self.address, nonce_key, sequence, *window, within, (), legs)
         meters = self._node.get_executed_state().meters
-        price = max(meters.get_price(each.namespace, each.resource) for each in list_usage(wrapper, {}))
+        price = max(meters.get_price(use.namespace, use.resource) for use in list_usage(wrapper, {}))
         return structs.replace(wrapper, max_price=min(PRICE_MARGIN * round_price(price), ANY_PRICE))
 
     def check_funds(self, legs: tuple[Leg, ...], nonce_key: int) -> None:

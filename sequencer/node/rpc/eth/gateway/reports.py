@@ -26,10 +26,13 @@ RECEIPT_SECONDS, RECEIPT_POLL_SECONDS = 2.0, 0.1
 def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> api.BundleReport:
     """Return what the log says about a wrapper. If `digest` is one of its plain transactions, report only on that."""
     assert trace.bundle is not None
-    wrapper, bundle_hash = read_wrapper(trace.bundle, rules), trace.bundle_id
-    legs, hashes = wrapper.legs, [leg.transaction.hash for leg in wrapper.legs]
+    wrapper = read_wrapper(trace.bundle, rules)
+    bundle_hash = trace.bundle_id
+    legs = wrapper.legs
+    hashes = [leg.transaction.hash for leg in wrapper.legs]
     if wrapper.is_plain and digest in hashes:
-        legs, bundle_hash = (legs[hashes.index(digest)],), digest
+        legs = (legs[hashes.index(digest)],)
+        bundle_hash = digest
     elif not wrapper.is_plain and len(legs) == len(trace.bundle.legs):
         bundle_hash = compute_evm_bundle_id(hashes)
     report: api.BundleReport = {
@@ -47,7 +50,8 @@ def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> ap
 
 def _describe_leg(leg: EthereumLeg, trace: BundleTrace) -> api.LegReport:
     """An aborted wrapper leaves no receipts, and only a node that ran the failed leg has its details."""
-    chain_id, path = hex(leg.transaction.chain_id or 0), f"legs[{leg.position}]"
+    chain_id = hex(leg.transaction.chain_id or 0)
+    path = f"legs[{leg.position}]"
     report = api.LegReport(chainId=chain_id, hash=leg.transaction.hash, blockNumber=None, status=None, gasUsed=None)
     if trace.status is BundleStatus.ABORTED and trace.result is not None:
         failed = trace.result.reason.partition("@")[2].partition(".")[0]
@@ -82,7 +86,8 @@ async def _add_receipt(leg: api.LegReport, find_source: SourceFinder) -> None:
     source = find_source(int(leg["chainId"], 16), "$")
     while (receipt := await source.get_receipt(leg["hash"])) is None:  # noqa: ASYNC110 # Another server has the block.
         await trio.sleep(RECEIPT_POLL_SECONDS)
-    leg["blockNumber"], leg["gasUsed"] = str(receipt["blockNumber"]), str(receipt["gasUsed"])
+    leg["blockNumber"] = str(receipt["blockNumber"])
+    leg["gasUsed"] = str(receipt["gasUsed"])
     leg["status"] = "succeeded" if receipt["status"] == "0x1" else "failed"
     if leg["status"] == "failed":
         leg["error"] = "execution reverted"

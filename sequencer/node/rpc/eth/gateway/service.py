@@ -72,7 +72,8 @@ class Gateway:
         disk: Disk,
     ) -> None:
         self.rollup = rollup
-        self._node, self._slots = node, backend.slots
+        self._node = node
+        self._slots = backend.slots
         self._payer = Payer(node, backend, rollup, signer)
         self.bundles = BundleTable(node, self._payer, find_source)
         self._pool = TransactionPool()
@@ -148,7 +149,8 @@ class Gateway:
         self._payer.check_funds(legs, PLAIN_NONCE_KEY)
         if self.rollup.supports.steps:
             await self._check_step(self._payer.build(legs, PLAIN_NONCE_KEY))
-        base_fee, account = await self.source.get_base_fee(), await self.source.read_account(transaction.sender)
+        base_fee = await self.source.get_base_fee()
+        account = await self.source.read_account(transaction.sender)
         if transaction.get_gas_price(base_fee) < (
             price := compute_min_gas_price(transaction, self._payer.get_surcharge())
         ):
@@ -211,13 +213,15 @@ class Gateway:
             updates = await self._node.wait_for_update(updates)
 
     async def _follow_nonces(self) -> None:
-        updates, seconds = 0, GETH_SEAL_SECONDS * self.rollup.supports.engine_api
+        updates = 0
+        seconds = GETH_SEAL_SECONDS * self.rollup.supports.engine_api
         while True:
             updates = await self._node.wait_for_update(updates)
             with suppress(*_FAILURES):
                 for sender in self._pool.list_stale(trio.current_time(), seconds)[:MAX_ACCOUNT_READS]:
                     account = await self.source.read_account(sender)
-                    base_fee, surcharge = await self.source.get_base_fee(), self._payer.get_surcharge()
+                    base_fee = await self.source.get_base_fee()
+                    surcharge = self._payer.get_surcharge()
                     self._pool.update(sender, account.nonce, base_fee, trio.current_time(), surcharge)
                     self._wakeup.set()
                     await trio.lowlevel.checkpoint()
@@ -240,11 +244,12 @@ class Gateway:
         return len(self._wrappers) < MAX_SINGLE_WRAPPERS and gas < MAX_PLAIN_WRAPPERS * MAX_WRAPPER_GAS
 
     async def _send_wrapper(self) -> bool:
-        base_fee, is_single = await self.source.get_base_fee(), self.rollup.supports.steps
+        base_fee = await self.source.get_base_fee()
+        is_single = self.rollup.supports.steps
         entries = self._pool.take(base_fee, self._payer.get_surcharge(), is_single)
         if not entries:
             return False
-        leg = make_plain_leg(self.rollup.id, [each.transaction for each in entries], self._payer.address)
+        leg = make_plain_leg(self.rollup.id, [entry.transaction for entry in entries], self._payer.address)
         try:
             self._wrappers[await self._payer.send((leg,), PLAIN_NONCE_KEY)] = entries
         except _FAILURES as error:

@@ -23,7 +23,8 @@ from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest
 
-MAX_TRANSACTIONS, MAX_BYTES = 8_192, 16 << 20
+MAX_TRANSACTIONS = 8_192
+MAX_BYTES = 16 << 20
 MAX_PER_SENDER = 1_024
 MAX_PAYLOAD_BYTES = MAX_ITEM_BYTES - 512
 """The room for transactions in a wrapper. Each also takes `ENTRY_HEADER_BYTES`."""
@@ -89,7 +90,7 @@ class TransactionPool:
             raise make_error("already known")
         if (replaced := queue.entries.get(transaction.nonce)) is not None:
             _check_replacement(replaced, transaction)
-        others = [each.transaction for each in queue.entries.values() if each is not replaced]
+        others = [entry.transaction for entry in queue.entries.values() if entry is not replaced]
         cost = sum(map(admission.compute_cost, (transaction, *others)))
         require(admission.check_funds(transaction.sender, account.balance, cost))
         is_gapped = transaction.nonce > queue.nonce + sum(1 for _ in queue.list_executable())
@@ -112,7 +113,7 @@ class TransactionPool:
 
     def list_transactions(self) -> list[tuple[Transaction, bool]]:
         """Return each transaction, and whether no lower nonce of its sender is missing."""
-        ready = {each.transaction.hash for queue in self._queues.values() for each in queue.list_executable()}
+        ready = {entry.transaction.hash for queue in self._queues.values() for entry in queue.list_executable()}
         return [(entry.transaction, digest in ready) for digest, entry in self.entries.items()]
 
     def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
@@ -124,16 +125,20 @@ class TransactionPool:
 
         A wrapper for a secured rollup `is_single`, so it gets at most one transaction (W3).
         """
-        taken, gas, size = list[Entry](), 0, 0
+        taken = list[Entry]()
+        gas = 0
+        size = 0
         for sender, queue in list(self._queues.items()):
-            for entry in (each for each in queue.list_executable() if not each.is_wrapped):
+            for entry in (entry for entry in queue.list_executable() if not entry.is_wrapped):
                 transaction = entry.transaction
                 added = len(transaction.raw) + ENTRY_HEADER_BYTES
                 if gas + transaction.gas > MAX_WRAPPER_GAS or size + added > MAX_PAYLOAD_BYTES:
                     return taken
                 if not _is_payable(transaction, base_fee, surcharge):
                     break
-                entry.is_wrapped, gas, size = True, gas + transaction.gas, size + added
+                entry.is_wrapped = True
+                gas = gas + transaction.gas
+                size = size + added
                 taken.append(entry)
                 self._queues[sender] = self._queues.pop(sender)
                 if is_single:
@@ -143,7 +148,8 @@ class TransactionPool:
     def settle(self, entries: Iterable[Entry], is_committed: bool, now: float) -> None:
         """Record the fate of a wrapper. If it did not commit, its transactions wait for another."""
         for entry in entries:
-            entry.is_wrapped, entry.committed_at = is_committed, now if is_committed else None
+            entry.is_wrapped = is_committed
+            entry.committed_at = now if is_committed else None
 
     def list_stale(self, now: float, seconds: float) -> list[bytes]:
         """Return the senders whose nonce may have changed, and was last read at least `seconds` ago."""
@@ -162,20 +168,20 @@ class TransactionPool:
             return
         queue.checked_at, first = now, queue.entries.get(queue.nonce)
         if first is not None and first.committed_at is not None and now - first.committed_at >= SKIP_SECONDS:
-            self.settle([each for each in queue.entries.values() if each.committed_at is not None], False, now)
+            self.settle([entry for entry in queue.entries.values() if entry.committed_at is not None], False, now)
             first.attempts += 1
             if first.attempts >= MAX_ATTEMPTS:
                 self._remove(first, BundleStatus.INADMISSIBLE)
-        payable = takewhile(lambda each: _is_payable(each.transaction, base_fee, surcharge), queue.list_executable())
+        payable = takewhile(lambda entry: _is_payable(entry.transaction, base_fee, surcharge), queue.list_executable())
         end = queue.nonce + sum(1 for _ in payable)
-        for entry in [each for key, each in queue.entries.items() if key >= end and not each.is_wrapped]:
+        for entry in [entry for key, entry in queue.entries.items() if key >= end and not entry.is_wrapped]:
             if now - entry.added_at > MAX_PARKED_SECONDS:
                 self._remove(entry, BundleStatus.EVICTED)
 
     def _advance(self, sender: bytes, nonce: int) -> None:
         if (queue := self._queues.get(sender)) is not None and nonce > queue.nonce:
             queue.nonce = nonce
-            for entry in [each for key, each in queue.entries.items() if key < nonce]:
+            for entry in [entry for key, entry in queue.entries.items() if key < nonce]:
                 self._remove(entry)
 
     def _remove(self, entry: Entry, status: BundleStatus | None = None) -> None:
@@ -192,7 +198,8 @@ class TransactionPool:
 
 
 def _check_replacement(entry: Entry, new: Transaction) -> None:
-    old, factor = entry.transaction, 100 + PRICE_BUMP_PERCENT
+    old = entry.transaction
+    factor = 100 + PRICE_BUMP_PERCENT
     if entry.is_wrapped:
         raise make_error(f"replacement transaction underpriced: nonce {new.nonce} is already in a wrapper")
     fees = (old.max_fee_per_gas, new.max_fee_per_gas), (old.max_priority_fee_per_gas, new.max_priority_fee_per_gas)

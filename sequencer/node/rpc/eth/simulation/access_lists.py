@@ -43,7 +43,7 @@ async def create_access_list(chain: Chain, params: api.CallParams) -> Json:
 def _extend_list(transaction: Transaction, prestate: bytes, coinbase: bytes) -> AccessList:
     """Add what the transaction accessed to its list. An account that is warm anyway is added only for its slots."""
     warm = {transaction.sender, transaction.to or transaction.created_address, coinbase, *PRECOMPILES}
-    warm.update(each.authority for each in transaction.authorizations)
+    warm.update(authorization.authority for authorization in transaction.authorizations)
     entries: dict[bytes, dict[bytes, None]] = {}
     for address, keys in transaction.access_list:
         entries.setdefault(address, {}).update(dict.fromkeys(keys))

@@ -77,7 +77,8 @@ class _Simulation:
 
     async def _run_block(self, block: api.SimulatedBlockCalls, path: str) -> None:
         await cpu_checkpoint()
-        state, parent = self._state, layout.read_head(self._state.vm.state)
+        state = self._state
+        parent = layout.read_head(self._state.vm.state)
         default = self._next if self._request.validation else self._next._replace(base_fee=0)
         environment = state.environment = override_block(default, block.block_overrides)
         if environment.timestamp < min(parent.timestamp, default.timestamp):  # A control can set the clock back.
@@ -85,7 +86,8 @@ class _Simulation:
             raise RpcError(SimulationCode.TIMESTAMP, f"{problem} (at {path})")
         state.min_fee = environment.base_fee
         state.override(block.state_overrides, f"{path}.stateOverrides")
-        calls, gas_left = list[tuple[Transaction, Execution]](), environment.gas_limit
+        calls = list[tuple[Transaction, Execution]]()
+        gas_left = environment.gas_limit
         for index, call in enumerate(block.calls or ()):
             transaction = self._read(call, gas_left, f"{path}.calls[{index}]")
             execution = await self._run(transaction)
@@ -107,16 +109,21 @@ class _Simulation:
             raise RpcError(SimulationCode.BLOCK_FULL, f"block gas limit reached: {block_gas} gas is left (at {path})")
         if self._gas_left < MIN_CALL_GAS:
             raise RpcError(SimulationCode.CLIENT_LIMIT, f"the calls exceed rpc.limits.max_call_gas (at {path})")
-        state, max_gas = self._state, min(block_gas, self._gas_left)
+        state = self._state
+        max_gas = min(block_gas, self._gas_left)
         try:
             transaction = state.read(call, max_gas, path)
             state.check(transaction, min(call.gas or 0, max_gas))
         except AdmissionError as error:
             raise RpcError(_CODES_BY_FAILURE.get(error.failure, error.code), f"{error} (at {path})") from None
         if self._request.validation:
-            nonce, base_fee = layout.read_account(state.vm.state, transaction.sender).nonce, state.environment.base_fee
+            nonce = layout.read_account(state.vm.state, transaction.sender).nonce
+            base_fee = state.environment.base_fee
             if problem := admission.check_nonce(transaction.nonce, nonce):
-                code = SimulationCode.NONCE_TOO_LOW if transaction.nonce < nonce else SimulationCode.NONCE_TOO_HIGH
+                if transaction.nonce < nonce:
+                    code = SimulationCode.NONCE_TOO_LOW
+                else:
+                    code = SimulationCode.NONCE_TOO_HIGH
                 raise RpcError(code, f"{problem[1]} (at {path})")
             if problem := admission.check_fee(transaction.max_fee_per_gas, base_fee):
                 raise RpcError(SimulationCode.FEE_TOO_LOW, f"{problem[1]} (at {path})")
@@ -137,14 +144,14 @@ class _Simulation:
     ) -> tuple[Header, Json]:
         """Return a block's header, whose state root is zero, and its result."""
         included = [_make_receipt(*call) for call in calls]
-        gas_used = sum(each.gas_used for each in included)
+        gas_used = sum(transaction.gas_used for transaction in included)
         excess = predict_excess(parent, gas_used, environment.timestamp, self._state.chain.parameters)
         header = Header(
             parent_hash=layout.read_head_hash(self._state.vm.state),
             coinbase=environment.coinbase,
-            transactions_root=compute_list_root(each.raw for each in included),
+            transactions_root=compute_list_root(transaction.raw for transaction in included),
             receipts_root=compute_list_root(EvmBlock(0, b"", tuple(included)).encode_receipts()),
-            logs_bloom=compute_bloom(log for each in included for log in each.logs).to_bytes(BLOOM_BYTES),
+            logs_bloom=compute_bloom(log for transaction in included for log in transaction.logs).to_bytes(BLOOM_BYTES),
             number=environment.number,
             gas_limit=environment.gas_limit,
             gas_used=gas_used,
@@ -163,9 +170,16 @@ class _Simulation:
 
 
 def _make_receipt(transaction: Transaction, execution: Execution) -> IncludedTransaction:
-    raw, is_success = encode_unsigned(transaction), execution.error is None
+    raw = encode_unsigned(transaction)
+    is_success = execution.error is None
     return IncludedTransaction(
-        raw, transaction.sender, keccak(raw), is_success, execution.gas_used, execution.logs, b""
+        raw=raw,
+        sender=transaction.sender,
+        item_id=keccak(raw),
+        is_success=is_success,
+        gas_used=execution.gas_used,
+        logs=execution.logs,
+        revert_data=b"",
     )
 
 
@@ -178,7 +192,8 @@ def _format_call(formatter: BlockFormatter, index: int, execution: Execution) ->
         "logs": list(formatter.format_logs(index, list(enumerate(formatter.block.transactions[index].logs)))),
     }
     if execution.error == REVERTED:
-        code, message = int(ErrorCode.EXECUTION_REVERTED), describe_revert(execution.output)
+        code = int(ErrorCode.EXECUTION_REVERTED)
+        message = describe_revert(execution.output)
         result["error"] = {"code": code, "message": message, "data": execution.output}
     elif execution.error is not None:
         result["error"] = {"code": int(SimulationCode.VM_ERROR), "message": execution.error}
@@ -218,8 +233,8 @@ def _merge_logs(root: _Frame, emitted: Iterator[Log]) -> Iterator[Log]:
             yield next(emitted)
         elif step.error is None:
             if (value := int(step.value, 16)) and step.type not in ("DELEGATECALL", "CALLCODE"):
-                parties = (bytes.fromhex(each[2:]).rjust(32, b"\0") for each in (step.sender, step.to))
+                parties = (bytes.fromhex(address[2:]).rjust(32, b"\0") for address in (step.sender, step.to))
                 yield Log(ETHER_ADDRESS, (TRANSFER_TOPIC, *parties), value.to_bytes(32))
             inner: list[tuple[int, _Frame | _FrameLog]] = [(int(log.position, 16), log) for log in step.logs]
             inner += enumerate(step.calls)
-            stack += reversed([each for _, each in sorted(inner, key=lambda pair: pair[0])])
+            stack += reversed([trace for _, trace in sorted(inner, key=lambda pair: pair[0])])

@@ -69,21 +69,22 @@ async def simulate_bundle(slots: ExecutionSlots, draft: Draft, raw: api.RawBundl
     for value in raw.txs:
         await cpu_checkpoint()
         await draft.add_leg(value)
-    legs, rules = draft.legs, draft.rules
+    legs = draft.legs
+    rules = draft.rules
     terms = EvmTerms(raw.valid_until or U64_MAX, expand_evm_conditions(raw.conditions or (), "$.bundle.conditions"))
     if is_complete := raw.valid_until is not None and all(leg.hash for leg in legs):
         binding = compute_binding(rules.network_id, terms.valid_until, hash_conditions(terms.conditions), legs)
         _refuse_leg(check_markers(legs, binding))
-    runner, offered = draft.runner, draft.offer_gas()
+    runner = draft.runner
+    offered = draft.offer_gas()
     require(admission.check_expiry(terms.valid_until, runner.block.time_ms // 1_000))
     if draft.needs_wrapper:
         simulation = await external.simulate(set_gas(legs, offered), draft.find_source, offered, is_admitted=True)
     else:
-        item = (
-            check_item(encode_bundle(raw), rules, verify_ed25519)
-            if is_complete
-            else make_evm_bundle(legs, terms, rules)
-        )
+        if is_complete:
+            item = check_item(encode_bundle(raw), rules, verify_ed25519)
+        else:
+            item = make_evm_bundle(legs, terms, rules)
         if isinstance(item, Rejection):
             raise make_rejection_error(item)
         assert isinstance(item, EvmBundle)
@@ -111,7 +112,9 @@ class Draft:
     """The legs of a bundle, each completed and checked against its sender's account (A31)."""
 
     def __init__(self, rules: ItemRules, runner: EvmRunner, find_source: SourceFinder, needs_wrapper: bool) -> None:
-        self.rules, self.find_source, self.needs_wrapper = rules, find_source, needs_wrapper
+        self.rules = rules
+        self.find_source = find_source
+        self.needs_wrapper = needs_wrapper
         self.runner = runner
         """The next block of the embedded rollups. A bundle without a wrapper is read and run on this one state."""
         self.legs: list[Transaction] = []
@@ -123,7 +126,10 @@ class Draft:
         """Append a signed transaction or a call object, or raise `DecodeError` or `RpcError`."""
         index = len(self.legs)
         path = f"$.bundle.txs[{index}]"
-        given = from_json(value, api.CallObject, path) if isinstance(value, dict) else self._recover(value, path)
+        if isinstance(value, dict):
+            given = from_json(value, api.CallObject, path)
+        else:
+            given = self._recover(value, path)
         source = self.find_source(given.chain_id, f"{path}.chainId")
         if given.sender is None:
             raise DecodeError(f"{path}.from", "is missing")
@@ -153,12 +159,16 @@ class Draft:
         return _Sender(read_sender(vm.state, address), vm.base_fee)
 
     def _find_impersonated(self, leg: Transaction) -> bytes | None:
-        return get_impersonated_sender(leg) if self.rules.allows_state_edits and not self.needs_wrapper else None
+        if self.rules.allows_state_edits and not self.needs_wrapper:
+            return get_impersonated_sender(leg)
+        return None
 
     def _recover(self, value: object, path: str) -> Transaction:
         leg = parse_leg(value, path)
         with refuse_invalid(path):
-            return set_sender(leg, sender) if (sender := self._find_impersonated(leg)) else recover_sender(leg)
+            if sender := self._find_impersonated(leg):
+                return set_sender(leg, sender)
+            return recover_sender(leg)
 
     def _complete(self, call: api.CallObject, sender: _Sender, path: str) -> Transaction:
         leg = read_call(call, {}, sender.base_fee, self._max_gas, path)
@@ -191,7 +201,8 @@ class Draft:
 
     def offer_gas(self) -> dict[int, int]:
         """Add to each open leg's minimum gas what the bundle has left, as far as its sender can pay for it."""
-        limits, room = {}, self._max_gas - sum(leg.gas for leg in self.legs)
+        limits = {}
+        room = self._max_gas - sum(leg.gas for leg in self.legs)
         for sender in self._senders.values():
             spare = sender.account.balance - sender.fees
             if spare >= sender.value:  # Otherwise the value has to come from an earlier leg.

@@ -25,7 +25,10 @@ async def complete_call(chain: Chain, call: api.CallObject) -> Transaction:
         transaction = structs.replace(transaction, max_fee_per_gas=max_fee, max_priority_fee_per_gas=min(tip, max_fee))
     elif not transaction.authorizations:
         transaction = structs.replace(transaction, type=LEGACY if call.access_list is None else ACCESS_LIST)
-    nonce = await chain.pool.get_pending_nonce(transaction.sender) if call.nonce is None else call.nonce
+    if call.nonce is None:
+        nonce = await chain.pool.get_pending_nonce(transaction.sender)
+    else:
+        nonce = call.nonce
     return structs.replace(transaction, chain_id=call.chain_id or chain.rollup.chain_id, nonce=nonce)
 
 

@@ -38,13 +38,16 @@ async def simulate(
 
     `is_admitted` is that of each `LegStep`.
     """
-    simulation, mailbox = Simulation([api.StepResult()] * len(legs)), Mailbox()
+    simulation = Simulation([api.StepResult()] * len(legs))
+    mailbox = Mailbox()
     steps: dict[int, list[api.LegStep]] = {}
     destinations: dict[bytes, int] = {}
     for index, leg in enumerate(legs):
         source = find_source(leg.chain_id, f"$.bundle.txs[{index}].chainId")
         earlier = steps.setdefault(source.rollup.id if source.rollup.supports.attestations else 0, [])
-        inbox = tuple((key, each) for key, (_, each) in mailbox.open.items() if destinations[key] == leg.chain_id)
+        inbox = tuple(
+            (key, messages) for key, (_, messages) in mailbox.open.items() if destinations[key] == leg.chain_id
+        )
         if index < len(legs) - 1 and not source.rollup.supports.engine_api:  # geth permits every simulated send.
             inbox += tuple((key, payload) for key, (_, payload) in PERMIT.items())
         step = api.LegStep(_make_call(leg), inbox, is_admitted)
@@ -58,7 +61,7 @@ async def simulate(
             simulation.quota_error = result.quota_error
         if result.code:
             return _abort(simulation, source, index, (result.code, result.error))
-        logs = _list_logs([*result.logs, *(log for each in result.remote_logs for log in each["logs"])])
+        logs = _list_logs([*result.logs, *(log for remote in result.remote_logs for log in remote["logs"])])
         if problem := mailbox.apply_logs(index, logs):
             return _abort(simulation, source, index, problem)
         for log in logs:
@@ -68,7 +71,9 @@ async def simulate(
     for index, _ in mailbox.open.values():
         source = find_source(legs[index].chain_id, "$")
         return _abort(simulation, source, index, ("UNTAKEN_MESSAGE", UNTAKEN_ERROR))
-    return replace(simulation, reason=STATE_FULL.reason) if simulation.quota_error else simulation
+    if simulation.quota_error:
+        return replace(simulation, reason=STATE_FULL.reason)
+    return simulation
 
 
 def _abort(simulation: Simulation, source: ChainSource, index: int, problem: Problem) -> Simulation:
@@ -77,7 +82,7 @@ def _abort(simulation: Simulation, source: ChainSource, index: int, problem: Pro
 
 
 def _list_logs(logs: Iterable[api.LogFields]) -> list[Log]:
-    return [Log(each["address"], each["topics"], each["data"]) for each in logs]
+    return [Log(log["address"], log["topics"], log["data"]) for log in logs]
 
 
 def _make_call(leg: Transaction) -> api.CallObject:

@@ -105,7 +105,9 @@ class ForwardedSource(ABC):
 
         async def search() -> list[EncodedObject]:
             logs = await self.get_logs(criteria)
-            return await run_metered_thread(lambda: [EncodedObject(log) for log in logs]) if logs else []
+            if logs:
+                return await run_metered_thread(lambda: [EncodedObject(log) for log in logs])
+            return []
 
         key = (self.identify_server(), "logs", numbers, matcher.digest)
         found = await self._shared.fetch(key, search, measure_objects)
@@ -114,10 +116,10 @@ class ForwardedSource(ABC):
     async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
         bounds = {"fromBlock": criteria.from_block, "toBlock": criteria.to_block, "blockHash": criteria.block_hash}
         query: Json = {
-            name: hex(each) if isinstance(each, int) else each for name, each in bounds.items() if each is not None
+            name: hex(bound) if isinstance(bound, int) else bound for name, bound in bounds.items() if bound is not None
         }
         query["address"] = sorted(criteria.address or ())
-        query["topics"] = [sorted(each) if each else None for each in criteria.topics or ()]
+        query["topics"] = [sorted(topic) if topic else None for topic in criteria.topics or ()]
         return list(await self.call("eth_getLogs", [query]))
 
     async def get_receipt(self, digest: Digest) -> Json | None:
@@ -136,5 +138,5 @@ def format_call(call: api.CallObject) -> Json:
         "maxPriorityFeePerGas": call.max_priority_fee_per_gas,
     }
     fields = {"from": call.sender, "to": call.to, "input": call.input, "accessList": call.access_list}
-    present: Json = {name: each for name, each in fields.items() if each is not None}
-    return present | {name: hex(each) for name, each in numbers.items() if each is not None}
+    present: Json = {name: field for name, field in fields.items() if field is not None}
+    return present | {name: hex(number) for name, number in numbers.items() if number is not None}

@@ -90,9 +90,13 @@ class GethSource(ForwardedSource):
         self, node: RpcBackend, rollup: Rollup, client: GethCall, pool: Pool, limits: RpcLimits, shared: SharedResults
     ) -> None:
         super().__init__(rollup, shared)
-        self._node, self._client, self._pool, self._limits = node, client, pool, limits
+        self._node = node
+        self._client = client
+        self._pool = pool
+        self._limits = limits
         self._slots = trio.Semaphore(MAX_CONCURRENT_READS)
-        self._base_fee, self._base_fee_expiry = 0, 0.0
+        self._base_fee = 0
+        self._base_fee_expiry = 0.0
         self._started_by = trio.current_time() + START_SECONDS
 
     def identify_server(self) -> Hashable:
@@ -129,7 +133,9 @@ class GethSource(ForwardedSource):
                 pending = self._pool.get_transaction(api.read_data(digest, "$.hash", 32, 32))
                 if (found := await self.call(method, params)) not in (None, "0x") or pending is None:
                     return found
-                return format_transaction(pending) if method == "eth_getTransactionByHash" else pending.raw
+                if method == "eth_getTransactionByHash":
+                    return format_transaction(pending)
+                return pending.raw
             case "eth_feeHistory", _:
                 return raise_rewards(await self.call(method, list(map(_replace_tag, params))), self._pool.suggest_tip())
             case "eth_getProof", [_, list(slots), *_] if len(slots) > api.MAX_STORAGE_SLOTS:
@@ -143,7 +149,7 @@ class GethSource(ForwardedSource):
         if criteria.block_hash is None:
             head = await self.get_head_number()
             bounds = criteria.from_block, criteria.to_block
-            first, last = (each if isinstance(each, int) else 0 if each == "earliest" else head for each in bounds)
+            first, last = (bound if isinstance(bound, int) else 0 if bound == "earliest" else head for bound in bounds)
             if last - first >= MAX_LOG_BLOCKS:
                 message = f"exceed maximum block range: {MAX_LOG_BLOCKS}"
                 raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
@@ -168,7 +174,8 @@ class GethSource(ForwardedSource):
         advances = await self._list_advances(steps)
         if problem := await self._check_admission(steps, advances):
             return api.StepResult(*problem)
-        calls, delivered = list[Json](), set[bytes]()
+        calls = list[Json]()
+        delivered = set[bytes]()
         for step, advance in zip(steps, advances, strict=True):
             for key, payload in step.inbox:
                 if key not in delivered:
@@ -196,7 +203,7 @@ class GethSource(ForwardedSource):
         }
         (simulated,) = await self.call("eth_simulateV1", [{"blockStateCalls": [block]}, "latest"])
         results = from_json(simulated["calls"], list[_CallResult], "result")
-        return _describe(next((each for each in results if each.error), results[-1]))
+        return _describe(next((result for result in results if result.error), results[-1]))
 
     async def _list_advances(self, steps: Sequence[api.LegStep]) -> list[int]:
         """Return the wei that the courier would pay before each leg, which it does only after a delivery (A57)."""
@@ -217,7 +224,8 @@ class GethSource(ForwardedSource):
 
     async def _check_admission(self, steps: Sequence[api.LegStep], advances: Sequence[int]) -> Problem | None:
         """Apply the checks with which a block admits transactions. They read the accounts at the parent (A38)."""
-        accounts, costs = dict[bytes, Account](), Counter[bytes]()
+        accounts = dict[bytes, Account]()
+        costs = Counter[bytes]()
         for step, advance in zip(steps, advances, strict=True):
             call = step.call
             sender = call.sender or bytes(20)

@@ -39,7 +39,8 @@ class LocalSource:
 
     def __init__(self, node: RpcBackend, chain: Chain) -> None:
         self.rollup = chain.rollup
-        self._node, self._chain = node, chain
+        self._node = node
+        self._chain = chain
 
     @property
     def chain(self) -> Chain:
@@ -51,7 +52,8 @@ class LocalSource:
         return self.chain.head.number
 
     async def read_headers(self, numbers: range) -> list[Json]:
-        start, headers = numbers.start, list[Json]()
+        start = numbers.start
+        headers = list[Json]()
         while start < numbers.stop:
             await cpu_checkpoint()
             if self.chain.is_recent(start):
@@ -89,7 +91,8 @@ class LocalSource:
     async def _run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
         async with self._chain.backend.slots.hold():
             runner = self._chain.backend.make_runner()
-            chains, result = self._open_next_blocks(runner), api.StepResult()
+            chains = self._open_next_blocks(runner)
+            result = api.StepResult()
             savepoints = {vm: vm.journal.savepoint() for vm in runner.vms.values()}
             for index, step in enumerate(steps):
                 vm, environment = chains.get(step.call.chain_id or 0) or chains[self.rollup.chain_id]
@@ -118,12 +121,22 @@ class LocalSource:
 
 def describe_execution(execution: Execution) -> api.StepResult:
     """Return the result of a leg that ran in this program."""
-    code, error = "HALT" if execution.error else "", execution.error or ""
+    code = "HALT" if execution.error else ""
+    error = execution.error or ""
     if execution.error == REVERTED:
-        code, error = "REVERT", describe_output(execution.output)
+        code = "REVERT"
+        error = describe_output(execution.output)
     remote = tuple(
-        api.RemoteLogs(chainId=hex(chain_id), logs=list(map(format_log, each)))
-        for chain_id, each in execution.remote_logs
+        api.RemoteLogs(chainId=hex(chain_id), logs=list(map(format_log, remote_logs)))
+        for chain_id, remote_logs in execution.remote_logs
     )
     own = tuple(map(format_log, execution.logs))
-    return api.StepResult(code, error, execution.gas_used, execution.gas_spent, execution.output, own, remote)
+    return api.StepResult(
+        code=code,
+        error=error,
+        gas_used=execution.gas_used,
+        gas_spent=execution.gas_spent,
+        output=execution.output,
+        logs=own,
+        remote_logs=remote,
+    )

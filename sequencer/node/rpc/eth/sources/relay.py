@@ -60,7 +60,7 @@ class RelaySource(ForwardedSource):
         raise UnavailableError(f"no executor of {self.rollup.name} is available: {problem}")
 
     def _demote(self, executor: RpcCaller) -> None:
-        self._executors.sort(key=lambda each: each is executor)
+        self._executors.sort(key=lambda other: other is executor)
 
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         hashes, position = from_json(await self.call(GET_ARRIVALS, [seen]), tuple[list[api.Hash], int], "result")

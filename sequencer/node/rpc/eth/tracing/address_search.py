@@ -51,7 +51,14 @@ async def find_by_nonce(chain: Chain, params: api.NonceParams) -> bytes | None:
 
     def find(formatter: BlockFormatter) -> bytes | None:
         own = (i for i in formatter.indices if formatter.block.transactions[i].sender == params.address)
-        return next((each.hash for each in map(formatter.decode, own) if (each.sender, each.nonce) == wanted), None)
+        return next(
+            (
+                transaction.hash
+                for transaction in map(formatter.decode, own)
+                if (transaction.sender, transaction.nonce) == wanted
+            ),
+            None,
+        )
 
     block = await _find_change(chain, params.address, lambda account: account.nonce > params.nonce)
     return None if block is None else await run_on_block(block, find)
@@ -85,7 +92,8 @@ async def _find_change(chain: Chain, address: bytes, is_changed: Callable[[Accou
         state = await chain.read_state(number)
         return state is not None and is_changed(read_account(chain.add_upstream(state), address))
 
-    low, high = chain.first_number, chain.head.number
+    low = chain.first_number
+    high = chain.head.number
     if not await holds_after(high) or await holds_after(low):
         return None
     while high - low > 1:
@@ -111,7 +119,10 @@ async def _search(chain: Chain, params: api.SearchParams, numbers: range) -> tup
     """
     if params.size == 0:
         raise DecodeError("$.size", "must be at least 1")
-    limits, found, count, size = chain.limits, list[list[_Match]](), 0, 0
+    limits = chain.limits
+    found = list[list[_Match]]()
+    count = 0
+    size = 0
     steps_left = min(MAX_STEPS, STEPS_PER_CPU_SECOND * limits.cpu_share * limits.max_request_seconds)
     ahead: dict[int, EvmBlock] = {}
     try:
@@ -151,9 +162,14 @@ async def _match_block(chain: Chain, block: EvmBlock, address: bytes) -> list[_M
 
     def list_direct(formatter: BlockFormatter) -> set[int]:
         transactions = enumerate(map(formatter.decode, formatter.indices))
-        return {i for i, each in transactions if address in (each.sender, each.to or each.created_address)}
+        return {
+            i
+            for i, transaction in transactions
+            if address in (transaction.sender, transaction.to or transaction.created_address)
+        }
 
-    indices, text = await run_on_block(block, list_direct), to_hex(address)
+    indices = await run_on_block(block, list_direct)
+    text = to_hex(address)
     if len(indices) < len(block.transactions):
         traces = enumerate(await _replay(chain, block))
         indices |= {i for i, frames in traces if any(text in (frame.sender, frame.recipient) for frame in frames)}

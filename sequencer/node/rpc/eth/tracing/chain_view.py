@@ -90,7 +90,8 @@ class ChainView(NamedTuple):
         return crossings.write_nested(frames)
 
     def _format_flat(self, json: bytes | Raw) -> bytes:
-        frames, root = crossings.read_flat(json, self.source_chain_id), None
+        frames = crossings.read_flat(json, self.source_chain_id)
+        root = None
         if self.system is not None:
             action = _describe_call(self.system) | {"callType": "call"}
             root = Frame(0, {"type": "call", "action": action, "result": {"gasUsed": "0x0", "output": "0x"}})
@@ -150,14 +151,19 @@ def _select_steps(steps: Sequence[Raw], frames: Sequence[Frame], view: ChainView
         if frame.fields["type"] in ("DELEGATECALL", "CALLCODE"):
             storage = caller.storage
         else:  # A creation that failed has no address.
-            storage = storages.setdefault((frame.chain_id, frame.fields["to"]), {}) if "to" in frame.fields else {}
+            if "to" in frame.fields:
+                storage = storages.setdefault((frame.chain_id, frame.fields["to"]), {})
+            else:
+                storage = {}
         is_local = frame.chain_id == view.chain_id
         return _OpenFrame(is_local, caller.depth + is_local, storage)
 
-    stack, selected = [open_frame(_OpenFrame(False, 0, {}))], list[Raw]()
+    stack = [open_frame(_OpenFrame(False, 0, {}))]
+    selected = list[Raw]()
     for index, step in enumerate(map(msgspec.json.decode, steps)):
         del stack[step["depth"] :]
-        current, has_halted = stack[-1], bool(step.get("error"))
+        current = stack[-1]
+        has_halted = bool(step.get("error"))
         if step["op"] in OPENING_OPCODES and not has_halted:
             stack.append(open_frame(current))
         if not current.is_local:

@@ -43,7 +43,8 @@ class Frame:
 
 def read_nested(json: bytes, chain_id: int) -> list[Frame]:
     """Parse the result of the `callTracer` for a transaction of this chain."""
-    frames, start = list[Frame](), 0
+    frames = list[Frame]()
+    start = 0
     stack: list[tuple[Frame, list[bytes]]] = []
     is_in_log = False
     for token in _TOKEN.finditer(json):
@@ -118,7 +119,9 @@ def _describe_switch_call(crossing: Frame) -> dict[str, Any]:
         "input": f"0x{crossing.chain_id:064x}{request}",
     }
     action.pop("logs", None)
-    return crossing.fields | {"action": action} if "action" in crossing.fields else action
+    if "action" in crossing.fields:
+        return crossing.fields | {"action": action}
+    return action
 
 
 def renumber_logs(frames: Sequence[Frame]) -> None:
@@ -131,7 +134,7 @@ def renumber_logs(frames: Sequence[Frame]) -> None:
 def write_nested(frames: Sequence[Frame]) -> bytes:
     """Return the JSON of a tree in the format of the `callTracer`."""
     parts = []
-    for frame, next_depth in zip(frames, [*(each.depth for each in frames[1:]), 0], strict=True):
+    for frame, next_depth in zip(frames, [*(frame.depth for frame in frames[1:]), 0], strict=True):
         json = msgspec.json.encode(frame.fields)
         if next_depth > frame.depth:
             parts.append(json[:-1] + b',"calls":[')

@@ -80,7 +80,9 @@ def _format(trace: TransactionTrace, options: api.TraceOptions) -> Raw:
     assert trace.json is not None
     if options.tracer == "flatCallTracer":
         return encode(locate_calls(trace, trace.json))
-    return _mark_undone(trace.json, options) if trace.is_undone else Raw(trace.json)
+    if trace.is_undone:
+        return _mark_undone(trace.json, options)
+    return Raw(trace.json)
 
 
 def _mark_undone(json: bytes, options: api.TraceOptions) -> Raw:
@@ -88,4 +90,6 @@ def _mark_undone(json: bytes, options: api.TraceOptions) -> Raw:
         return encode(mark_undone(json))
     if options.tracer == "callTracer":
         return set_members(json, {"error": UNDONE})
-    return Raw(json) if options.tracer else set_members(json, {"failed": True})
+    if options.tracer:
+        return Raw(json)
+    return set_members(json, {"failed": True})

@@ -78,9 +78,11 @@ def make_frame_tracer(chain: Chain) -> Tracer:
 
 def list_frames(trace: TransactionTrace) -> list[Frame]:
     """Return a transaction's frames in the order in which they began."""
-    frames, undone_by_depth = [], [trace.is_undone]
+    frames = []
+    undone_by_depth = [trace.is_undone]
     for call in msgspec.json.decode(trace.json, type=_ParityTrace).trace if trace.json else ():
-        action, result = call.action, call.result or _Result()
+        action = call.action
+        result = call.result or _Result()
         depth = len(msgspec.json.decode(call.trace_address))
         undone_by_depth[depth + 1 :] = [undone_by_depth[depth] or call.error is not None]
         frame = Frame(
@@ -143,7 +145,8 @@ async def get_block_details(chain: Chain, params: BlockParams) -> Json | None:
     """Return a block without its transactions, and the fees that they paid."""
 
     def describe(formatter: BlockFormatter) -> Json:
-        base_fee, included = formatter.block.header.base_fee_per_gas, formatter.block.transactions
+        base_fee = formatter.block.header.base_fee_per_gas
+        included = formatter.block.transactions
         fees = sum(included[i].gas_used * formatter.decode(i).get_gas_price(base_fee) for i in formatter.indices)
         return {"block": _summarize(formatter), "issuance": _NO_ISSUANCE, "totalFees": hex(fees)}
 

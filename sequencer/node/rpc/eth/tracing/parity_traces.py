@@ -76,7 +76,9 @@ async def list_transaction_calls(chain: Chain, params: HashParams) -> Raw | None
     """Return the calls of an included transaction."""
     async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
-        return None if trace is None else await run_metered_thread(lambda: encode(_list_calls([trace])))
+        if trace is None:
+            return None
+        return await run_metered_thread(lambda: encode(_list_calls([trace])))
 
 
 async def get_call(chain: Chain, params: api.TraceGetParams) -> Raw | None:
@@ -87,7 +89,9 @@ async def get_call(chain: Chain, params: api.TraceGetParams) -> Raw | None:
 
     async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
-        return None if trace is None else await run_metered_thread(partial(find, trace))
+        if trace is None:
+            return None
+        return await run_metered_thread(partial(find, trace))
 
 
 async def list_block_calls(chain: Chain, params: api.TraceBlockParams) -> Raw | None:
@@ -102,13 +106,16 @@ async def list_block_calls(chain: Chain, params: api.TraceBlockParams) -> Raw | 
 async def filter_calls(chain: Chain, params: api.TraceFilterParams) -> Raw:
     """Return the matching calls in a range of blocks. The size limit applies to each block, and to the result."""
     criteria = params.filter
-    first, last = chain.resolve_number(criteria.from_block), chain.resolve_number(criteria.to_block)
+    first = chain.resolve_number(criteria.from_block)
+    last = chain.resolve_number(criteria.to_block)
     if first > last:
         raise DecodeError("$.filter.fromBlock", "must not be after toBlock")
     if last - first >= MAX_FILTER_BLOCKS:
         message = f"block range too large; trace_filter spans at most {MAX_FILTER_BLOCKS} blocks"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
-    found, result, skip = list[Raw](), Recorder(chain), criteria.after or 0
+    found = list[Raw]()
+    result = Recorder(chain)
+    skip = criteria.after or 0
     async with chain.backend.slots.hold():
         for number in range(first, last + 1):
             await cpu_checkpoint()
@@ -118,7 +125,8 @@ async def filter_calls(chain: Chain, params: api.TraceFilterParams) -> Raw:
                 matches = await run_metered_thread(partial(_select_calls, calls, criteria))
                 page = matches[skip:][: None if criteria.count is None else criteria.count - len(found)]
                 result.count(sum(map(len, page)))
-                found, skip = found + page, max(0, skip - len(matches))
+                found = found + page
+                skip = max(0, skip - len(matches))
     return encode(found)
 
 
@@ -129,7 +137,9 @@ async def _read_calls(chain: Chain, number: int) -> list[Raw]:
         calls = await upstream.provider.forward(upstream.pin, list[dict[str, Any]], "trace_block", hex(number))
         return [encode(call) for call in calls]
     traces = await Recorder(chain).trace_block(await require_block(chain, number), _make_tracer(chain, _CALLS))
-    return await run_metered_thread(partial(_list_calls, traces)) if traces else []
+    if traces:
+        return await run_metered_thread(partial(_list_calls, traces))
+    return []
 
 
 async def replay_transaction(chain: Chain, params: api.ReplayTransactionParams) -> Raw:
@@ -147,7 +157,7 @@ async def replay_block(chain: Chain, params: api.ReplayBlockParams) -> Raw | Non
         if (block := await chain.get_block(params.block)) is None:
             return None
         traces = await Recorder(chain).trace_block(block, _make_tracer(chain, params.types))
-        return await run_metered_thread(lambda: encode([_format_replay(each, params.types) for each in traces]))
+        return await run_metered_thread(lambda: encode([_format_replay(trace, params.types) for trace in traces]))
 
 
 async def trace_call(chain: Chain, params: api.TraceCallParams) -> Raw:
@@ -162,7 +172,9 @@ async def trace_call(chain: Chain, params: api.TraceCallParams) -> Raw:
 async def trace_calls(chain: Chain, params: api.TraceCallsParams) -> Raw:
     """Return the traces of calls that build on each other."""
     async with chain.backend.slots.hold():
-        state, recorder, traces = await open_state(chain, params.block), Recorder(chain), []
+        state = await open_state(chain, params.block)
+        recorder = Recorder(chain)
+        traces = []
         for index, (call, types) in enumerate(params.calls):
             transaction = state.read(call, chain.limits.max_call_gas, f"$.calls[{index}][0]")
             execution = await recorder.trace_call(state, transaction, _make_tracer(chain, types))
@@ -224,14 +236,16 @@ def _format_call(execution: Execution, types: api.TraceTypes) -> Raw:
 
 
 def _list_calls(traces: list[TransactionTrace]) -> list[Raw]:
-    return [call for each in traces if each.json for call in locate_calls(each, split_object(each.json)["trace"])]
+    return [call for trace in traces if trace.json for call in locate_calls(trace, split_object(trace.json)["trace"])]
 
 
 def _select_calls(calls: list[Raw], criteria: api.TraceCriteria) -> list[Raw]:
     def is_match(call: _Call) -> bool:
         pairs = (call.sender, criteria.from_address), (call.recipient, criteria.to_address)
         results = [address in wanted for address, wanted in pairs if wanted]
-        return any(results) if results and criteria.mode == "union" else all(results)
+        if results and criteria.mode == "union":
+            return any(results)
+        return all(results)
 
     return [call for call in calls if is_match(_decode_call(call))]
 

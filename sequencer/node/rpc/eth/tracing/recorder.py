@@ -70,7 +70,8 @@ class Recorder:
 
     async def trace_call(self, state: CallState, transaction: Transaction, tracer: Tracer) -> Execution:
         """Apply a checked transaction to the state, and return its result with the trace."""
-        savepoint, further = state.savepoint(), []
+        savepoint = state.savepoint()
+        further = []
         with _report_size():
             execution = await state.run(transaction, self._limit(tracer))
             for each in list_further_tracers(tracer) if execution.called_chains else ():
@@ -89,7 +90,8 @@ class Recorder:
         indices = range(len(block.transactions)) if only is None else (only,)
         wanted = {self._find_source(block.transactions[index]): index for index in indices}
         parts = await self._open_chains(block)
-        replay, traces = Replay(parts), []
+        replay = Replay(parts)
+        traces = []
         while wanted:
             leg = replay.next_leg
             assert leg is not None
@@ -118,8 +120,8 @@ class Recorder:
     async def _trace_further(self, replay: Replay, tracer: Tracer) -> list[bytes]:
         """Return the results of `list_further_tracers` if the next transaction calls another chain."""
         traces = []
-        for each in list_further_tracers(tracer):
-            execution = await run_sliced(replay.preview_next(self._limit(each)))
+        for further in list_further_tracers(tracer):
+            execution = await run_sliced(replay.preview_next(self._limit(further)))
             if execution is None or not execution.called_chains:
                 break
             traces.append(execution.trace)
@@ -148,7 +150,8 @@ class Recorder:
 
     async def _open_chains(self, block: EvmBlock) -> list[ReplayedChain]:
         """Return this chain's part of the block's height, and then those of the chains that calls linked to it."""
-        chain, number = self._chain, block.header.number
+        chain = self._chain
+        number = block.header.number
         if number > chain.head.number:
             raise make_error("the pending block cannot be traced; mine it, or use debug_traceCall")
         if (inputs := await chain.backend.read_inputs(chain.rollup.id, number)) is None:

@@ -20,24 +20,28 @@ def format_prestate(accounts: Sequence[AccessedAccount], read_code: CodeReader, 
 
     def describe(account: Account, slots: Mapping[int, int]) -> dict[str, object]:
         code = b"" if config.get("disableCode") else read_code(account.code_hash)
-        storage = {} if config.get("disableStorage") else {_word(slot): _word(value) for slot, value in slots.items()}
+        if config.get("disableStorage"):
+            storage = {}
+        else:
+            storage = {_word(slot): _word(value) for slot, value in slots.items()}
         optional = {"nonce": account.nonce, "code": code and to_hex(code), "storage": storage}
         return {"balance": hex(account.balance)} | {name: value for name, value in optional.items() if value}
 
-    pre, post = {}, {}
-    for each in accounts:
+    pre = {}
+    post = {}
+    for change in accounts:
         if config.get("diffMode"):
-            slots = {} if config.get("disableStorage") else each.changed_slots
-            if each.before == each.after and not slots:
+            slots = {} if config.get("disableStorage") else change.changed_slots
+            if change.before == change.after and not slots:
                 continue
-            before = describe(each.before, {slot: old for slot, (old, _) in slots.items() if old})
-            after = describe(each.after, {slot: new for slot, (_, new) in slots.items() if new})
-            post[to_hex(each.address)] = {name: value for name, value in after.items() if value != before.get(name)}
+            before = describe(change.before, {slot: old for slot, (old, _) in slots.items() if old})
+            after = describe(change.after, {slot: new for slot, (_, new) in slots.items() if new})
+            post[to_hex(change.address)] = {name: value for name, value in after.items() if value != before.get(name)}
         else:
-            before = describe(each.before, {slot: old for slot, (old, _) in each.slots.items()})
+            before = describe(change.before, {slot: old for slot, (old, _) in change.slots.items()})
         # Like the engine, a difference lists an empty account that receives ether, but not a new contract.
-        if each.before != EMPTY_ACCOUNT or (config.get("diffMode") and not each.after.nonce):
-            pre[to_hex(each.address)] = before
+        if change.before != EMPTY_ACCOUNT or (config.get("diffMode") and not change.after.nonce):
+            pre[to_hex(change.address)] = before
     return msgspec.json.encode({"pre": pre, "post": post} if config.get("diffMode") else pre)
 
 
@@ -52,14 +56,14 @@ def format_state_diff(accounts: Sequence[AccessedAccount], read_code: CodeReader
 
         versions = account.before, account.after
         return {
-            "balance": compare(*(hex(each.balance) for each in versions)),
-            "code": compare(*(to_hex(read_code(each.code_hash)) for each in versions)),
-            "nonce": compare(*(hex(each.nonce) for each in versions)),
+            "balance": compare(*(hex(version.balance) for version in versions)),
+            "code": compare(*(to_hex(read_code(version.code_hash)) for version in versions)),
+            "nonce": compare(*(hex(version.nonce) for version in versions)),
             "storage": {_word(slot): compare(*map(_word, values)) for slot, values in account.changed_slots.items()},
         }
 
-    changed = (each for each in accounts if each.before != each.after or each.changed_slots)
-    return msgspec.json.encode({to_hex(each.address): describe(each) for each in changed})
+    changed = (account for account in accounts if account.before != account.after or account.changed_slots)
+    return msgspec.json.encode({to_hex(change.address): describe(change) for change in changed})
 
 
 def _word(value: int) -> str:

@@ -40,7 +40,10 @@ class _OpenCall(Struct):
 
 def wants_undone_logs(tracer: Tracer) -> bool:
     """Return whether the tracer asks for the whole tree across all chains with its logs."""
-    config = {} if tracer.is_parity else msgspec.json.decode(tracer.options).get("tracerConfig") or {}
+    if tracer.is_parity:
+        config = {}
+    else:
+        config = msgspec.json.decode(tracer.options).get("tracerConfig") or {}
     return bool(config.get(ALL_CHAINS) and config.get("withLog") and not config.get("onlyTopCall"))
 
 

@@ -41,15 +41,15 @@ def finish_block(engine: ExecutionEngine, shares: Sequence[str], work_per_step: 
         if engine.missing is not None:
             raise _WaitingError
         if (pending := engine.decryption_round) is not None and not pending.is_complete:
-            for each in _read_shares(shares):
-                pending.add(each)
+            for share in _read_shares(shares):
+                pending.add(share)
             if not pending.is_complete:
                 raise _WaitingError
     return engine.finish()
 
 
 def _read_shares(shares: Sequence[str]) -> list[ValidatorShares]:
-    return [decode(read_hex(each, "shares"), ValidatorShares, "shares") for each in shares]
+    return [decode(read_hex(share, "shares"), ValidatorShares, "shares") for share in shares]
 
 
 class Chain:
@@ -72,7 +72,8 @@ class Chain:
     def execute(self, block: Json) -> ExecutedBlock:
         """Execute the next block, given the fields that a case lists for it."""
         items = [read_hex(item["bytes"], "bytes") for item in block.get("items", ())]
-        latest, height = self.engine.header, self.engine.height + 1
+        latest = self.engine.header
+        height = self.engine.height + 1
         epoch = latest.epoch + latest.is_closing
         parent = latest.get_base(self.engine.committees.get_committee(epoch).size)
         closing_time_ms = self.engine.get_epoch_start(epoch).time_ms + self.genesis.parameters.epoch_ms
@@ -87,7 +88,7 @@ class Chain:
             flags=compute_flags(parent, time_ms, closing_time_ms) | FLAG_LAGGING * block.get("is_lagging", False),
         )
         checked = [(item, check_item(item, self.engine.genesis.item_rules, verify_ed25519)) for item in items]
-        bundles = [each for _, each in checked if isinstance(each, SignedBundle)]
+        bundles = [item for _, item in checked if isinstance(item, SignedBundle)]
         forced = [entry for _, item in checked if isinstance(item, CertifiedRange) for _, entry in item.items]
         bundles += [entry for entry in forced if isinstance(entry, SignedBundle)]
         self.engine.begin(header, checked)
@@ -102,17 +103,17 @@ class Chain:
         else:
             executed = finish_block(self.engine, block.get("shares", ()), WORK_PER_STEP)
         self.blocks[height] = executed
-        bundles += [each for each in plaintexts if isinstance(each, SignedBundle)]
-        self.bundles |= {each.bundle.id: each for each in bundles if not each.bundle.is_encrypted}
+        bundles += [plaintext for plaintext in plaintexts if isinstance(plaintext, SignedBundle)]
+        self.bundles |= {bundle.bundle.id: bundle for bundle in bundles if not bundle.bundle.is_encrypted}
         return executed
 
     def render_states(self) -> dict[str, Json]:
         namespaces = [SYSTEM_NAMESPACE, *self.engine.genesis.item_rules.embedded_rollups]
-        return {self.names[each]: _render_state(self.engine.get_state(each)) for each in namespaces}
+        return {self.names[namespace]: _render_state(self.engine.get_state(namespace)) for namespace in namespaces}
 
     def render_roots(self) -> dict[str, Json]:
-        entries = (each.entry for each in self.engine.capture_snapshot().namespaces)
-        return {self.names[each.namespace]: _render_roots(each) for each in entries}
+        entries = (namespace.entry for namespace in self.engine.capture_snapshot().namespaces)
+        return {self.names[entry.namespace]: _render_roots(entry) for entry in entries}
 
     def render_commitment(self) -> Json:
         fields = "batch_root pending_root outcome_root exec_root claims_root next_validators_hash digest"
@@ -133,7 +134,8 @@ def run_genesis(given: Json) -> Json:
 
 def run_blocks(given: Json) -> Json:
     """Execute the blocks and report on the listed ones."""
-    chain, reports = Chain(given), []
+    chain = Chain(given)
+    reports = []
     for block in given["blocks"]:
         reports.append(run_until(chain, block))
         for rollup in chain.executes:
@@ -143,7 +145,8 @@ def run_blocks(given: Json) -> Json:
 
 def run_until(chain: Chain, block: Json) -> Json:
     """Execute a listed block and the empty ones before it, and report on them."""
-    states, roots = chain.render_states(), chain.render_roots()
+    states = chain.render_states()
+    roots = chain.render_roots()
     unlisted = {field: block[field] for field in ("is_lagging", "interval_ms") if field in block}
     executed = [chain.execute(unlisted) for _ in range(chain.engine.height + 1, block["height"])]
     if block.get("restart"):
@@ -155,9 +158,9 @@ def run_until(chain: Chain, block: Json) -> Json:
         executed.append(chain.execute(block))
     except _WaitingError:
         return {"height": block["height"], "waiting": True}
-    decisions = [(each.header.height, decision) for each in executed for decision in each.decisions]
-    committed = [chain.bundles.get(each.item_id) for _, each in decisions if each.status is Status.COMMIT]
-    legs = sorted((leg for each in committed if each for leg in each.bundle.legs), key=lambda leg: leg.rollup)
+    decisions = [(block.header.height, decision) for block in executed for decision in block.decisions]
+    committed = [chain.bundles.get(decision.item_id) for _, decision in decisions if decision.status is Status.COMMIT]
+    legs = sorted((leg for item in committed if item for leg in item.bundle.legs), key=lambda leg: leg.rollup)
     return {
         "height": chain.engine.height,
         "results": [_render_outcome(result) for result in executed[-1].results],

@@ -49,7 +49,7 @@ class _GivenStates:
     max_inline_bytes = MAX_INLINE_STATE_BYTES
 
     def __init__(self, states: list[str]) -> None:
-        trees = (build_tree(msgpack.decode(from_hex(each), type=list[tuple[str, Any]])) for each in states)
+        trees = (build_tree(msgpack.decode(from_hex(state), type=list[tuple[str, Any]])) for state in states)
         self._trees = {tree.root: tree for tree in trees}
 
     def open(self, namespace: RollupId, root: Digest) -> StateTree:
@@ -66,8 +66,10 @@ class _GivenStates:
 
 
 def _install_snapshot(given: Json) -> Json:
-    genesis, storage = Genesis.from_bytes(from_hex(given["genesis"])), _GivenStates(given["states"])
-    data, header = from_hex(given["snapshot"]), decode(from_hex(given["header"]), BlockHeader, "header")
+    genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+    storage = _GivenStates(given["states"])
+    data = from_hex(given["snapshot"])
+    header = decode(from_hex(given["header"]), BlockHeader, "header")
     try:
         verify_snapshot(data, decode(from_hex(given["commitment"]), Commitment, "commitment"))
         obtained = sorted([key, to_hex(root)] for key, root in iterate_omitted_states(data, genesis, storage))
@@ -77,7 +79,11 @@ def _install_snapshot(given: Json) -> Json:
     own = engine.capture_snapshot().split(storage.max_inline_bytes)
     if own.data != data:
         return {"valid": False}
-    return {"valid": True, "obtained": obtained, "stored": sorted([key, to_hex(each.root)] for key, each in own.states)}
+    return {
+        "valid": True,
+        "obtained": obtained,
+        "stored": sorted([key, to_hex(state.root)] for key, state in own.states),
+    }
 
 
 HANDLERS = {"export": _verify_export, "snapshot_form": _install_snapshot}

@@ -22,7 +22,8 @@ from sequencer.testing.conformance.vectors import Json, from_hex
 
 def _run_blocks(given: Json) -> Json:
     genesis = Genesis.from_bytes(from_hex(given["genesis"]))
-    engine, reports = ExecutionEngine(genesis), []
+    engine = ExecutionEngine(genesis)
+    reports = []
     budgets = (ENCRYPTED_BUDGET, *genesis.item_rules.evm_rollups.values())
     meter_keys = [f"meter/{budget}/{resource}" for budget in budgets for resource in ("gas", "state")]
     for height, block in enumerate(given["blocks"], 1):
@@ -37,7 +38,8 @@ def _run_blocks(given: Json) -> Json:
         )
         items = map(from_hex, block["items"])
         engine.begin(header, [(item, check_item(item, genesis.item_rules, verify_ed25519)) for item in items])
-        executed, system = finish_block(engine, block.get("shares", ()), 1), engine.get_state(SYSTEM_NAMESPACE)
+        executed = finish_block(engine, block.get("shares", ()), 1)
+        system = engine.get_state(SYSTEM_NAMESPACE)
         reports.append(
             {
                 "results": [{"status": result.status.name, "reason": result.reason} for result in executed.results],
@@ -59,8 +61,13 @@ def _describe_block(engine: ExecutionEngine, block: EvmBlock) -> Json:
         "base_fee": str(block.header.base_fee_per_gas),
         "excess": str(int.from_bytes(block.header.extra_data)),
         "prev_randao": to_hex(block.header.prev_randao),
-        "receipts": [{"status": int(each.is_success), "gas_used": each.gas_used} for each in block.transactions],
-        "accounts": {to_hex(each): [str(number) for number in read_account(state, each)[:2]] for each in addresses},
+        "receipts": [
+            {"status": int(transaction.is_success), "gas_used": transaction.gas_used}
+            for transaction in block.transactions
+        ],
+        "accounts": {
+            to_hex(address): [str(number) for number in read_account(state, address)[:2]] for address in addresses
+        },
         "header_state_root": to_hex(block.header.state_root),
         "receipt_root": to_hex(engine.get_committed_entry(block.rollup).receipt_root),
     }

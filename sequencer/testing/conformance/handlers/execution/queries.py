@@ -18,7 +18,8 @@ from sequencer.vm.steps import StepVM, replay_step
 
 
 def _run_queries(given: Json) -> Json:
-    chain, answers = Chain(given), []
+    chain = Chain(given)
+    answers = []
     for block in given["blocks"]:
         run_until(chain, block)
         node = _Answers(chain, given.get("executes", 0))
@@ -30,8 +31,11 @@ class _Answers:
     """The answers just after one block."""
 
     def __init__(self, chain: Chain, executes: RollupId) -> None:
-        self._chain, self._engine, self._executes = chain, chain.engine, executes
-        self._block, last = chain.blocks[chain.engine.height], chain.engine.commitment
+        self._chain = chain
+        self._engine = chain.engine
+        self._executes = executes
+        self._block = chain.blocks[chain.engine.height]
+        last = chain.engine.commitment
         self._certificate = CommitmentCertificate(last.epoch, last.height, last.digest, b"\1", (bytes(64),))
 
     def _prove(self, build: Callable[..., bytes], subject: int | bytes) -> Json:
@@ -51,7 +55,8 @@ class _Answers:
 
     def answer_outcome(self, item_id: str, height: int) -> Json:
         ordered, *later = (block for key, block in self._chain.blocks.items() if key >= height)
-        commitments, decided = [each.commitment for each in later], later[-1] if later else None
+        commitments = [block.commitment for block in later]
+        decided = later[-1] if later else None
         return to_hex(proofs.build_receipt(ordered, commitments, self._certificate, from_hex(item_id), decided))
 
     def answer_state(self, namespace: RollupId, key: str) -> Json:
@@ -59,11 +64,11 @@ class _Answers:
         return to_hex(proofs.build_state_proof_file(proof, [self._block.commitment], self._certificate))
 
     def answer_data(self, rollup: RollupId) -> Json:
-        items = {key: each.item_bytes for key, each in self._chain.bundles.items()}
+        items = {key: bundle.item_bytes for key, bundle in self._chain.bundles.items()}
         return to_hex(encode(proofs.build_data_proof(self._block, rollup, items)))
 
     def answer_verdicts(self, item_id: str) -> Json:
-        (decision,) = (each for each in self._block.decisions if each.item_id == from_hex(item_id))
+        (decision,) = (decision for decision in self._block.decisions if decision.item_id == from_hex(item_id))
         return [
             [rollup, None if verdict is None else verdict.name.lower(), reason, source and source.value]
             for rollup, verdict, reason, source in decision.verdicts
@@ -73,15 +78,18 @@ class _Answers:
         return [to_hex(item) for item in self._block.appended]
 
     def answer_pending(self, item_id: str) -> Json:
-        engine, digest, rollups = self._engine, from_hex(item_id), list(self._chain.names)
+        engine = self._engine
+        digest = from_hex(item_id)
+        rollups = list(self._chain.names)
         return {
             "deadline": engine.get_deadline(digest),
-            "rollups": [each for each in rollups if engine.is_waiting_on(digest, each)],
-            "final": [each for each in rollups if engine.is_assumption_final(digest, each)],
+            "rollups": [rollup for rollup in rollups if engine.is_waiting_on(digest, rollup)],
+            "final": [rollup for rollup in rollups if engine.is_assumption_final(digest, rollup)],
         }
 
     def answer_rollup(self, rollup: RollupId) -> Json:
-        engine, seats = self._engine, range(len(self._engine.genesis.get_rollup(rollup).executors))
+        engine = self._engine
+        seats = range(len(self._engine.genesis.get_rollup(rollup).executors))
         unbonded = [seat for seat in seats if engine.lacks_bond(rollup, seat)]
         return {"suspended": engine.is_suspended(rollup), "frozen": engine.is_frozen(rollup), "unbonded": unbonded}
 
@@ -96,22 +104,28 @@ class _Answers:
 
     def answer_solvency(self) -> Json:
         assert self._engine.claims is not None
-        totals = {each.asset: [str(total) for total in each.subtotals] for each in self._engine.claims.assets}
+        totals = {asset.asset: [str(total) for total in asset.subtotals] for asset in self._engine.claims.assets}
         return {"is_solvent": not self._engine.insolvency, "totals": totals}
 
     def answer_own_root(self, height: int) -> Json:
-        return None if (state := self._engine.find_state(self._executes, height)) is None else to_hex(state.root)
+        if (state := self._engine.find_state(self._executes, height)) is None:
+            return None
+        return to_hex(state.root)
 
     def answer_final_root(self) -> Json:
-        return None if (state := self._engine.find_final_state(self._executes)) is None else to_hex(state.root)
+        if (state := self._engine.find_final_state(self._executes)) is None:
+            return None
+        return to_hex(state.root)
 
     def answer_assertion(self) -> Json:
-        context, log = self._engine.make_security_context(self._executes), self._engine.get_step_log(self._executes)
+        context = self._engine.make_security_context(self._executes)
+        log = self._engine.get_step_log(self._executes)
         count = len(context.get_segment(segment := context.progress.asserted).steps)
         return to_hex(encode(log.make_assertion(self._executes, self._engine.height, segment, count)))
 
     def answer_challenge(self) -> Json:
-        log, vm = self._engine.get_step_log(self._executes), self._engine.create_vms()[self._executes]
+        log = self._engine.get_step_log(self._executes)
+        vm = self._engine.create_vms()[self._executes]
         if log.fraud is None:
             return None
         assert isinstance(vm, StepVM)

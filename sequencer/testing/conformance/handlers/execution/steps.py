@@ -19,9 +19,11 @@ from sequencer.vm.steps import StepVM, replay_step
 
 
 def _replay(given: Json) -> Json:
-    genesis, step = Genesis.from_bytes(from_hex(given["genesis"])), decode(from_hex(given["step"]), Step, "step")
-    rollup, root = genesis.get_rollup(given["rollup"]), from_hex(given["root"])
-    witness = [from_hex(each) for each in given["witness"]] + [bytes(given["filler"]["length"])] * given["filler"][
+    genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+    step = decode(from_hex(given["step"]), Step, "step")
+    rollup = genesis.get_rollup(given["rollup"])
+    root = from_hex(given["root"])
+    witness = [from_hex(node) for node in given["witness"]] + [bytes(given["filler"]["length"])] * given["filler"][
         "count"
     ]
     vm = make_vm_factory({**BUILTIN_VMS, "probe": PROBE}[rollup.vm], rollup, genesis)(StateTree())
@@ -35,7 +37,7 @@ def _replay(given: Json) -> Json:
         "result": to_hex(encode(result)),
         "reason": effects.reason if isinstance(effects, LegFailure) else "",
         "load": tree.nodes.size,
-        "loaded": sorted({to_hex(sha256(each).digest()) for each in tree.nodes.witness}),
+        "loaded": sorted({to_hex(sha256(node).digest()) for node in tree.nodes.witness}),
     }
 
 

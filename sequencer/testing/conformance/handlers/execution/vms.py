@@ -29,21 +29,24 @@ def _fill_geth_block(given: Json) -> Json:
         logs = [Log(from_hex(at), tuple(map(from_hex, topics)), from_hex(data)) for at, topics, data in result["logs"]]
         return GethReceipt(digest, result["is_success"], tuple(logs), result["output"] and from_hex(result["output"]))
 
-    rollup, senders = given["rollup"], given["senders"].items()
+    rollup = given["rollup"]
+    senders = given["senders"].items()
     accounts = {from_hex(key): GethAccount(nonce, int(wei), has_code) for key, (nonce, wei, has_code) in senders}
     contents = BlockContents(rollup, accounts, given["base_fee"], given["timestamp"])
     rules = Genesis.from_bytes(from_hex(given["genesis"])).item_rules
     wrappers = [
-        read_wrapper(decode(from_hex(each), Bundle, "wrappers"), rules, (rollup,)) for each in given["wrappers"]
+        read_wrapper(decode(from_hex(wrapper), Bundle, "wrappers"), rules, (rollup,)) for wrapper in given["wrappers"]
     ]
     failures = list(map(contents.add, wrappers))
-    receipts = [get_receipt(each.hash) for each in contents.transactions]
-    admitted = {index: each for index, each in enumerate(wrappers) if not each.is_plain and not failures[index]}
+    receipts = [get_receipt(transaction.hash) for transaction in contents.transactions]
+    admitted = {
+        index: wrapper for index, wrapper in enumerate(wrappers) if not wrapper.is_plain and not failures[index]
+    }
     for index, wrapper in admitted.items():
         failures[index] = judge(wrapper, rollup, iter(receipts))
     return {
-        "reasons": [each.reason if each else "" for each in failures],
-        "transactions": [to_hex(each.hash) for each in receipts],
+        "reasons": [failure.reason if failure else "" for failure in failures],
+        "transactions": [to_hex(receipt.hash) for receipt in receipts],
         "freezes": find_false_yes(list(admitted.values()), rollup, receipts) is not None,
     }
 
@@ -59,14 +62,16 @@ def _access_forks(given: Json) -> Json:
         genesis = Genesis.from_bytes(from_hex(given["genesis"]))
     except DecodeError:
         return {"valid": False}
-    states, listed = make_genesis_states(genesis), given["upstreams"].items()
+    states = make_genesis_states(genesis)
+    listed = given["upstreams"].items()
     upstreams = [Upstream(genesis.get_rollup(int(rollup)), partial(_look_up, values)) for rollup, values in listed]
     journals = {
-        each.id: make_rollup_factory(each, genesis, upstreams=upstreams)(states[each.id]).journal
-        for each in genesis.rollups
-        if each.chain_id
+        rollup.id: make_rollup_factory(rollup, genesis, upstreams=upstreams)(states[rollup.id]).journal
+        for rollup in genesis.rollups
+        if rollup.chain_id
     }
-    heads, reads = [to_hex(read_head_hash(journal)) for journal in journals.values()], list[str | None]()
+    heads = [to_hex(read_head_hash(journal)) for journal in journals.values()]
+    reads = list[str | None]()
     for rollup, key, *written in given["steps"]:
         if written:
             journals[rollup].set(key, from_hex(written[0]))
@@ -79,11 +84,13 @@ def _access_forks(given: Json) -> Json:
 
 
 def _select_offers(given: Json) -> Json:
-    genesis, rollup = Genesis.from_bytes(from_hex(given["genesis"])), given["rollup"]
-    root, executors = given["certified_root"] and from_hex(given["certified_root"]), genesis.item_rules.executor_sets
+    genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+    rollup = given["rollup"]
+    root = given["certified_root"] and from_hex(given["certified_root"])
+    executors = genesis.item_rules.executor_sets
     requirement = StateRequirement(genesis.hash, rollup, given["last_change"], given["height"], root, executors[rollup])
     offers = [StateOffer(height, *map(from_hex, fields)) for height, *fields in given["offers"]]
-    return {"roots": sorted({to_hex(each.root) for each in requirement.select(offers, verify_ed25519)})}
+    return {"roots": sorted({to_hex(offer.root) for offer in requirement.select(offers, verify_ed25519)})}
 
 
 HANDLERS = {"state_offers": _select_offers, "geth_block": _fill_geth_block, "evm_forks": _access_forks}

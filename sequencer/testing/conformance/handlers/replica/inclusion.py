@@ -20,18 +20,18 @@ def _run_inclusion(given: Json) -> Json:
     inclusion.rebind(given["index"], given["validators"], add_to_lane, given["epoch"])
     held = [
         InclusionCandidate(
-            from_hex(each["subject"]),
-            from_hex(each["id"]),
+            from_hex(entry["subject"]),
+            from_hex(entry["id"]),
             b"",
-            compute_urgent_height(each["deadline"], min_decide_within),
+            compute_urgent_height(entry["deadline"], min_decide_within),
         )
-        for each in given["held"]
+        for entry in given["held"]
     ]
     for height in range(given["first_height"], given["last_height"] + 1):
         if height == given["seen_height"]:
-            inclusion.on_seen([each.subject for each in held], height)
+            inclusion.on_seen([attestation.subject for attestation in held], height)
         inclusion.include(held, height, Instant(0, 0))
-    return {"added_at": [added_at.get(each.item_id) for each in held]}
+    return {"added_at": [added_at.get(attestation.item_id) for attestation in held]}
 
 
 HANDLERS = {"certificate_inclusion": _run_inclusion}

@@ -36,7 +36,8 @@ def _read_header(given: Json, name: str) -> BlockHeader:
 
 
 def _run_thresholds(given: Json) -> Json:
-    committee, signers = _read_committee(given), given["signers"]
+    committee = _read_committee(given)
+    signers = given["signers"]
     return {"is_quorum": committee.is_quorum(signers), "is_weak_quorum": committee.is_weak_quorum(signers)}
 
 
@@ -47,10 +48,23 @@ def _run_leaders(given: Json) -> Json:
 
 
 def _run_order(given: Json) -> Json:
-    header, parent = _read_header(given, "header"), _read_header(given, "parent")
+    header = _read_header(given, "header")
+    parent = _read_header(given, "parent")
     lanes = [
         [
-            Batch(BatchHeader(0, lane, position, ZERO_DIGEST, ZERO_DIGEST, 0, 0), bytes(64), b"")
+            Batch(
+                BatchHeader(
+                    epoch=0,
+                    lane=lane,
+                    position=position,
+                    parent=ZERO_DIGEST,
+                    payload_hash=ZERO_DIGEST,
+                    payload_bytes=0,
+                    item_count=0,
+                ),
+                bytes(64),
+                b"",
+            )
             for position in range(before.position + 1, tip.position + 1)
         ]
         for lane, (before, tip) in enumerate(zip(parent.cut, header.cut, strict=True))
@@ -60,7 +74,8 @@ def _run_order(given: Json) -> Json:
 
 
 def _run_signed_height(given: Json) -> Json:
-    parent, header = _read_header(given, "parent"), _read_header(given, "header")
+    parent = _read_header(given, "parent")
+    header = _read_header(given, "header")
     return {
         "is_signed_height": is_at_signed_height(parent, header, given["has_outcomes"], given["commitment_interval_ms"])
     }
@@ -71,8 +86,8 @@ def _run_throttling(given: Json) -> Json:
     base = given.get("snapshot_height", start)
     window = SpamWindow(base, given["max_delivery_lag"], MAX_LANE_ADVANCE, given["lanes"], start)
     for height in range(base + 1, given["parent_height"] + 1):
-        items = [each for each in given["items"] if each["height"] == height for _ in range(each["count"])]
-        window.on_executed(classify_items([(each["lane"], 1) for each in items], _make_executed(height, items)))
+        items = [item for item in given["items"] if item["height"] == height for _ in range(item["count"])]
+        window.on_executed(classify_items([(item["lane"], 1) for item in items], _make_executed(height, items)))
     limits = window.get_limits(given["parent_height"])
     return {
         name: [lane for lane, limit in enumerate(each or ()) if limit == THROTTLED_ADVANCE]
@@ -84,24 +99,54 @@ def _make_executed(height: int, items: Json) -> ExecutedBlock:
     """Return a block with the given kinds and results of items. Throttling reads nothing else."""
     zero = ZERO_DIGEST
     results = tuple(
-        ItemResult(index, zero, Status.INADMISSIBLE if each["rejection"] else Status.COMMIT, each["rejection"] or "", 0)
-        for index, each in enumerate(items)
+        ItemResult(index, zero, Status.INADMISSIBLE if item["rejection"] else Status.COMMIT, item["rejection"] or "", 0)
+        for index, item in enumerate(items)
     )
-    envelopes = NamespaceList(0, tuple(encode((each["kind"], zero)) for each in items))
-    commitment = Commitment(zero, 0, height, zero, 0, zero, zero, zero, zero, zero, zero)
+    envelopes = NamespaceList(0, tuple(encode((item["kind"], zero)) for item in items))
+    commitment = Commitment(
+        genesis_hash=zero,
+        epoch=0,
+        height=height,
+        block_digest=zero,
+        time_ms=0,
+        parent=zero,
+        validators_hash=zero,
+        batch_root=zero,
+        pending_root=zero,
+        outcome_root=zero,
+        exec_root=zero,
+    )
     return ExecutedBlock(
-        BlockHeader(0, height, height, 0, zero, 0, 0, ()), commitment, False, results, (), (envelopes,), ()
+        header=BlockHeader(
+            epoch=0, view=height, height=height, parent_view=0, parent_digest=zero, time_ms=0, flags=0, cut=()
+        ),
+        commitment=commitment,
+        is_signed_height=False,
+        results=results,
+        outcomes=(),
+        namespaces=(envelopes,),
+        exec_entries=(),
     )
 
 
 def _run_commitment_steps(given: Json) -> Json:
-    genesis, signer = Genesis.from_bytes(from_hex(given["genesis"])), Ed25519Signer(from_hex(given["secret_key"]))
+    genesis = Genesis.from_bytes(from_hex(given["genesis"]))
+    signer = Ed25519Signer(from_hex(given["secret_key"]))
     certifier = CommitmentCertifier(
-        genesis.hash, genesis.committee, genesis.parameters, given["validator"], signer, verify_ed25519, None, {}
+        genesis_hash=genesis.hash,
+        committee=genesis.committee,
+        parameters=genesis.parameters,
+        own_index=given["validator"],
+        signer=signer,
+        verifier=verify_ed25519,
+        certificate=None,
+        logged={},
     )
-    logged, results = set(), []
+    logged = set()
+    results = []
     for step in given["steps"]:
-        votes, banned = [], []
+        votes = []
+        banned = []
         try:
             _perform_commitment_step(certifier, genesis, step)
         except PeerError:
@@ -124,7 +169,17 @@ def _perform_commitment_step(certifier: CommitmentCertifier, genesis: Genesis, s
     if "executed" in step:
         commitment = decode(from_hex(step["executed"]), Commitment, "executed")
         header = replace(genesis.header, height=commitment.height)
-        certifier.on_executed(ExecutedBlock(header, commitment, step["is_signed_height"], (), (), (), ()))
+        certifier.on_executed(
+            ExecutedBlock(
+                header=header,
+                commitment=commitment,
+                is_signed_height=step["is_signed_height"],
+                results=(),
+                outcomes=(),
+                namespaces=(),
+                exec_entries=(),
+            )
+        )
         return
     match read_message(from_hex(step["message"])):
         case CommitmentVote() as vote:

@@ -40,12 +40,27 @@ def _make_finalization(header: BlockHeader) -> Certificate:
 
 
 def _run_finality(given: Json) -> Json:
-    blocks = [BlockHeader(0, 0, 0, 0, ZERO_DIGEST, 0, 0, ())]
+    blocks = [
+        BlockHeader(epoch=0, view=0, height=0, parent_view=0, parent_digest=ZERO_DIGEST, time_ms=0, flags=0, cut=())
+    ]
     for number in range(1, given["last"] + 1):
         index, view = given.get("forks", {}).get(str(number), (number - 1, number))
-        parent, flags = blocks[index], FLAG_CLOSING if number == given.get("closing") else 0
-        blocks.append(BlockHeader(0, view, parent.height + 1, parent.view, parent.digest, number, flags, ()))
-    finalized, voted = blocks[given.get("finalized", 0)], tuple(blocks[each] for each in given.get("voted", ()))
+        parent = blocks[index]
+        flags = FLAG_CLOSING if number == given.get("closing") else 0
+        blocks.append(
+            BlockHeader(
+                epoch=0,
+                view=view,
+                height=parent.height + 1,
+                parent_view=parent.view,
+                parent_digest=parent.digest,
+                time_ms=number,
+                flags=flags,
+                cut=(),
+            )
+        )
+    finalized = blocks[given.get("finalized", 0)]
+    voted = tuple(blocks[name] for name in given.get("voted", ()))
     finalization = _make_finalization(finalized) if given.get("has_finalization") else None
     tracker = FinalityTracker(
         Anchor(blocks[given.get("head", 0)], finalized, finalization, voted), Parameters().retain_heights
@@ -86,7 +101,7 @@ def _perform_finality_step(tracker: FinalityTracker, blocks: list[BlockHeader], 
         "missing": None if missing is None else digests.index(missing),
         "is_complete": tracker.is_chain_complete,
         "delivered": len(tracker.output),
-        "proven": sum(each.finalization is not None for each in tracker.output),
+        "proven": sum(output.finalization is not None for output in tracker.output),
         "has_closing_proof": tracker.closing_proof is not None,
         "exceeded": list_exceeded(bounds),
     }
@@ -109,7 +124,10 @@ def _run_permissions(given: Json) -> Json:
 
 
 def _run_backoff(given: Json) -> Json:
-    committee, parameters, backoff, results = _make_committee(given), Parameters(), TimeoutBackoff(), []
+    committee = _make_committee(given)
+    parameters = Parameters()
+    backoff = TimeoutBackoff()
+    results = []
     for count, nullified, latency_ms in given["finalizations"]:
         for _ in range(count):
             backoff.on_finalized(nullified, latency_ms or 0, committee, parameters)
@@ -118,7 +136,9 @@ def _run_backoff(given: Json) -> Json:
 
 
 def _run_penalties(given: Json) -> Json:
-    reputation, reached, results = LaneReputation(_make_committee(given)), 0, []
+    reputation = LaneReputation(_make_committee(given))
+    reached = 0
+    results = []
     for height, peer in given["reports"]:
         for _ in range(reached, height):
             reputation.on_block()
@@ -126,7 +146,9 @@ def _run_penalties(given: Json) -> Json:
             reputation.on_late(0)
         else:
             reputation.on_complaint(peer, 0)
-        reached, future, remaining = height, deepcopy(reputation), 0
+        reached = height
+        future = deepcopy(reputation)
+        remaining = 0
         while not future.is_trusted(0):
             future.on_block()
             remaining += 1
@@ -136,14 +158,26 @@ def _run_penalties(given: Json) -> Json:
 
 def _start_lanes(given: Json, cut: Cut, batches: list[Batch]) -> Lanes:
     top = Tip(len(batches), batches[-1].digest) if batches else None
-    parameters, signer = Parameters(**given["parameters"]), Ed25519Signer(bytes(32))
-    lanes = Lanes(ZERO_DIGEST, _make_committee(given), parameters, 0, signer, verify_ed25519, cut, top)
+    parameters = Parameters(**given["parameters"])
+    signer = Ed25519Signer(bytes(32))
+    lanes = Lanes(
+        genesis_hash=ZERO_DIGEST,
+        committee=_make_committee(given),
+        parameters=parameters,
+        own_index=0,
+        signer=signer,
+        verifier=verify_ed25519,
+        cut=cut,
+        own_top=top,
+    )
     lanes.restore(batches[cut[0].position :])
     return lanes
 
 
 def _run_batching(given: Json) -> Json:
-    cut, now, results = (Tip(0, ZERO_DIGEST),) * given["validators"], Instant(0, 0), []
+    cut = (Tip(0, ZERO_DIGEST),) * given["validators"]
+    now = Instant(0, 0)
+    results = []
     batches: list[Batch] = []
     certificates: list[int] = []
     items: list[int] = []

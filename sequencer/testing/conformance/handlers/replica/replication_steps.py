@@ -63,7 +63,9 @@ _VOTES_STREAM = tuple(kind for _, kind, stream in messages.MESSAGE_TYPES if stre
 
 
 def _read_config(given: Json) -> ReplicaConfig:
-    keys, trust, seat = [], given.get("trust"), given.get("executor")
+    keys = []
+    trust = given.get("trust")
+    seat = given.get("executor")
     if "validator" in given:
         signer = Ed25519Signer(from_hex(given["secret_key"]))
         keys.append(PrivateKeys(signer, from_hex(given["l1_key"]), from_hex(given["decryption_key"])))
@@ -86,7 +88,9 @@ class _Driver(ReplicaDriver):
         self._store = StoreHarness(config.genesis, given.get("max_inline_bytes", MAX_INLINE_STATE_BYTES))
         if given.get("observer"):
             self._store.lose_vote_log()
-        self._genesis, self._time_ms, self._observed = config.genesis, given["start_ms"], given["observe"]
+        self._genesis = config.genesis
+        self._time_ms = given["start_ms"]
+        self._observed = given["observe"]
         self._peers: set[int] = set()
         self._sent: list[tuple[int, messages.PeerMessage]] = []
         self._banned: set[int] = set()
@@ -107,8 +111,10 @@ class _Driver(ReplicaDriver):
         self._voted: set[tuple[int, int]] = set()
         """The epoch and view of each vote that the node has sent."""
         self._needed_state: Json = None
-        self._is_installing, self._responses = False, 0
-        self._client, self._keys = ScriptedClient(), config.keys
+        self._is_installing = False
+        self._responses = 0
+        self._client = ScriptedClient()
+        self._keys = config.keys
         self._boot(replace(config, keys=()) if given.get("late_keys") else config)
         for peer in sorted(
             set(range(config.genesis.committee.size)) - {given.get("validator"), *given.get("offline", ())}
@@ -152,10 +158,10 @@ class _Driver(ReplicaDriver):
         if "connect" in step:
             self._connect(peer)
         if "connect" in step and self._membership.index is not None and not step.get("merge"):
-            first = next(each for to, each in self._sent if to == peer and isinstance(each, _VOTES_STREAM))
+            first = next(message for to, message in self._sent if to == peer and isinstance(message, _VOTES_STREAM))
             result["first"] = _describe(first)[0]
         if "final" in step:
-            hello = next(each for _, each in reversed(self._sent) if isinstance(each, messages.Hello))
+            hello = next(message for _, message in reversed(self._sent) if isinstance(message, messages.Hello))
             result["is_final"] = [hello.finalized_view, to_hex(hello.finalized_digest)] in step["final"]
         if "finalize" in step:
             self._finalize([decode(from_hex(block), FinalizedBlock, "finalize") for block in step["finalize"]])
@@ -164,10 +170,13 @@ class _Driver(ReplicaDriver):
             self._is_installing = False
             self._handle(events.SnapshotInstalled(self._store.opened.load()))
         self._advance(self._time_ms + step.get("wait", 0))
-        return None if step.get("merge") else result | self._report(step.get("observe", self._observed))
+        if step.get("merge"):
+            return None
+        return result | self._report(step.get("observe", self._observed))
 
     def _receive(self, step: Json) -> None:
-        message, peers = read_message(_expand(step["message"])), step["from"]
+        message = read_message(_expand(step["message"]))
+        peers = step["from"]
         if "if_requested" in step:
             peers = [peer for peer in peers if (peer, messages.GetEpochChanges(step["if_requested"])) in self._sent]
         elif step.get("on_request"):
@@ -178,7 +187,7 @@ class _Driver(ReplicaDriver):
             if not step.get("at_once"):
                 self._perform(effects)
                 effects.clear()
-        self._peaks |= Counter(store_requests_open=sum(isinstance(each, out.LoadForPeer) for each in effects))
+        self._peaks |= Counter(store_requests_open=sum(isinstance(effect, out.LoadForPeer) for effect in effects))
         self._perform(effects)
 
     def _await_request(self, response: type, named: int) -> list[int]:
@@ -215,7 +224,7 @@ class _Driver(ReplicaDriver):
                 self._gossip(map(from_hex, items))
             case {"votes": votes}:
                 self._handle(
-                    events.ExecutorVotesReceived(tuple(decode(from_hex(each), ExecutorVote, "votes") for each in votes))
+                    events.ExecutorVotesReceived(tuple(decode(from_hex(vote), ExecutorVote, "votes") for vote in votes))
                 )
             case {"flood": flood}:
                 self._flood(flood)
@@ -292,7 +301,7 @@ class _Driver(ReplicaDriver):
                 self._gossiped += len(items)
             case out.RespondToSubmission(request, results) if len(results) == len(self._requests[request]):
                 self._responses += 1
-                self._item_ids.update(each.item_id for each in results)
+                self._item_ids.update(result.item_id for result in results)
             case out.UpdateMembership(membership):
                 self._membership = membership
             case out.FetchRollupState(needed):
@@ -334,24 +343,26 @@ class _Driver(ReplicaDriver):
     def _list_exceeded(self) -> list[str]:
         """Measure tables afresh where possible, because a node that overlooks entries would also report too few."""
         replica = self._replica
-        held = [each for each in map(replica.get_held, self._item_ids) if each is not None]
-        nonces = {nonce for each in held for nonce in each.nonces}
+        held = [entry for entry in map(replica.get_held, self._item_ids) if entry is not None]
+        nonces = {nonce for entry in held for nonce in entry.nonces}
         missing = {
             key: next(number for number in count(replica.engine.get_sequence(*key)) if (key, number) not in nonces)
             for key in dict(nonces)
         }
         checked = filter(None, replica._services.checks._batches.values())  # No query exposes this cache.
         sizes = self._peaks | Counter(
-            mempool_bytes=sum(each.decoded_bytes for each in held),
-            gapped_bytes=sum(each.decoded_bytes for each in held if any(n > missing[key] for key, n in each.nonces)),
-            batches_checked_bytes=sum(estimate_decoded_bytes(*each) for batch in checked for each in batch),
+            mempool_bytes=sum(entry.decoded_bytes for entry in held),
+            gapped_bytes=sum(entry.decoded_bytes for entry in held if any(n > missing[key] for key, n in entry.nonces)),
+            batches_checked_bytes=sum(estimate_decoded_bytes(*entry) for batch in checked for entry in batch),
         )
         bounds = replica.get_bounds(self._now)
         return list_exceeded({name: (max(size, sizes[name]), bound) for name, (size, bound) in bounds.items()})
 
     def _report(self, observed: list[str]) -> Json:
         self._store.update_durable()
-        replica, sent, items = self._replica, dict[str, set[int]](), list[bytes]()
+        replica = self._replica
+        sent = dict[str, set[int]]()
+        items = list[bytes]()
         for peer, message in self._sent:
             if (fields := _describe(message))[0] in observed:
                 fields += _list_details(message) * ("details" in observed)
@@ -362,31 +373,35 @@ class _Driver(ReplicaDriver):
                 self._own_batches.add(message.digest)
                 items += decode_payload(message.payload)
                 self._lanes[message.header.epoch].update(decode_payload(message.payload))
-        head, epoch = replica.engine.header, replica.committee.epoch
+        head = replica.engine.header
+        epoch = replica.committee.epoch
         named = {
             "lane": sorted(f"{item[1]} {_hash(item)}" for item in items),
             "exceeded": "exceeded" in observed and self._list_exceeded(),
             "batched": sum(item in self._lanes[epoch] for item in self._requests[-1]),
             "stopped": replica.has_stopped,
-            "answers": sum(isinstance(each, messages.Batches) for _, each in self._sent),
-            "asked": sorted({peer for peer, each in self._sent if isinstance(each, messages.GetBatches)}),
-            "chunks": sum(isinstance(each, messages.GetSnapshotChunk) for _, each in self._sent),
+            "answers": sum(isinstance(message, messages.Batches) for _, message in self._sent),
+            "asked": sorted({peer for peer, message in self._sent if isinstance(message, messages.GetBatches)}),
+            "chunks": sum(isinstance(message, messages.GetSnapshotChunk) for _, message in self._sent),
             "announced": next(
-                ([*each.delivered] for _, each in self._sent[::-1] if isinstance(each, messages.Have)), None
+                ([*message.delivered] for _, message in self._sent[::-1] if isinstance(message, messages.Have)), None
             ),
             "gossiped": self._gossiped,
             "responses": self._responses,
             "voting": (epoch, head.view + 1 if head.epoch == epoch else 1) in self._voted,
-            "connections": [each.id for each in self._membership.validators],
+            "connections": [validator.id for validator in self._membership.validators],
         }
         optional = {
             "alarm": replica.get_alarm() is not None,
             "banned": sorted(self._swapped_ids.get(peer, peer) for peer in self._banned),
             "evidence": self._evidence,
-            "published": sorted(each for each in self._published if each.split()[0] in observed),
+            "published": sorted(event for event in self._published if event.split()[0] in observed),
             "needs_state": self._needed_state,
         }
-        self._sent, self._banned, self._evidence, self._published = [], set(), [], set()
+        self._sent = []
+        self._banned = set()
+        self._evidence = []
+        self._published = set()
         self._swapped_ids = {}
         return {
             "height": replica.engine.height,
@@ -409,7 +424,8 @@ def _hash(data: bytes) -> str:
 
 def _describe_entry(entry: ExecutorVote | Bundle) -> str:
     if isinstance(entry, Bundle):
-        content, text = decode(entry.legs[0].entries[0], UploadContent, "upload"), "announcement"
+        content = decode(entry.legs[0].entries[0], UploadContent, "upload")
+        text = "announcement"
         if isinstance(content, Challenge | AccountAssertion):
             text = f"challenge {content.index}" if isinstance(content, Challenge) else "assertion"
             text += f" {_hash(encode(content.assertion))}"
@@ -425,7 +441,7 @@ def _list_details(message: messages.PeerMessage) -> tuple[int, ...]:
         return (
             message.finalized_height,
             message.finalized_view,
-            sum(each.kind is VoteKind.FINALIZE for each in message.certificates),
+            sum(certificate.kind is VoteKind.FINALIZE for certificate in message.certificates),
         )
     if isinstance(message, messages.SyncResponse):
         head = () if message.head is None else (message.head.header.height,)

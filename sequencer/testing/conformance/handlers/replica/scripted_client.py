@@ -26,7 +26,9 @@ class ScriptedClient:
 
     def set_status(self, status: str) -> ExecutionClientResponded | None:
         """Return the error or the delayed response that the new status causes, if any."""
-        self._is_ready, call, self._held = status == "ready", self._held, None
+        self._is_ready = status == "ready"
+        call = self._held
+        self._held = None
         if status == "failed":
             return ExecutionClientResponded(call, api.ExecutionCallError("the case makes the client fail"))
         return None if call is None else self.respond(call)
@@ -41,8 +43,8 @@ class ScriptedClient:
     def _compute_result(self, call: api.ExecutionCall) -> api.ExecutionCallResult:
         match call:
             case api.ReadAccounts(_, addresses):
-                nonces = Counter(each.sender for each in self._transactions)
-                return api.GethAccounts({each: api.GethAccount(nonces[each], BALANCE) for each in addresses})
+                nonces = Counter(transaction.sender for transaction in self._transactions)
+                return api.GethAccounts({address: api.GethAccount(nonces[address], BALANCE) for address in addresses})
             case api.SimulateBlock(_, _, transactions):
                 return api.SimulatedBlock(tuple(_run(transactions, list(self._transactions))))
             case api.SealBlock(parent, timestamp, extra_data, raws, needs_receipts):
@@ -55,6 +57,6 @@ class ScriptedClient:
 
 def _run(transactions: Iterable[Transaction], earlier: list[Transaction]) -> Iterator[api.GethReceipt]:
     for transaction in transactions:
-        reverts = bool(transaction.data) and any(each.data == transaction.data for each in earlier)
+        reverts = bool(transaction.data) and any(chunk.data == transaction.data for chunk in earlier)
         earlier.append(transaction)
         yield api.GethReceipt(transaction.hash, not reverts, (), b"" if reverts else None)

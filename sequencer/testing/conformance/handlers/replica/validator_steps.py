@@ -71,7 +71,8 @@ class _Driver(ReplicaDriver):
         """Perform a step and return its result."""
         self._step = step
         if "time" in step:
-            self._fetches, self._fetches_ms = Counter(), step["time"] - self._time_ms
+            self._fetches = Counter()
+            self._fetches_ms = step["time"] - self._time_ms
         if "wall_offset" in step:
             self._wall_offset_ms = step["wall_offset"]
         elif "message" in step:
@@ -116,7 +117,7 @@ class _Driver(ReplicaDriver):
         for peer in self._peers:
             self._handle(events.PeerConnected(peer))
             self._handle(events.MessageReceived(peer, make_first_hello(self._genesis)))
-        self._report.sent = [each for each in self._report.sent if each["type"] != "hello"]
+        self._report.sent = [message for message in self._report.sent if message["type"] != "hello"]
 
     def _perform(self, effects: Iterable[out.Effect]) -> None:
         pending = deque(effects)
@@ -148,21 +149,24 @@ class _Report:
     """Builds the result of each step from the messages sent and the contents of the disk."""
 
     def __init__(self, store: StoreHarness, observed: list[str], lanes: int) -> None:
-        self._durable, self._observed = store.durable, observed
+        self._durable = store.durable
+        self._observed = observed
         self.sent: list[Json] = []
         self.banned: set[int] = set()
         self._seen: set[object] = set()
         self._positions = (0,) * lanes
-        self._blocks, self._batches = len(store.durable.blocks), len(store.durable.batches)
+        self._blocks = len(store.durable.blocks)
+        self._batches = len(store.durable.batches)
 
     def collect(self, replica: Replica) -> Json:
         """Return what has happened since the previous call."""
         status = replica.get_statistics()
-        blocks, batches = list(self._durable.blocks.values()), list(self._durable.batches.values())
-        for each in self.sent:
-            if "durable" in each:
-                names = each["durable"]
-                each["durable"] = [n for n in names if n.isalpha() or int(n.split()[1]) > status.finalized_view]
+        blocks = list(self._durable.blocks.values())
+        batches = list(self._durable.batches.values())
+        for message in self.sent:
+            if "durable" in message:
+                names = message["durable"]
+                message["durable"] = [n for n in names if n.isalpha() or int(n.split()[1]) > status.finalized_view]
         self.sent.sort(
             key=lambda m: (m["type"], str(m.get("to")), m.get("view", 0), m.get("lane", 0), m.get("kind", ""))
         )
@@ -181,7 +185,10 @@ class _Report:
             "stored": "lanes" in self._observed and sorted(map(_name_batch, batches[self._batches :])),
             "sent": self.sent,
         }
-        self.sent, self.banned, self._blocks, self._batches = [], set(), len(blocks), len(batches)
+        self.sent = []
+        self.banned = set()
+        self._blocks = len(blocks)
+        self._batches = len(batches)
         result = {"view": status.view, "finalized_view": status.finalized_view}
         return result | {name: value for name, value in optional.items() if value}
 
@@ -227,7 +234,11 @@ class _Report:
             case Certificate():
                 return {"type": "certificate", "to": to, "view": message.view, "kind": CERTIFICATE_NAMES[message.kind]}
             case messages.BlockHeaders():
-                return {"type": "block_headers", "to": to, "digests": [to_hex(each.digest) for each in message.headers]}
+                return {
+                    "type": "block_headers",
+                    "to": to,
+                    "digests": [to_hex(header.digest) for header in message.headers],
+                }
             case messages.GetCertificates():
                 return {"type": "get_certificates", "to": to, "low": message.low, "high": message.high}
             case messages.Hello():
@@ -238,7 +249,7 @@ class _Report:
                     "finalized_height": message.finalized_height,
                     "finalized_view": message.finalized_view,
                     "certificates": sorted(map(_name_certificate, message.certificates)),
-                    "votes": sorted(f"{each.kind.name.lower()} {each.view}" for each in message.votes),
+                    "votes": sorted(f"{vote.kind.name.lower()} {vote.view}" for vote in message.votes),
                     "have": _name_tips(message.have.entries),
                 }
         return None
@@ -258,7 +269,8 @@ class _Report:
                 }
             case messages.Have(entries=entries, delivered=positions, late=late):
                 new = [entry for entry in entries if self._is_first("have", entry.digest)]
-                before, self._positions = self._positions, positions
+                before = self._positions
+                self._positions = positions
                 if new or late or positions != before:
                     durable = ["batch"] * all(entry.digest in self._durable.batches for entry in new)
                     tips = _name_tips(new)
@@ -298,8 +310,14 @@ class _Report:
 
     def _list_durable(self, kind: RecordKind, view: int, digest: Digest) -> list[str]:
         has_header = kind in (RecordKind.PROPOSAL, RecordKind.NOTARIZE) and digest in self._durable.headers
-        certificates = sorted(self._durable.certificates.values(), key=lambda each: (each.view, each.kind))
-        below = [_name_certificate(each) for each in certificates if each.view < view + (kind is RecordKind.FINALIZE)]
+        certificates = sorted(
+            self._durable.certificates.values(), key=lambda certificate: (certificate.view, certificate.kind)
+        )
+        below = [
+            _name_certificate(certificate)
+            for certificate in certificates
+            if certificate.view < view + (kind is RecordKind.FINALIZE)
+        ]
         return self._list_record(kind, view, digest) + ["header"] * has_header + below
 
 
@@ -349,7 +367,17 @@ def list_exceeded(bounds: TableBounds) -> list[str]:
 def make_first_hello(genesis: Genesis) -> messages.Hello:
     """Return the HELLO of a validator that starts for the first time."""
     have = messages.Have((), (0,) * genesis.committee.size, ())
-    return messages.Hello(genesis.hash, 0, 1, 0, 0, genesis.header.digest, (), (), have)
+    return messages.Hello(
+        genesis_hash=genesis.hash,
+        epoch=0,
+        view=1,
+        finalized_height=0,
+        finalized_view=0,
+        finalized_digest=genesis.header.digest,
+        certificates=(),
+        votes=(),
+        have=have,
+    )
 
 
 def read_message(data: bytes) -> messages.PeerMessage:

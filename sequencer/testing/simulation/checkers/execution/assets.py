@@ -26,9 +26,11 @@ class AssetChecker(LogObserver):
         self, history: RunHistory, allocation: GenesisAllocation, check: Callable[[bytes], CheckedItem]
     ) -> None:
         super().__init__(history, check)
-        self._conserved = [each.id for each in allocation.rollups]
+        self._conserved = [rollup.id for rollup in allocation.rollups]
         self._held = Counter[tuple[RollupId, str]]()
-        for rollup in (each for each in history.genesis.rollups if each.supports.steps or each.id in self._conserved):
+        for rollup in (
+            rollup for rollup in history.genesis.rollups if rollup.supports.steps or rollup.id in self._conserved
+        ):
             self._held.update({(rollup.id, asset): total for asset, total in sum_assets(rollup.state).items()})
         self._undelivered: Counter[tuple[RollupId, str]] = Counter()
         """The part of `_held` that has been sent but not yet delivered."""
@@ -62,7 +64,7 @@ class AssetChecker(LogObserver):
 
     def check_balances(self, engine: ExecutionEngine) -> None:
         """Compare the ledger with the balances and pools of an engine that has executed the latest block."""
-        for rollup in (each for each in self._conserved if each in engine.local_rollups):
+        for rollup in (rollup for rollup in self._conserved if rollup in engine.local_rollups):
             entries = engine.get_state(rollup).get_entries()
             for asset in ASSETS:
                 total = self._held[rollup, asset] - self._undelivered[rollup, asset]

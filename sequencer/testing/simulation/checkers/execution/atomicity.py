@@ -131,7 +131,8 @@ class ExecutionChecker(Observer):
 
     def _check_commitment(self, block: ExecutedBlock) -> None:
         """Check the commitment's header fields and parent link. A comparison of nodes would miss a shared bug (E2)."""
-        commitment, header = block.commitment, block.header
+        commitment = block.commitment
+        header = block.header
         named = (commitment.height, commitment.block_digest, commitment.time_ms, commitment.epoch)
         if named != (header.height, header.digest, header.time_ms, header.epoch):
             self._history.report_shared("E2", header.height, "commitment does not match its block header")
@@ -173,7 +174,8 @@ class AtomicityChecker(Observer):
         counts: Counter[str],
         reference: ReferenceInterpreter,
     ) -> None:
-        self._uploads, self._secured = reference.uploads, reference.secured
+        self._uploads = reference.uploads
+        self._secured = reference.secured
         self._history = history
         self._assets = assets
         self._bundles = bundles
@@ -181,11 +183,15 @@ class AtomicityChecker(Observer):
         self._counts = counts
         self._height = 0
         genesis = history.genesis
-        self._reference, self._rents = reference, 0
+        self._reference = reference
+        self._rents = 0
         self._initial_fee_total = sum(amount for _, amount in genesis.fee_balances)
         self._initial_fee_total += genesis.committee.total_power * genesis.parameters.stake_unit
         self._initial_fee_total += sum(map_genesis_bonds(genesis).values())
-        self._accounts = {*dict(genesis.fee_balances), *(each.account for each in genesis.committee.validators)}
+        self._accounts = {
+            *dict(genesis.fee_balances),
+            *(validator.account for validator in genesis.committee.validators),
+        }
         self._pending: list[Digest] = []
         self._fees: dict[Digest, int] = {}
         """The fee that each item has burned or, while it is pending, reserved."""
@@ -215,7 +221,7 @@ class AtomicityChecker(Observer):
 
     def _count_rents(self) -> None:
         reference = self._reference
-        for bundle in (each.bundle for each in reference.decided if each.item_id in reference.committed):
+        for bundle in (entry.bundle for entry in reference.decided if entry.item_id in reference.committed):
             for operation in bundle.legs[0].operations if bundle and bundle.is_system else ():
                 match operation.name, operation.arguments:
                     case "register", (bytes(data),):
@@ -228,7 +234,7 @@ class AtomicityChecker(Observer):
 
     def _check_results(self, engine: ExecutionEngine, block: ExecutedBlock) -> None:
         statuses = dict.fromkeys(self._pending, Status.PENDING) | {
-            each.item_id: each.status for each in block.decisions
+            decision.item_id: decision.status for decision in block.decisions
         }
         for item_id, status in statuses.items():
             if (marker := self._get_marker(item_id)) is None:
@@ -246,12 +252,12 @@ class AtomicityChecker(Observer):
         self._assets.check_balances(engine)
         read = engine.get_system_value
         slashings = read_slashings(read, 0, read_amount(read, SLASHINGS_KEY))
-        accounts = self._accounts.union(each.accuser for each in slashings if each.accuser is not None)
+        accounts = self._accounts.union(slashing.accuser for slashing in slashings if slashing.accuser is not None)
         stakes = (read_stake(read, account) for account in accounts)
-        fee_total = sum(map(engine.get_fee_balance, accounts)) + sum(each.bonded + each.unbonding for each in stakes)
-        fee_total += sum(each.amount - each.reward for each in slashings)
+        fee_total = sum(map(engine.get_fee_balance, accounts)) + sum(stake.bonded + stake.unbonding for stake in stakes)
+        fee_total += sum(slashing.amount - slashing.reward for slashing in slashings)
         fee_total += read_amount(read, "upload_deposits") + self._uploads.forfeited
-        fee_total += self._rents - sum(each.paid_rewards for each in self._secured.values())
+        fee_total += self._rents - sum(secured.paid_rewards for secured in self._secured.values())
         if (total := fee_total + sum(self._fees.values())) != self._initial_fee_total:
             detail = f"fee balances, stakes and burned fees should add up to {self._initial_fee_total}, not {total}"
             self._history.report_shared("A17", engine.height, detail)
@@ -264,9 +270,9 @@ class AtomicityChecker(Observer):
 
 
 def _describe_decisions(block: ExecutedBlock, expected: Sequence[Sequence[Any]]) -> str:
-    pairs = zip_longest(map(tuple, expected), (astuple(each)[:6] for each in block.decisions))
+    pairs = zip_longest(map(tuple, expected), (astuple(decision)[:6] for decision in block.decisions))
     wanted, found = (
-        "absent" if each is None else f"{format_outcome(*each[3:])} for bundle {each[0].hex()[:8]}"
-        for each in next(pair for pair in pairs if pair[0] != pair[1])
+        "absent" if side is None else f"{format_outcome(*side[3:])} for bundle {side[0].hex()[:8]}"
+        for side in next(pair for pair in pairs if pair[0] != pair[1])
     )
     return f"the block's next decision should be {wanted}, but is {found}"

@@ -43,7 +43,8 @@ class InboxChecker(Observer):
             self._check_supply(node.replica.engine)
 
     def _check_entry(self, data: bytes, result: ItemResult) -> None:
-        index, entry = self._count, decode_entry(data)
+        index = self._count
+        entry = decode_entry(data)
         self._count += 1
         self._deposited += entry.gwei if isinstance(entry, Deposit) else 0
         self.counts[f"l1_{EntryKind(data[0]).name.lower()}"] += result.status is Status.COMMIT

@@ -36,7 +36,8 @@ class IsolationChecker(LogObserver):
         self, history: RunHistory, check: Callable[[bytes], CheckedItem], scheduler: Scheduler, bystander: Signer
     ) -> None:
         super().__init__(history, check)
-        self._scheduler, self._bystander = scheduler, bystander
+        self._scheduler = scheduler
+        self._bystander = bystander
         self._probe: tuple[SignedBundle, Height | None] | None = None
         """The undecided transaction, and the height by which it must commit if a delay is promised."""
         self._legs: Counter[RollupId] = Counter()
@@ -69,10 +70,22 @@ class IsolationChecker(LogObserver):
     def _send(self, validators: Sequence[SimulatedNode]) -> None:
         if self._probe is None and self._scheduler.now_us > self._stop_us:
             return
-        genesis, account = self._history.genesis, self._bystander.public_key
+        genesis = self._history.genesis
+        account = self._bystander.public_key
         if self._probe is None:
             leg = Leg(genesis.rollups[0].id, account, (), (Operation("set", ("kv/bystander", 1)),), None)
-            bundle = Bundle(genesis.network_id, account, 0, self.probes, 0, FOREVER, 0, (), (leg,), max_price=MAX_PRICE)
+            bundle = Bundle(
+                network_id=genesis.network_id,
+                payer=account,
+                nonce_key=0,
+                sequence=self.probes,
+                valid_from=0,
+                valid_until=FOREVER,
+                decide_within=0,
+                deps=(),
+                legs=(leg,),
+                max_price=MAX_PRICE,
+            )
             signed = SignedBundle(bundle, (self._bystander.sign(bundle.signing_bytes),))
             # This outlasts the faulty leaders of two epochs (A21).
             deadline = max(self._history.log, default=0) + 2 * genesis.item_rules.min_decide_within
@@ -87,8 +100,9 @@ class IsolationChecker(LogObserver):
             if result.status is Status.PENDING and isinstance(bundle := self._ordered[result.item_id], Bundle):
                 self._legs.update(bundle.rollups)
         items = map(self._check_item, self._history.get_items(self._height))
-        for attestation in (each.attestation for each in items if isinstance(each, ExecutorCertificate)):
-            rollup, kind = attestation.rollup, attestation.KIND
+        for attestation in (item.attestation for item in items if isinstance(item, ExecutorCertificate)):
+            rollup = attestation.rollup
+            kind = attestation.KIND
             (ordered := self._certified.setdefault((rollup, kind), set())).add(attestation.digest)
             verdicts = (MAX_CERTIFICATES_PER_PARTICIPANT + 1) * self._legs[rollup]
             if len(ordered) > len(block.header.cut) * (verdicts if kind is AttestationKind.VERDICT else self._height):
@@ -98,8 +112,9 @@ class IsolationChecker(LogObserver):
         if self._probe is None:
             return
         signed, deadline = self._probe
-        if any(each.item_id == signed.id and each.status is Status.COMMIT for each in block.results):
-            self._probe, self.probes = None, self.probes + 1
+        if any(result.item_id == signed.id and result.status is Status.COMMIT for result in block.results):
+            self._probe = None
+            self.probes = self.probes + 1
         elif deadline is not None and self._height >= deadline:
             self._report(f"the bystander's transaction {signed.id.hex()[:8]} has not committed in time")
 

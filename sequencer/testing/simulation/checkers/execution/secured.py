@@ -34,7 +34,8 @@ class SecuredChecker(LogObserver):
         rollups: Container[RollupId],
     ) -> None:
         super().__init__(history, check)
-        self._reference, self._rollups = reference, rollups
+        self._reference = reference
+        self._rollups = rollups
         self._delivered: list[Digest] = []
         """The ids of the rollups' transfers that have been delivered."""
         self._time_ms = self._checked_height = 0
@@ -50,7 +51,8 @@ class SecuredChecker(LogObserver):
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         super().on_executed(node, block)
         if node.replica is not None and self._checked_height < self._height == node.replica.engine.height:
-            self._checked_height, engine = self._height, node.replica.engine
+            self._checked_height = self._height
+            engine = node.replica.engine
             self._check_state(engine, dict(engine.get_state(SYSTEM_NAMESPACE).get_entries()))
 
     def _check_state(self, engine: ExecutionEngine, system: dict[str, StateValue]) -> None:
@@ -69,11 +71,11 @@ class SecuredChecker(LogObserver):
         """Check that exactly the true `transfers` of the final steps have left. All withdrawals go to `payee`."""
         keys = (key for key in system if key.startswith(TRANSFER_PREFIX) and isinstance(system[key], bytes))
         waiting = [decode(bytes(system[key]), Transfer, key) for key in keys]
-        waiting += [each.transfer for each in engine.pending if each.transfer is not None]
-        released = [*self._delivered, *(each.id for each in waiting if each.source in self._rollups)]
-        if sorted(released) != sorted(each.id for each in transfers if each.destination != L1_DESTINATION):
+        waiting += [item.transfer for item in engine.pending if item.transfer is not None]
+        released = [*self._delivered, *(transfer.id for transfer in waiting if transfer.source in self._rollups)]
+        if sorted(released) != sorted(transfer.id for transfer in transfers if transfer.destination != L1_DESTINATION):
             self._report("I28", "the released transfers are not those of the true results that are final")
-        withdrawn = sum(each.amount for each in transfers if each.destination == L1_DESTINATION)
+        withdrawn = sum(transfer.amount for transfer in transfers if transfer.destination == L1_DESTINATION)
         if system.get(make_withdrawn_key(payee), 0) != withdrawn:
             self._report("I28", f"the withdrawals are not the {withdrawn} gwei of the true results that are final")
 

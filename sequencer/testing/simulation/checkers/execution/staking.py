@@ -30,7 +30,8 @@ class StakingChecker(Observer):
         self._checked_epoch = -1
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
-        header, reference = block.header, self._reference
+        header = block.header
+        reference = self._reference
         if not header.is_closing or header.height != reference.height:
             return
         digests = {self._history.epochs[header.epoch + 1].committee.digest, block.commitment.next_validators_hash}
@@ -38,7 +39,7 @@ class StakingChecker(Observer):
             self._history.report_shared(
                 "I20", header.epoch + 1, "the committee is not the one that the stakes elect", "epoch"
             )
-        members = [each.account for each in reference.epochs.committees[header.epoch + 2].validators]
+        members = [validator.account for validator in reference.epochs.committees[header.epoch + 2].validators]
         if not self._list_slashed().isdisjoint(members) and not self._history.is_beyond_fault_power:
             self._history.report_shared("I24", header.epoch + 2, "a slashed validator was elected", "epoch")
         if header.epoch > self._checked_epoch:
@@ -47,11 +48,13 @@ class StakingChecker(Observer):
 
     def check_jailing(self, epoch: Epoch, elected: Collection[Address]) -> None:
         """Check the election at the end of `epoch` against the blocks that were finalized, and count the changes."""
-        history, services = self._history, self._reference.staking.services
+        history = self._history
+        services = self._reference.staking.services
         jailed = {account for account, service in services.items() if service.is_jailed}
         if not jailed.isdisjoint(elected):
             history.report_shared("K5", epoch + 2, "a jailed validator was elected", "epoch")
-        new, min_size = jailed - self._jailed, min(MIN_COMMITTEE_SIZE, history.genesis.committee.size)
+        new = jailed - self._jailed
+        min_size = min(MIN_COMMITTEE_SIZE, history.genesis.committee.size)
         if new and len(elected) < min_size and not self._list_slashed():
             history.report_shared("K5", epoch + 2, f"jailing left only {len(elected)} validators", "epoch")
         for account in sorted(new - self._list_skipped_leaders()):
@@ -72,7 +75,8 @@ class StakingChecker(Observer):
 
     def check_end(self) -> None:
         """Check that slashing has hit no correct validator (I24)."""
-        history, slashed = self._history, self._list_slashed()
+        history = self._history
+        slashed = self._list_slashed()
         epochs = history.epochs.values()
         faulty = {epoch.node_committee.validators[index].account for epoch in epochs for index in epoch.faulty}
         for account in sorted(slashed - faulty):
@@ -93,7 +97,9 @@ class StakingChecker(Observer):
         """Return how often validators joined, left, changed keys or hosts, and were slashed, jailed or unjailed."""
         counts = Counter(validator_slashed=len(self._list_slashed())) + self._jail_counts
         epochs = self._history.epochs.values()
-        for old, new in pairwise({each.account: each for each in epoch.committee.validators} for epoch in epochs):
+        for old, new in pairwise(
+            {validator.account: validator for validator in epoch.committee.validators} for epoch in epochs
+        ):
             counts.update(validator_joined=len(new.keys() - old.keys()), validator_left=len(old.keys() - new.keys()))
             for account in old.keys() & new.keys():
                 if old[account].public_key != new[account].public_key:

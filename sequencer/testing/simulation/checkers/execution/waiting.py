@@ -105,9 +105,11 @@ class WaitChecker(LogObserver):
             self._report(min(self._undecided), f"waits on a clock that has lost {seconds:.1f} simulated seconds")
 
     def _add(self, item: Bundle | Transfer) -> None:
-        causes, secured = set[Digest](), self._reference.secured.keys()
+        causes = set[Digest]()
+        secured = self._reference.secured.keys()
         if isinstance(item, Bundle):
-            access, deps = read_access(translate(item, spec_bundle.Bundle), self._reference.rollups), item.deps
+            access = read_access(translate(item, spec_bundle.Bundle), self._reference.rollups)
+            deps = item.deps
             if item.decide_within:
                 causes.add(item.id)
                 self._deadlines[item.id] = self._tick + item.decide_within
@@ -117,7 +119,8 @@ class WaitChecker(LogObserver):
                 # An escape or a plain wrapper has an external leg, and waits for the deadlines of its ancestors.
                 self._deadlines[item.id] = self._tick + self._max_blocked
         else:
-            access, deps = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}, ()
+            access = {item.destination: {f"balance/{item.asset}/{item.to.hex()}": True}}
+            deps = ()
         access |= dict.fromkeys(secured & access.keys())
         for other, wait in self._waits.items():
             shared = access.keys() & wait.access.keys()

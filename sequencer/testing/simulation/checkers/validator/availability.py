@@ -69,7 +69,8 @@ class HaveChecker(Observer):
                     self._check(node, entry, have.delivered[entry.lane] if have.delivered else 0)
 
     def _check(self, node: SimulatedNode, entry: HaveEntry, delivered: int) -> None:
-        report, position = self._history.report, entry.position
+        report = self._history.report
+        position = entry.position
         before = self._announced[node.index].setdefault((entry.lane, position), entry.digest)
         if before != entry.digest:
             report("L4", position, node.index, f"sent conflicting HAVEs for lane {entry.lane}", "position")
@@ -171,7 +172,8 @@ class ProposedTipMonitor(DecisionMonitor, Observer):
 
     def on_proposal(self, node: SimulatedNode, model: ValidatorModel, proposal: Proposal) -> None:
         """Check each lane that the proposal advances."""
-        header, report = proposal.header, self._history.report
+        header = proposal.header
+        report = self._history.report
         parent = self._history.headers.get(header.parent_digest)
         for lane, low, tip in () if parent is None else _diff(header, parent):
             if lane in self._forked[node.index]:

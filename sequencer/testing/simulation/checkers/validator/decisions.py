@@ -59,7 +59,8 @@ class VoteMonitor(DecisionMonitor):
             self._history.report("V2", vote.view, node, "voted for a proposal other than the view's first")
 
     def _check_view(self, node: int, model: ValidatorModel, vote: Vote) -> None:
-        view, report = vote.view, self._history.report
+        view = vote.view
+        report = self._history.report
         if view <= model.finalized_before:
             report("C4", view, node, f"voted at or below the finalized view {model.finalized_before}")
         if view > model.view:
@@ -70,7 +71,8 @@ class VoteMonitor(DecisionMonitor):
             report("V1", view, node, f"voted in a past view while in view {model.view_before}")
 
     def _check_finalize(self, node: int, model: ValidatorModel, vote: Vote) -> None:
-        report, view = self._history.report, vote.view
+        report = self._history.report
+        view = vote.view
         if not model.holds(VoteKind.NOTARIZE, view, vote.digest):
             rule, cause = find_cause(self._history, model, view)
             report("V12" if rule == "C3" else rule, view, node, f"voted finalize without a notarization: {cause}")
@@ -125,7 +127,8 @@ class ProposalMonitor(DecisionMonitor):
         return schedule[view % len(schedule)]
 
     def on_proposal(self, node: SimulatedNode, model: ValidatorModel, proposal: Proposal) -> None:
-        header, report = proposal.header, self._history.report
+        header = proposal.header
+        report = self._history.report
         view = header.view
         if self.get_leader(view) != node.index:
             report("E7", view, node.index, f"proposed in a view led by validator {self.get_leader(view)}")
@@ -149,7 +152,10 @@ class ProposalMonitor(DecisionMonitor):
         is_nullified = partial(model.holds, VoteKind.NULLIFY)
         chosen = voting.choose_parent_view(header.view, header.parent_view, is_notarized, is_nullified)
         if chosen != header.parent_view:
-            cause = "without a nullification of each later view" if chosen is None else f"instead of view {chosen}"
+            if chosen is None:
+                cause = "without a nullification of each later view"
+            else:
+                cause = f"instead of view {chosen}"
             self._history.report("P1", header.view, node, f"built on view {header.parent_view} {cause}")
 
     def _check_justification(self, node: int, model: ValidatorModel, proposal: Proposal) -> None:
@@ -157,7 +163,8 @@ class ProposalMonitor(DecisionMonitor):
 
         A justification of the maximum length may be truncated, and a parent from a snapshot needs no certificate.
         """
-        header, report = proposal.header, self._history.report
+        header = proposal.header
+        report = self._history.report
         included = {(certificate.kind, certificate.view) for certificate in proposal.justification}
         if len(included) >= self._parameters.max_justification_certificates:
             return
@@ -179,7 +186,9 @@ class ProposalMonitor(DecisionMonitor):
             self._history.report("V5", header.view, node, detail)
 
     def _check_time(self, node: SimulatedNode, model: ValidatorModel, header: BlockHeader, parent: BlockHeader) -> None:
-        report, view, now = self._history.report, header.view, node.get_instant()
+        report = self._history.report
+        view = header.view
+        now = node.get_instant()
         if header.time_ms != voting.compute_block_time(parent, now.wall_ms):
             report("P5", view, node.index, "block time does not follow from the clock and the parent's time")
         received_ms = model.proposals[parent.view][1] if parent.view in model.proposals else 0
@@ -232,7 +241,9 @@ def find_cause(history: EpochHistory, model: ValidatorModel, view: View) -> tupl
 def _get_record_key(message: PeerMessage) -> tuple[RecordKind, View] | None:
     if isinstance(message, Vote) and not message.is_resend:
         return RecordKind(message.kind), message.view
-    return (RecordKind.PROPOSAL, message.header.view) if isinstance(message, Proposal) else None
+    if not isinstance(message, Proposal):
+        return None
+    return (RecordKind.PROPOSAL, message.header.view)
 
 
 def _writes(effect: Effect, key: tuple[RecordKind, View]) -> bool:

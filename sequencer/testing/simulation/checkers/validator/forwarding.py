@@ -52,7 +52,10 @@ class ForwardingMonitor(DecisionMonitor):
         if not has_nullified or not model.is_entered_by_certificate:
             return
         # Use the latest possible entry time, because a view with an inactive leader is nullified at once (T5).
-        waited_ms = node.get_instant().mono_ms - model.certain_entered_ms if model.certain_view == view else 0
+        if model.certain_view == view:
+            waited_ms = node.get_instant().mono_ms - model.certain_entered_ms
+        else:
+            waited_ms = 0
         if waited_ms < PROPOSAL_TIMEOUTS * self._parameters.view_timeout_base_ms:
             return
         leader = self._history.node_committee.get_leader(view)
@@ -68,7 +71,8 @@ class ForwardingMonitor(DecisionMonitor):
 
     def on_hello(self, node: SimulatedNode, model: ValidatorModel, peer: int, hello: Hello) -> None:
         """Check that a hello carries the latest finalization and the later certificates and own votes (F5)."""
-        report, view = self._history.report, hello.finalized_view
+        report = self._history.report
+        view = hello.finalized_view
         included = {(certificate.kind, certificate.view) for certificate in hello.certificates}
         if view != model.installed_view and (VoteKind.FINALIZE, view) not in included:
             report("F5", view, node.index, "hello lacks the latest finalization")
@@ -115,7 +119,8 @@ class ForwardingMonitor(DecisionMonitor):
             keys = [key for key in ((VoteKind.NOTARIZE, view), (VoteKind.NULLIFY, view)) if model.held_before(*key)][:1]
         if not keys or not model.held_before(*keys[0]):
             return
-        now_ms, retry_ms = node.get_instant().mono_ms, RETRY_TIMEOUTS * self._parameters.view_timeout_base_ms
+        now_ms = node.get_instant().mono_ms
+        retry_ms = RETRY_TIMEOUTS * self._parameters.view_timeout_base_ms
         sent = self._sent_ms[node.index].items()
         if not any(p == peer and w >= view and now_ms - sent_ms < retry_ms for (p, w), sent_ms in sent):
             self._history.report("F4", view, node.index, f"did not send a certificate to lagging validator {peer}")

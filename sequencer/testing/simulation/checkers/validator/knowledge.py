@@ -210,7 +210,8 @@ class ModelTracker(Observer):
     def on_boot(self, node: SimulatedNode) -> None:
         """Rebuild the model from the validator's disk (R1)."""
         model = self.models[node.index] = ValidatorModel()
-        durable, epoch = node.store.durable, self._history.number
+        durable = node.store.durable
+        epoch = self._history.number
         if durable.snapshot is not None and durable.snapshot.header.epoch == epoch:
             model.installed_view = durable.snapshot.header.view
         certified = (block.finalization for block in durable.blocks.values() if block.finalization is not None)
@@ -278,7 +279,7 @@ class ModelTracker(Observer):
             handler = self._message_handlers.get(type(received))
             if handler is not None:
                 handler(node, model, event.peer, received)
-            if isinstance(received, Proposal) and any(isinstance(each, BanPeer) for each in effects):
+            if isinstance(received, Proposal) and any(isinstance(effect, BanPeer) for effect in effects):
                 self._forget_invalid(model, received)
         elif isinstance(event, PeerDisconnected):
             model.reported.pop(event.peer, None)
@@ -467,7 +468,8 @@ class ModelTracker(Observer):
         return len(header.cut) == len(self.models) and self._history.verify(leader, message, proposal.signature)
 
     def _record_proposal(self, node: SimulatedNode, model: ValidatorModel, proposal: Proposal) -> None:
-        view, now_ms = proposal.header.view, node.get_instant().mono_ms
+        view = proposal.header.view
+        now_ms = node.get_instant().mono_ms
         model.proposed_blocks.add((view, proposal.header.digest))
         if view > model.certain_finalized_view:
             model.proposals.setdefault(view, (proposal, now_ms if view > model.finalized_view else 0))
@@ -511,7 +513,10 @@ class ModelTracker(Observer):
         voters = model.votes[kind, view, digest]
         voters.add(signer)
         if self._history.is_quorum(voters):
-            uncertain = model.uncertain_votes.get((kind, view, digest), set()) if model.uncertain_votes else set()
+            if model.uncertain_votes:
+                uncertain = model.uncertain_votes.get((kind, view, digest), set())
+            else:
+                uncertain = set()
             certain_voters = voters - self._history.faulty - uncertain
             is_certain = not model.is_installing and self._history.is_quorum(certain_voters)
             # If the validator may hold a later finalization, it need not count these votes (C4).

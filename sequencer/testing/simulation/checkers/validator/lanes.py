@@ -79,15 +79,19 @@ class LaneMonitor(DecisionMonitor):
         """Return the batches of the validator's own lane that its disk has."""
         headers = (batch.header for batch in node.store.durable.batches.values())
         lane = self._history.number, node.index
-        return [Tip(each.position, each.digest) for each in headers if (each.epoch, each.lane) == lane]
+        return [Tip(header.position, header.digest) for header in headers if (header.epoch, header.lane) == lane]
 
     def _find_own_tip(self, node: SimulatedNode) -> Tip:
-        durable, epoch, tips = node.store.durable, self._history.number, self._list_own_tips(node)
+        durable = node.store.durable
+        epoch = self._history.number
+        tips = self._list_own_tips(node)
         tips += [block.header.cut[node.index] for block in durable.blocks.values() if block.header.epoch == epoch]
         return max(tips, default=self._history.base.cut[node.index])
 
     def _on_created(self, node: SimulatedNode, model: ValidatorModel, batch: Batch) -> None:
-        header, tip, report = batch.header, self._tips[node.index], self._history.report
+        header = batch.header
+        tip = self._tips[node.index]
+        report = self._history.report
         if tip is not None and batch.digest != tip.digest:
             floor = self._get_floor(model, node.index)  # A validator that lost its disk resumes above the floor.
             is_next = header.position == tip.position + 1 and (header.parent == tip.digest or tip.position == 0)
@@ -127,7 +131,8 @@ class LaneMonitor(DecisionMonitor):
         """Check that batches are pushed to each peer in order and within that peer's window (L2)."""
         if batch.header.lane != node.index or peer in self._history.faulty:
             return
-        position, pushed = batch.header.position, self._pushed[node.index]
+        position = batch.header.position
+        pushed = self._pushed[node.index]
         delivered, held = model.reported.get(peer, (0, 0))
         if position > max(pushed.get(peer, 0), held, delivered, self._get_floor(model, node.index)) + 1:
             self._history.report("L2", position, node.index, f"pushed out of order to validator {peer}", "position")
@@ -155,7 +160,7 @@ class LaneMonitor(DecisionMonitor):
             or not is_new
             or not self._get_floor(model, node.index) < following <= tip.position
             or following > delivered + self._parameters.lane_window  # The peer's window is full (L2).
-            or (node.store.is_corrupted and all(each.position != following for each in self._list_own_tips(node)))
+            or (node.store.is_corrupted and all(tip.position != following for tip in self._list_own_tips(node)))
         ):
             return
         sent = [effect.message for effect in effects if isinstance(effect, Send) and effect.peer == peer]
@@ -177,7 +182,8 @@ class LaneMonitor(DecisionMonitor):
             self._referenced.update(tip.digest for tip in header.cut)
         for batch in islice(history.batches.values(), self._batches_seen, None):
             self._referenced.add(batch.parent)
-        self._headers_seen, self._batches_seen = len(history.headers), len(history.batches)
+        self._headers_seen = len(history.headers)
+        self._batches_seen = len(history.batches)
 
 
 def _find_created(effects: tuple[Effect, ...]) -> set[Digest]:

@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
 _LAYOUT = struct.Struct(">4s32sQBQ32s")
 """The signed bytes: magic, genesis hash, epoch, signature kind, view or height or position, and digest."""
-PROPOSAL, BATCH_HEADER, COMMITMENT = 1, 5, 6
+PROPOSAL = 1
+BATCH_HEADER = 5
+COMMITMENT = 6
 
 
 class SignatureValidityChecker(Observer):
@@ -75,7 +77,8 @@ class SignatureValidityChecker(Observer):
                 self._check_certificate(node, certificate)
 
     def _check_certificate(self, node: int, certificate: Certificate) -> None:
-        report, view = self._history.report, certificate.view
+        report = self._history.report
+        view = certificate.view
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
             fields = (certificate.epoch, certificate.kind, view, certificate.digest, signature)
             if self._is_signature(signer, *fields):

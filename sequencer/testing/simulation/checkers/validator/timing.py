@@ -70,7 +70,12 @@ class TimeoutMonitor(DecisionMonitor):
         factor = timeouts.get_timeout_factor(is_proposed)
         if waited_ms < factor * self._parameters.view_timeout_base_ms:
             is_immediate = waited_ms < self._parameters.view_timeout_base_ms
-            rule = "T3" if is_proposed else "T5" if is_immediate else "T2"
+            if is_proposed:
+                rule = "T3"
+            elif is_immediate:
+                rule = "T5"
+            else:
+                rule = "T2"
             self._history.report(rule, view, node, f"nullified after {waited_ms} ms, less than {factor} view timeouts")
         elif waited_ms < factor * self._min_timeout.compute(view, model.finalized_view):
             self._history.report("T1", view, node, f"nullified after {waited_ms} ms: the view timeout did not grow")
