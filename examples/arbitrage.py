@@ -174,7 +174,7 @@ class Arbitrage:
 async def run(session: ExampleSession) -> dict[str, object]:
     """Attempt the trade three times, and check the trader's balances after each."""
     genesis, log = session.client.genesis, session.log
-    rollups = [rollup.name for rollup in genesis.rollups if rollup.supports.evm_bundles]
+    rollups = [rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm]
     if len(rollups) < 2:
         raise LocalError(f"this example needs two embedded EVM rollups; {explain_missing_rollups()}")
     async with EvmClient(session.client.endpoint.url, genesis) as evm:

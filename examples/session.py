@@ -102,7 +102,7 @@ class ExampleSession:
 
     def find_rollup(self, operation: str, kind: RollupKind | None = None, exclude: Collection[str] = ()) -> str:
         """Return a rollup that supports the operation, preferring embedded ones, or raise `LocalError`."""
-        for rollup in sorted(self.client.genesis.rollups, key=lambda rollup: rollup.supports.attestations):
+        for rollup in sorted(self.client.genesis.rollups, key=lambda rollup: rollup.is_external):
             is_wanted = kind in (None, rollup.kind) and rollup.name not in exclude
             if is_wanted and operation in find_standard_operations(rollup):
                 return rollup.name

@@ -182,7 +182,7 @@ class Agent:
         usable = {
             rollup.name
             for rollup in client.genesis.rollups
-            if not rollup.supports.attestations and {"burn", "mint"} <= find_standard_operations(rollup)
+            if not rollup.is_external and {"burn", "mint"} <= find_standard_operations(rollup)
         }
         for holding in policy.targets:
             if holding.rollup not in usable:

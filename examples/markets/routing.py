@@ -106,7 +106,7 @@ async def fetch_pools(client: Client, assets: Iterable[str], height: Height) -> 
     pairs = list(combinations(sorted(set(assets)), 2))
     pools = []
     for rollup in client.genesis.rollups:
-        if not rollup.supports.attestations and {"swap", "burn", "mint"} <= find_standard_operations(rollup):
+        if not rollup.is_external and {"swap", "burn", "mint"} <= find_standard_operations(rollup):
             for first, second in pairs:
                 if reserve := await fetch_reserve(rollup.name, first, second):
                     reserves = (reserve, await fetch_reserve(rollup.name, second, first))

@@ -175,7 +175,7 @@ def _prepare(setup: Setup) -> tuple[NetworkSpec, Traffic]:
 
     network = generate_funded_network(config, [account.address for account in accounts])
     busy = list_busy_rollups(network.genesis)
-    is_ethereum = busy[0].supports.ethereum
+    is_ethereum = busy[0].is_ethereum
     if is_ethereum:
         busy = tuple(erc20.fund(rollup, [get_address(key) for key in keys]) for rollup in busy)
     genesis = replace(

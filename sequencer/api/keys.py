@@ -13,6 +13,8 @@ import sys
 from pathlib import Path
 from typing import Literal, TypeAlias
 
+from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
+
 from sequencer.protocol.errors import LocalError
 
 KeyType: TypeAlias = Literal["Ed25519", "secp256k1"]
@@ -68,6 +70,7 @@ def _encode(seed: bytes, key_type: KeyType, passphrase: bytes | None) -> bytes:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+    key: Ed25519PrivateKey | EllipticCurvePrivateKey
     if key_type == "Ed25519":
         key = Ed25519PrivateKey.from_private_bytes(seed)
     else:

@@ -108,7 +108,7 @@ class NodeCollector(Collector):
         sizes, quotas = ({name: getattr(used, field) for name, used in usage.items()} for field in ("size", "quota"))
         yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)
         yield _make_gauge("state_quota_bytes", "Size at which the state stops growing.", "namespace", quotas)
-        evm_rollups = [rollup for rollup in self.replica.engine.genesis.rollups if rollup.supports.evm_bundles]
+        evm_rollups = [rollup for rollup in self.replica.engine.genesis.rollups if rollup.is_embedded_evm]
         base_fees = {rollup.name: self.replica.engine.get_base_fee(rollup.id) for rollup in evm_rollups}
         yield _make_gauge("base_fee_wei", "Base fee of the EVM rollup's next block.", "rollup", base_fees)
         description = "Multiple of the lowest fee, for each resource whose price is raised."

@@ -40,7 +40,8 @@ class SeatChecker:
                 if validator.public_key in own_keys or not (has_hosts or validator.name == self._name):
                     continue
                 if has_hosts:
-                    remedy = f"copy its key set, which no other node may use, into a new numbered directory of {KEY_DIRECTORY}/"
+                    target = f"a new numbered directory of {KEY_DIRECTORY}/"
+                    remedy = f"copy its key set, which no other node may use, into {target}"
                 else:
                     remedy = "it has other hosts, so keep their node running until this home's registration serves"
                 listing = f"the committee of epoch {committee.epoch} lists {validator.name} with the consensus key"

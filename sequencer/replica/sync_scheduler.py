@@ -241,7 +241,7 @@ class SyncScheduler:
         epoch = self._epoch
         kinds = map(epoch.engine.genesis.item_rules.securities.get, epoch.config.external_rollups)
         return (
-            any(kind is not None and kind.fraud_proofs for kind in kinds)
+            any(kind is not None and kind.is_optimistic for kind in kinds)
             and not self._services.block_sync.lacks_source(epoch.pipeline.supplied_height)
             and self._block_preference.should_wait(now.mono_ms, epoch.pipeline.delivered.time_ms)
         )

@@ -262,7 +262,7 @@ class BundleBuilder:
             max_price: The highest multiple of the lowest fees to pay. `with_suggested_price` adapts it to congestion.
         """
         rollups = [self._genesis.get_rollup(leg.rollup) for leg in self._legs if leg.rollup != SYSTEM_NAMESPACE]
-        default_timeout = DEFAULT_DECIDE_WITHIN if any(rollup.supports.attestations for rollup in rollups) else 0
+        default_timeout = DEFAULT_DECIDE_WITHIN if any(rollup.is_external for rollup in rollups) else 0
         bundle = Bundle(
             network_id=self._genesis.network_id,
             payer=payer.address if isinstance(payer, Account) else payer,
@@ -311,11 +311,11 @@ def _trace_access(leg: Leg, index: int, genesis: Genesis) -> Mapping[str, Access
     try:
         definition = load_rollup_vm(rollup)
     except LocalError:
-        if rollup.supports.attestations:
+        if rollup.is_external:
             return None
         raise
     access = make_vm_factory(definition, rollup, genesis)(StateTree()).trace_access(leg)
-    if access is None and not rollup.supports.attestations:
+    if access is None and not rollup.is_external:
         raise LocalError(f"legs[{index}].access: the VM {rollup.vm!r} cannot predict this leg's keys; declare them")
     return access
 

@@ -55,7 +55,7 @@ async def request_funds(
         await _send(client, faucet, BundleBuilder(client.genesis).add_payment(faucet, to, fee_amount))
         sent["fees"] = fee_amount
     # External rollups come last, because their executors may be down.
-    for rollup in sorted(client.genesis.rollups, key=lambda rollup: rollup.supports.attestations):
+    for rollup in sorted(client.genesis.rollups, key=lambda rollup: rollup.is_external):
         if asset_amount and (assets := _list_assets(rollup, faucet.address)):
             transfers = [operation("transfer", asset, to, asset_amount) for asset in assets]
             await _send(client, faucet, BundleBuilder(client.genesis).add_leg(rollup.name, faucet, transfers))

@@ -82,7 +82,7 @@ def load_node_vms(
     )
     vms = {**BUILTIN_VMS, EVM_VM: evm}
     for rollup in list_executed(genesis, external_rollups):
-        if rollup.supports.evm_state:
+        if rollup.has_evm_state:
             require_engine(rollup.name)
         elif rollup.plugin is not None:
             vms[rollup.vm] = load_rollup_vm(rollup)

@@ -60,7 +60,7 @@ def list_executed(genesis: Genesis, external_rollups: Collection[RollupId] = ())
     return [
         rollup
         for rollup in genesis.rollups
-        if not rollup.supports.attestations or rollup.supports.steps or rollup.id in external_rollups
+        if not rollup.is_external or rollup.is_secured or rollup.id in external_rollups
     ]
 
 
@@ -96,13 +96,13 @@ def make_vm_factory(
         factory = definition.make_factory(rollup, genesis)
     elif rollup.plugin is None:
         operations = definition.operations
-        if WITHDRAW in operations and (genesis.l1 is None or not rollup.supports.deposits):
+        if WITHDRAW in operations and (genesis.l1 is None or not rollup.takes_deposits):
             operations = {**operations, WITHDRAW: withdrawal.refuse_withdrawal}
         factory = partial(BuiltinVM, operations, destinations)
     else:
         factory = partial(TableVM, check_operations(definition.operations), definition.dynamic_operations, destinations)
     checked: VMFactory = factory if rollup.plugin is None else lambda state: CheckedVM(factory(state))
-    if rollup.supports.steps:
+    if rollup.is_secured:
         return partial(StepVM, StepFunction(rollup, checked, destinations, genesis.l1 is not None))
     return checked
 

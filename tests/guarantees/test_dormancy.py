@@ -62,7 +62,7 @@ class Network(OpenNetwork):
 
     def __init__(self, *requests: RollupRequest) -> None:
         super().__init__()
-        executes = frozenset([NEW] if requests[0].supports.fraud_proofs else [])
+        executes = frozenset([NEW] if requests[0].is_optimistic else [])
         self.engine = ExecutionEngine(add_encryption_keys(self.genesis), executes)
         self.user = self.keys["bob"]
         self.register(*requests)

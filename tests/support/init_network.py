@@ -125,7 +125,7 @@ class InitNetwork:
     def transaction(self, rollup: RollupId, sender: bytes, **changes: Any) -> Transaction:
         """Return an unsigned call. On an embedded rollup, it has the sender's nonce and the suggested fees."""
         fields: dict[str, Any] = {"gas": 100_000, "to": OTHER, "max_fee_per_gas": 10 * GWEI}
-        if self.genesis.get_rollup(rollup).supports.evm_bundles:
+        if self.genesis.get_rollup(rollup).is_embedded_evm:
             tip = suggest_tip(base_fee := self.engine.get_base_fee(rollup))
             nonce = read_account(self.engine.get_state(rollup), sender).nonce
             fields |= {"nonce": nonce, "max_fee_per_gas": base_fee + tip, "max_priority_fee_per_gas": tip}

@@ -112,7 +112,7 @@ def deposit(
             if not target.chain_id:
                 raise CommandError(f"--to: {rollup} needs an account such as alice, or an address of 64 hex digits")
             record = await bridge.deposit(key, rollup, _choose_payee(to, key), gwei, wait)
-            if target.supports.vault:
+            if target.has_vault:
                 return {"status": "committed", **_describe_entry(bridge, record)}
         else:
             wallet = await open_wallet(bridge.client, [to], read_passphrase(passphrase_file))

@@ -520,7 +520,7 @@ def _init_node(
         keys = make_validator_keys(secrets.token_bytes(32), name)
     account = {}
     if watched is not None:
-        if not genesis.get_rollup_by_name(watched).supports.steps:
+        if not genesis.get_rollup_by_name(watched).is_secured:
             raise CommandError(f"--executes {watched}: only a secured rollup can be executed without a seat")
         keys = replace(keys, executor=(seed := secrets.token_bytes(32)))
         settings["executor.rollup"] = watched

@@ -185,11 +185,9 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
         "registered_state_bytes": rules.accounts != () and rules.state_bytes,
         "fee_units": sum(amount for _, amount in genesis.fee_balances if predecessor is None),
         "executors": {
-            rollup.name: [executor.name for executor in rollup.executors]
-            for rollup in rollups
-            if rollup.supports.attestations
+            rollup.name: [executor.name for executor in rollup.executors] for rollup in rollups if rollup.is_external
         },
-        "state_quotas": {rollup.name: rollup.state_quota for rollup in rollups if not rollup.supports.attestations},
+        "state_quotas": {rollup.name: rollup.state_quota for rollup in rollups if not rollup.is_external},
         "call_groups": {rollup.name: rollup.call_group for rollup in rollups if rollup.call_group},
         "parameters": {name: value for name, value in asdict(genesis.parameters).items() if value != defaults[name]},
         "contract": genesis.l1 and to_hex(genesis.l1.contract),

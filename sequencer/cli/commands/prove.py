@@ -80,7 +80,7 @@ def prove(
 
 def _select_rollups(genesis: Genesis, names: list[str]) -> list[Rollup]:
 
-    available = {rollup.name: rollup for rollup in genesis.rollups if rollup.supports.validity_proofs}
+    available = {rollup.name: rollup for rollup in genesis.rollups if rollup.has_validity_proofs}
     if not available:
         remedy = "create one with --rollups NAME:transfer:executors=3:security=validity"
         raise CommandError(f"this network has no validity rollup; {remedy}")

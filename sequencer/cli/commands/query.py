@@ -107,6 +107,7 @@ def reserves(
     for rollup in call_node(url, "seq_rollups", {}):
         query = {"rollup": SYSTEM_NAME, "key": make_reserve_key(rollup["id"], asset), "height": height}
         held[rollup["name"]] = call_node(url, "seq_getState", query)["value"] or "0"
+    rollups: dict[str, object]
     if as_json:
         rollups = {"rollups": held}
     else:

@@ -82,9 +82,9 @@ def register(
     from sequencer.vm.discovery import describe_plugin
 
     supports = find_kind(vm, bool(executors or seat), security)
-    default_rate = MIN_GAS_PER_SECOND if supports.steps else DEFAULT_GAS_PER_SECOND * supports.gas_rate
+    default_rate = MIN_GAS_PER_SECOND if supports.is_secured else DEFAULT_GAS_PER_SECOND * supports.has_gas_rate
     # Encrypted transactions grow an EVM rollup at the system's target, which would fill one unit in ten days (A54).
-    default_quota = DEFAULT_STATE_QUOTA if supports.evm_bundles else QUOTA_UNIT * supports.state_quota
+    default_quota = DEFAULT_STATE_QUOTA if supports.is_embedded_evm else QUOTA_UNIT * supports.has_state_quota
     if wait and (executors or seat):
         raise CommandError("--wait: the rollup starts only once its seats have keys; pass --wait to `set-executor`")
     draft = RollupRequest(
@@ -105,9 +105,9 @@ def register(
         client = wallet.client
         payer = get_signer(wallet, key)
         funded_address = draft.funded_address
-        if fund is None and supports.vault and find_escrow_chain(client.genesis):
+        if fund is None and supports.has_vault and find_escrow_chain(client.genesis):
             funded_address = VAULT_ADDRESS
-        if supports.ethereum and not funded_address and not (supports.deposits and client.genesis.l1):
+        if supports.is_ethereum and not funded_address and not (supports.takes_deposits and client.genesis.l1):
             raise CommandError(f"--vm {vm} needs --fund ADDRESS, because nobody could pay for gas otherwise")
         seats = (*[payer.address] * executors, *map(wallet.get_address, seat or ()))
         request = convert(replace(draft, seats=seats, funded_address=funded_address), RollupRequest, "rollup")
@@ -355,7 +355,7 @@ def print_genesis(
         rollup = node.genesis.get_rollup_by_name(node.config.executor.rollup)
     else:
         rollup = None
-    if rollup is None or not rollup.supports.engine_api:
+    if rollup is None or not rollup.is_geth:
         raise CommandError(f"--home {home}: pass the home of an executor whose rollup has the VM geth")
     if flags:
         print(*list_required_flags(get_block_gas_limit(rollup)))

@@ -337,6 +337,7 @@ def _print_outcome(
     item = outcome.item
     status = "committed" if outcome.is_committed else "aborted"
     bundle_hash = item and "0x" + item.id.hex()
+    hashes: Sequence[str | None]
     if item:
         hashes = ["0x" + transaction_hash.hex() for transaction_hash in item.hashes]
     else:

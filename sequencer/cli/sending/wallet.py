@@ -154,7 +154,7 @@ class Wallet:
         nonce_key = draft.get("nonce_key", 0)
         status = await self.client.get_status()
         height = status.height
-        external = {rollup.name for rollup in genesis.rollups if rollup.supports.attestations}
+        external = {rollup.name for rollup in genesis.rollups if rollup.is_external}
         needs_deadline = any(isinstance(leg, dict) and str(leg.get("rollup")) in external for leg in draft["legs"])
         bundle = {
             "network_id": to_hex(genesis.network_id),

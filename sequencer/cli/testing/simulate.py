@@ -142,6 +142,7 @@ class NetworkFlags:
         from sequencer.testing.simulation.options import SimulationOptions
 
         base = defaults or SimulationOptions(DEFAULT_VALIDATORS)
+        powers: tuple[int, ...]
         if self.powers is None:
             powers = ()
         else:

@@ -90,6 +90,7 @@ def example(
         reject_options("applies only to the example mixed", geth=geth or None)
     if name in ("fork", "mixed", "staking", "bridge", "frontrun", "fraud", "validity", "kvstore"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
+        options: dict[str, Any]
         if geth:
             options = {"uses_geth": True}
         elif swaps is None:

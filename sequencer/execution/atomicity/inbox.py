@@ -85,7 +85,7 @@ def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transf
 
 def _takes_delivery(deposit: Deposit, config: ExecutionConfig) -> bool:
     secured = config.security.rollups.get(deposit.rollup)
-    is_secured_evm = secured is not None and secured.supports.evm_state
+    is_secured_evm = secured is not None and secured.has_evm_state
     if is_secured_evm:
         return deposit.evm_address is not None
     return deposit.rollup in config.destinations

@@ -46,7 +46,7 @@ def make_meter_rules(genesis: Genesis) -> dict[RollupId, MeterRules]:
     congested = {SYSTEM_NAMESPACE, *(rollup.id for rollup in genesis.rollups)}
     writable = frozenset([SYSTEM_NAMESPACE])
     rules = {SYSTEM_NAMESPACE: MeterRules(prices, own.evm_gas_per_second, own.evm_gas_burst, writable, congested)}
-    chains = [rollup for rollup in genesis.rollups if rollup.supports.evm_bundles]
+    chains = [rollup for rollup in genesis.rollups if rollup.is_embedded_evm]
     for rollup in genesis.rollups:
         own = rollup.apply_gas_rate(genesis.parameters)
         quota = _find_priced_quota(genesis, rollup)

@@ -157,6 +157,7 @@ def read_pending_leaf(stream: ValueStream) -> PendingLeaf:
     transfer = stream.read(MAX_ITEM_BYTES)
     if (bundle is None) == (transfer is None):
         raise DecodeError("pending.transfer", "must be present if and only if there is no bundle")
+    item: Bundle | Transfer
     if bundle is None:
         item = convert(transfer, Transfer, "transfer")
     else:

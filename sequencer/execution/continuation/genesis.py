@@ -51,7 +51,7 @@ def continue_genesis(draft: Genesis, export: VerifiedExport, *, is_recovery: boo
         new = drafts.get(rollup.id, rollup)
         plugin = rollup.plugin
         # Another version could prove an honest assertion false.
-        if plugin is not None and new.plugin is not None and not rollup.supports.steps:
+        if plugin is not None and new.plugin is not None and not rollup.is_secured:
             plugin = replace(plugin, version=new.plugin.version)
         rollups.append(replace(rollup, plugin=plugin, state_quota=new.state_quota))
     return replace(

@@ -145,7 +145,7 @@ def _change_rollup(plan: UpgradePlan, rollup: Rollup) -> Rollup:
         field = f"plugin_versions.{rollup.name}"
         if plugin is None:
             raise _make_error(field, "the rollup has a built-in VM; remove the entry")
-        if rollup.supports.steps:
+        if rollup.is_secured:
             raise _make_error(field, "another version could prove an honest assertion false; remove the entry")
         plugin = replace(plugin, version=plan.plugin_versions[rollup.name])
     return replace(rollup, plugin=plugin, state_quota=plan.state_quotas.get(rollup.name, rollup.state_quota))

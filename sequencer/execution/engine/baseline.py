@@ -35,9 +35,9 @@ Baseline: TypeAlias = tuple[BaselineState, ...]
 
 def has_own_claims(genesis: Genesis, rollup: Rollup) -> bool:
     """Return whether claims are derived from the rollup's state (S2)."""
-    if rollup.supports.evm_bundles:
+    if rollup.is_embedded_evm:
         return genesis.l1 is not None
-    return rollup.supports.account_claims
+    return rollup.has_account_claims
 
 
 def list_claim_sources(genesis: Genesis) -> list[RollupId]:

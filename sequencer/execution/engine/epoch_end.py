@@ -42,7 +42,7 @@ def end_epoch(
     for rollup in map(genesis.get_rollup, started):
         state = make_initial_state(genesis, rollup, dict(rollup.state))
         system.apply_writes(make_initial_records(genesis, rollup, state))
-        if rollup.supports.steps:
+        if rollup.is_secured:
             agenda.secured.add(rollup.id)
     return genesis
 

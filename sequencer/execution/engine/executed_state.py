@@ -112,7 +112,7 @@ class ExecutedState:
 
     def _add_evm_histories(self, genesis: Genesis, is_restored: bool) -> None:
         for rollup in sorted(self.local_rollups - self.evm_histories.keys()):
-            if genesis.get_rollup(rollup).supports.evm_state:
+            if genesis.get_rollup(rollup).has_evm_state:
                 self.evm_histories[rollup] = EvmHistory(self.get_state(rollup), self.height, is_restored)
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:

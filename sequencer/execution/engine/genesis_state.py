@@ -51,7 +51,7 @@ def make_genesis_states(genesis: Genesis) -> Mapping[RollupId, StateTree]:
 def make_initial_state(genesis: Genesis, rollup: Rollup, entries: Mapping[str, StateValue]) -> StateTree:
     """Return the state with which a rollup starts, at height 0 or once it has registered (A53)."""
     state = build_tree(entries.items())
-    if rollup.supports.evm_state:
+    if rollup.has_evm_state:
         return seal_genesis(state, rollup, genesis)
     return state
 
@@ -59,15 +59,15 @@ def make_initial_state(genesis: Genesis, rollup: Rollup, entries: Mapping[str, S
 def make_initial_records(genesis: Genesis, rollup: Rollup, state: StateTree) -> dict[str, StateValue]:
     """Return the system keys with which a rollup starts from this state (A28, W6)."""
     records: dict[str, StateValue] = {}
-    if not rollup.supports.attestations and (size := sum(measure_entry(*entry) for entry in rollup.state)):
+    if not rollup.is_external and (size := sum(measure_entry(*entry) for entry in rollup.state)):
         records[make_size_key(rollup.id)] = size
-    if not rollup.supports.attestations and (size := measure_state(state)):
+    if not rollup.is_external and (size := measure_state(state)):
         records[make_stored_size_key(rollup.id)] = size
     root = state.root
-    if rollup.supports.validity_proofs:
+    if rollup.has_validity_proofs:
         record = ValidityRecord.from_genesis(genesis.network_id, rollup.id, rollup.state)
         records[make_proven_key(rollup.id)] = encode(record)
         root = record.proven.root
-    if rollup.supports.steps:
+    if rollup.is_secured:
         records[make_progress_key(rollup.id)] = encode(Progress(root, root))
     return records

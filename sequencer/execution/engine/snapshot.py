@@ -273,11 +273,7 @@ def _find_omitted(
         yield SYSTEM_NAMESPACE, namespaces[0].entry.state_root
         system = storage.open(SYSTEM_NAMESPACE, namespaces[0].entry.state_root)
     for rollup in read_amended_genesis(system.get, genesis).rollups if roots else ():
-        if (
-            rollup.id in roots
-            and not rollup.supports.attestations
-            and _is_large(system, rollup.id, storage.max_inline_bytes)
-        ):
+        if rollup.id in roots and not rollup.is_external and _is_large(system, rollup.id, storage.max_inline_bytes):
             yield rollup.id, roots[rollup.id]
 
 

@@ -30,7 +30,7 @@ def check_assertion(context: RollupContext, assertion: Assertion) -> Rejection |
     """Return a rejection unless the assertion is on the next segment and continues its predecessor."""
     progress = context.progress
     path = "item.body.attestation"
-    if not context.rollup.supports.fraud_proofs:
+    if not context.rollup.is_optimistic:
         return Rejection(Reason.STALE, f"{path}.rollup", "is not an optimistic rollup")
     if not assertion.segment == progress.asserted < progress.closed:
         return Rejection(Reason.STALE, f"{path}.segment", "is not the first closed segment without an assertion")

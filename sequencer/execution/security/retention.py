@@ -15,7 +15,7 @@ def compute_watcher_retention_ms(genesis: Genesis, read: ReadState, time_ms: int
     """
     retention_ms = 0
     for rollup in genesis.rollups:
-        if not rollup.supports.fraud_proofs:
+        if not rollup.is_optimistic:
             continue
         progress = read_progress(read, rollup.id)
         if rollup.id in genesis.dormant_rollups and progress.final == progress.asserted:

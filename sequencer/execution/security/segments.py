@@ -27,7 +27,7 @@ MAX_UNPROVEN_ESCAPES = 4_096
 
 def check_room(context: RollupContext, bundle: Bundle) -> Rejection | None:
     """Return a rejection if the rollup has no room for a bundle that has a leg on it or sends to it."""
-    if context.rollup.supports.validity_proofs:
+    if context.rollup.has_validity_proofs:
         record = read_validity(context.system.get, context.rollup.id)
         count = record.steps - record.proven_steps
         limit = MAX_UNPROVEN_STEPS
@@ -52,7 +52,7 @@ def has_room_for_release(context: RollupContext, waiting_deliveries: int) -> boo
 
     Its source chooses when such transfers become final, and could release the proving work of many hours at once.
     """
-    if not context.rollup.supports.validity_proofs:
+    if not context.rollup.has_validity_proofs:
         return True
     record = read_validity(context.system.get, context.rollup.id)
     return record.steps - record.proven_steps + waiting_deliveries < MAX_UNPROVEN_STEPS // 2
@@ -90,7 +90,7 @@ def _count_send(context: RollupContext, step: int, destination: int) -> None:
     the users' way out, which a few cheap steps would close for a whole window if they counted too (W7).
     """
     has_balances = destination in context.destinations and destination != L1_DESTINATION
-    if not has_balances or (destination in context.secured and context.secured[destination].validity_proofs):
+    if not has_balances or (destination in context.secured and context.secured[destination].has_validity_proofs):
         context.system.set(_make_counted_key(context.rollup.id, step), destination.to_bytes(8))
         queues.count_step_send(context.system, context.rollup.id, destination, 1)
 
@@ -115,7 +115,7 @@ def close_if_due(context: RollupContext) -> bool:
     """
     progress = context.progress
     segment = read_segment(context.system.get, context.rollup.id, progress.closed)
-    is_next = progress.asserted == progress.closed or context.rollup.supports.validity_proofs
+    is_next = progress.asserted == progress.closed or context.rollup.has_validity_proofs
     if segment and is_next and context.block.time_ms >= segment.opened_ms + SEGMENT_MS:
         _close(context, segment)
     return segment is not None and is_next

@@ -107,7 +107,7 @@ class Supervisor:
     def add_step(self, rollup: RollupId, step: Step, signers: int) -> int:
         """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
         context = self.contexts[rollup]
-        if context.rollup.supports.validity_proofs:
+        if context.rollup.has_validity_proofs:
             validity.record_payment(context, step, self._vm_factories[context.rollup.id])
         return segments.add_step(context, step, signers)
 

@@ -83,7 +83,7 @@ def _set_effect(context: RollupContext, step: int, result: StepResult) -> None:
 def is_current(contexts: Mapping[RollupId, RollupContext], proof: ValidityProof) -> bool:
     """Return whether a proof starts from states that validators know, and advances each of its rollups."""
     for rollup in proof.rollups:
-        if (context := contexts.get(rollup.rollup)) is None or not context.rollup.supports.validity_proofs:
+        if (context := contexts.get(rollup.rollup)) is None or not context.rollup.has_validity_proofs:
             return False
         progress = context.progress
         if not progress.final < rollup.end_segment <= progress.closed:

@@ -24,7 +24,7 @@ def map_genesis_stakes(genesis: Genesis) -> dict[Address, int]:
 
 def map_genesis_bonds(genesis: Genesis) -> dict[Address, int]:
     """Return the bonded stake of each account that owns a seat of a secured rollup."""
-    accounts = (account for rollup in genesis.rollups if rollup.supports.steps for account in rollup.seat_accounts)
+    accounts = (account for rollup in genesis.rollups if rollup.is_secured for account in rollup.seat_accounts)
     return dict.fromkeys(accounts, genesis.parameters.executor_bond)
 
 

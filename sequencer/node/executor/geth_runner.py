@@ -41,7 +41,7 @@ def check_geth(home: Home) -> Rollup | None:
     settings = home.config.executor
     rollup = home.genesis.get_rollup_by_name(settings.rollup) if home.keys.executor else None
     given = [name for name in _SETTINGS if getattr(settings, name)]
-    if rollup is None or not rollup.supports.engine_api:
+    if rollup is None or not rollup.is_geth:
         if given:
             raise ConfigError(f"executor.{given[0]}", f"only an executor of the VM {GETH_VM} has geth; remove it")
         return None

@@ -61,7 +61,7 @@ def make_fee_balances(
 
 def make_rollup_state(config: RollupConfig, accounts: Sequence[DevAccount]) -> Mapping[str, StateValue]:
     """Return a rollup's initial state. Raise `LocalError` if the VM is unknown."""
-    if config.supports.ethereum:
+    if config.is_ethereum:
         return make_standard_contracts()
     definition = load_vm(config.vm)
     operations = definition.operations

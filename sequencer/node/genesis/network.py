@@ -108,13 +108,13 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
     check_executor_rollups(members, kinds)
     validators = [member for member in members if isinstance(member, ValidatorMember)]
     executors = [member for member in members if isinstance(member, ExecutorMember)]
-    payers = [executor.account for executor in executors if kinds[executor.rollup].gateway]
-    payers += [executor.public_key for executor in executors if kinds[executor.rollup].fraud_proofs]
+    payers = [executor.account for executor in executors if kinds[executor.rollup].is_external_ethereum]
+    payers += [executor.public_key for executor in executors if kinds[executor.rollup].is_optimistic]
     owners = [validator.account for validator in validators] + [
         executor.stake_account for executor in executors if executor.stake_account
     ]
     # Encrypted bundles have a budget besides those of the rollups (A34).
-    budgets = 1 + sum(kind.evm_bundles for kind in kinds.values())
+    budgets = 1 + sum(kind.is_embedded_evm for kind in kinds.values())
     parameters = Parameters(evm_gas_per_second=TOTAL_GAS_PER_SECOND // budgets, system_state_quota=DEFAULT_STATE_QUOTA)
     parameters = override_parameters(parameters, config.parameters)
     genesis = Genesis(
@@ -148,9 +148,9 @@ def _make_rollups(
             )
         kind = RollupKind.EXTERNAL if executors else RollupKind.EMBEDDED
         entries = {**make_rollup_state(config, accounts), **network.states.get(config.name, {})}
-        entries = override_state(entries, files[config.name], config.supports.ethereum)
+        entries = override_state(entries, files[config.name], config.is_ethereum)
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
-        quota = config.state_quota or DEFAULT_STATE_QUOTA * config.supports.state_quota
+        quota = config.state_quota or DEFAULT_STATE_QUOTA * config.has_state_quota
         plugin = describe_plugin(config.vm)
         fields = config.chain_id, plugin, b"", quota, config.call_group, config.gas_per_second, config.security
         yield Rollup(number, config.name, config.vm, kind, state, executors, *fields)

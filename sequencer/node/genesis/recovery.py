@@ -68,7 +68,7 @@ def assemble_recovery(
 def _update_plugin(rollup: Rollup) -> Rollup:
     """Return the rollup with the installed version of its plug-in."""
     plugin = rollup.plugin and load_vm(rollup.vm).describe()
-    if rollup.plugin is not None and rollup.supports.steps and plugin != rollup.plugin:
+    if rollup.plugin is not None and rollup.is_secured and plugin != rollup.plugin:
         raise LocalError(
             f"the secured rollup {rollup.name} keeps its rules; install {rollup.vm} {rollup.plugin.version}"
         )

@@ -18,6 +18,7 @@ from sequencer.protocol.chain.kinds import (
     MAX_ROLLUPS,
     MIN_GAS_PER_SECOND,
     VM_NAMES,
+    HasKind,
     Kind,
     Security,
     find_kind,
@@ -53,16 +54,16 @@ class _Option(NamedTuple):
 
 
 _OPTIONS = {
-    "executors": _Option(1, MAX_EXECUTORS, "attestations", "the number of nodes that execute an external rollup"),
-    "chain_id": _Option(1, MAX_CHAIN_ID, "ethereum", "the chain id of an Ethereum rollup"),
-    "state_quota": _Option(1, MAX_STATE_QUOTA, "state_quota", "the largest state of an embedded rollup in bytes"),
+    "executors": _Option(1, MAX_EXECUTORS, "is_external", "the number of nodes that execute an external rollup"),
+    "chain_id": _Option(1, MAX_CHAIN_ID, "is_ethereum", "the chain id of an Ethereum rollup"),
+    "state_quota": _Option(1, MAX_STATE_QUOTA, "has_state_quota", "the largest state of an embedded rollup in bytes"),
     "call_group": _Option(
         0, MAX_CALL_GROUP, "calls", "the group of embedded EVM rollups that call each other (default 1, or 0 for none)"
     ),
     "gas_per_second": _Option(
         MIN_GAS_PER_SECOND,
         MAX_GAS_PER_SECOND,
-        "gas_rate",
+        "has_gas_rate",
         "the gas rate of an external Ethereum rollup or a secured one",
     ),
 }
@@ -78,7 +79,7 @@ HELP = (
 
 
 @dataclass(frozen=True, slots=True)
-class RollupConfig:
+class RollupConfig(HasKind):
     """One entry of the `--rollups` option."""
 
     name: str
@@ -118,7 +119,7 @@ def parse_rollups(text: str, chain_ids: Iterable[int] | None = None) -> tuple[Ro
         raise LocalError(f"--rollups {text}: duplicate chain_id")
     free = (chain_id for chain_id in chain_ids or count(FIRST_CHAIN_ID) if chain_id not in chosen)
     return tuple(
-        replace(rollup, chain_id=next(free)) if rollup.supports.ethereum and not rollup.chain_id else rollup
+        replace(rollup, chain_id=next(free)) if rollup.is_ethereum and not rollup.chain_id else rollup
         for rollup in rollups
     )
 
@@ -142,8 +143,8 @@ def _parse_rollup(part: str) -> RollupConfig:
             raise LocalError(f"--rollups {part}: {problem}; remove {key}")
     if supports.calls:
         given.setdefault("call_group", DEFAULT_CALL_GROUP)
-    if supports.gas_rate:  # Faulty executors must not be able to outrun a watcher (W4).
-        given.setdefault("gas_per_second", MIN_GAS_PER_SECOND if supports.steps else DEFAULT_GAS_PER_SECOND)
+    if supports.has_gas_rate:  # Faulty executors must not be able to outrun a watcher (W4).
+        given.setdefault("gas_per_second", MIN_GAS_PER_SECOND if supports.is_secured else DEFAULT_GAS_PER_SECOND)
     return RollupConfig(name, vm, **given)
 
 

@@ -24,14 +24,14 @@ def install_vaults(genesis: Genesis, max_backed_wei: int = 0) -> Genesis:
     `max_backed_wei` keeps that ether as its own currency, and gets no vault. The initial ether of the others counts as
     deposited, so the caller must deposit as much for the vault on the escrow chain.
     """
-    escrow = next((rollup for rollup in genesis.rollups if rollup.supports.evm_bundles), None)
+    escrow = next((rollup for rollup in genesis.rollups if rollup.is_embedded_evm), None)
     if escrow is None:
         return genesis
     settings = {ESCROW_CHAIN_SLOT: escrow.chain_id}
     backings = {}
     states = {rollup.id: rollup.state for rollup in genesis.rollups}
     for rollup in genesis.rollups:
-        if rollup.supports.vault and (initial_wei := sum_balances(rollup.state)) <= max_backed_wei:
+        if rollup.has_vault and (initial_wei := sum_balances(rollup.state)) <= max_backed_wei:
             states[rollup.id] = _add_vault(rollup.state, FUNDED_WEI, settings)
             backings[compute_backing_slot(rollup.chain_id)] = initial_wei
     states[escrow.id] = _add_vault(escrow.state, 0, settings | backings)

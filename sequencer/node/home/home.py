@@ -394,7 +394,7 @@ def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool)
     config = parse_config(text, role)
     _check_names(config, role, [validator.name for validator in genesis.validators])
     _check_addresses(config, len(VALIDATOR_HOSTS) if role == "validator" else 1)
-    external = [rollup.name for rollup in genesis.rollups if rollup.supports.attestations]
+    external = [rollup.name for rollup in genesis.rollups if rollup.is_external]
     if role == "executor" and config.executor.rollup not in external:
         raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
     faults = {f"devnet.{name}": value for name, value in asdict(config.devnet).items()}

@@ -71,7 +71,7 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
     for index, executor in enumerate(rollup.executors):
         if executor.public_key == signer.public_key:
             return ExecutorIdentity(rollup.id, index, signer, is_watching)
-    if rollup.supports.steps:
+    if rollup.is_secured:
         # Any node may execute and watch it. Its votes count only for the seat that has its key (W13).
         return ExecutorIdentity(rollup.id, 0, signer, is_watching)
     raise _key_error(home, "executor", f"the key does not match any executor of rollup {rollup.name!r} in the genesis")

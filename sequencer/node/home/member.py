@@ -109,6 +109,7 @@ def read_members(paths: Sequence[Path]) -> list[Member]:
     owners: dict[object, str] = {}
     for path in paths:
         for member in _read_file(path):
+            keys: tuple[bytes, ...]
             if isinstance(member, ValidatorMember):
                 keys = (member.l1_address, member.encryption_key)
             else:

@@ -36,7 +36,7 @@ from sequencer.protocol.items.item import (
     check_mined_item,
     peek_bundle_header,
 )
-from sequencer.protocol.items.leaves import decode_envelope_leaf
+from sequencer.protocol.items.leaves import ExecutionEntry, decode_envelope_leaf
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height
@@ -71,6 +71,7 @@ def read_bundle_trace(
         touched = evm_bundle.rollups
     else:
         touched = ()
+    roots: tuple[ExecutionEntry, ...]
     if decided is None:
         roots = ()
     else:

@@ -79,7 +79,7 @@ def find_missing_release(home: Home, plan: PlanFile) -> str | None:
         return f"restart the node with the release that has {release}"
     for name, version in plan.plugin_versions.items():
         rollup = home.genesis.get_rollup_by_name(name)
-        if rollup.supports.attestations and name != home.config.executor.rollup:
+        if rollup.is_external and name != home.config.executor.rollup:
             continue
         assert rollup.plugin is not None
         try:

@@ -30,6 +30,7 @@ from sequencer.protocol.chain.kinds import (
     MAX_EXECUTORS,
     MAX_GAS_PER_SECOND,
     VM_NAMES,
+    HasKind,
     Kind,
     Security,
     find_kind,
@@ -79,7 +80,7 @@ _EXECUTOR_ROLE = b"\x07"
 _SEAT_KEYS = struct.Struct(">32s32sQ")
 
 
-class RollupRequest(WireStruct, frozen=True):
+class RollupRequest(WireStruct, HasKind, frozen=True):
     """The argument of `register`, in its canonical encoding."""
 
     name: Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
@@ -117,12 +118,12 @@ class RollupRequest(WireStruct, frozen=True):
             ("plugin", (self.vm in VM_NAMES) == (self.plugin is None), "must be set exactly if the VM is not built in"),
             (
                 "state_quota",
-                supports.state_quota == bool(self.state_quota),
+                supports.has_state_quota == bool(self.state_quota),
                 "must be positive exactly if validators hold state",
             ),
             (
                 "funded_address",
-                len(self.funded_address) in (0, 20 * supports.ethereum),
+                len(self.funded_address) in (0, 20 * supports.is_ethereum),
                 "must be empty, or have 20 bytes on an Ethereum VM",
             ),
             ("recovery_address", len(self.recovery_address) in (0, 20), "must be empty or have 20 bytes"),
@@ -133,7 +134,7 @@ class RollupRequest(WireStruct, frozen=True):
     @property
     def places(self) -> int:
         """How many places the rollup rents. Seats cost nodes signature checks, and quotas disk space."""
-        return max(EVM_PLACES if self.supports.evm_bundles else 1, len(self.seats), -(-self.state_quota // QUOTA_UNIT))
+        return max(EVM_PLACES if self.is_embedded_evm else 1, len(self.seats), -(-self.state_quota // QUOTA_UNIT))
 
     def compute_rent(self, parameters: Parameters) -> int:
         """Return the fee units that one term burns. A term lasts `unbonding_ms`."""

@@ -20,6 +20,7 @@ from sequencer.protocol.chain.kinds import (
     MAX_GAS_PER_SECOND,
     MAX_ROLLUPS,
     Feature,
+    HasKind,
     Kind,
     Security,
     find_kind,
@@ -152,7 +153,7 @@ class Plugin(WireStruct, frozen=True):
     """Whether the VM has the built-in transfer operations, so that it can receive messages (A19)."""
 
 
-class Rollup(WireStruct, frozen=True):
+class Rollup(WireStruct, HasKind, frozen=True):
     """A rollup's configuration and initial state."""
 
     id: Annotated[int, Meta(ge=1, le=U32_MAX)]
@@ -182,9 +183,9 @@ class Rollup(WireStruct, frozen=True):
         if (self.kind is RollupKind.EXTERNAL) != bool(self.executors):
             raise DecodeError("executors", "must be non-empty for an external rollup and empty for an embedded one")
         supports = self.supports
-        if bool(self.chain_id) != supports.ethereum:
+        if bool(self.chain_id) != supports.is_ethereum:
             raise DecodeError("chain_id", "must be positive for an Ethereum rollup, and 0 for others")
-        if supports.validity_proofs and self.plugin is not None:
+        if supports.has_validity_proofs and self.plugin is not None:
             raise DecodeError("security", "validity proofs cover no plug-in; use optimistic")
         supports.check_gas_rate(self.gas_per_second)
         if self.call_group and not supports.calls:
@@ -297,7 +298,7 @@ class ItemRules:
 
     def takes_entries(self, namespace: RollupId) -> bool:
         """Return whether the namespace is a rollup whose legs hold opaque entries (A22)."""
-        return namespace in self.kinds and self.kinds[namespace].entries
+        return namespace in self.kinds and self.kinds[namespace].is_data
 
     @property
     def allows_state_edits(self) -> bool:
@@ -363,7 +364,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
             raise DecodeError("time_ms", "must not precede the predecessor's last block")
         if self.pins and (self.l1 is not None or self.predecessor is not None):
             raise DecodeError("rollups.state", "must have no pin in a network with an L1 or in a continuation")
-        seats = {account for rollup in self.rollups if rollup.supports.steps for account in rollup.seat_accounts}
+        seats = {account for rollup in self.rollups if rollup.is_secured for account in rollup.seat_accounts}
         if not seats.isdisjoint(validator.account or validator.public_key for validator in self.validators):
             raise DecodeError("rollups.executors.account", "must not be a validator's account on a secured rollup")
         # Receivers would never accept a batch that exceeds its lane's share of memory (L3).
@@ -528,24 +529,24 @@ class Genesis(WireStruct, frozen=True, dict=True):
         return ItemRules(
             network_id=self.network_id,
             genesis_hash=self.hash,
-            embedded_rollups=frozenset(rollup.id for rollup in self.rollups if not rollup.supports.attestations),
-            executor_sets={rollup.id: rollup.executor_set for rollup in self.rollups if rollup.supports.attestations},
+            embedded_rollups=frozenset(rollup.id for rollup in self.rollups if not rollup.is_external),
+            executor_sets={rollup.id: rollup.executor_set for rollup in self.rollups if rollup.is_external},
             min_decide_within=compute_min_decide_within(self.founders.max_faulty_leader_run),
             kinds={rollup.id: rollup.supports for rollup in self.rollups},
-            evm_rollups={rollup.chain_id: rollup.id for rollup in self.rollups if rollup.supports.evm_bundles},
+            evm_rollups={rollup.chain_id: rollup.id for rollup in self.rollups if rollup.is_embedded_evm},
             chains={rollup.chain_id: rollup.supports for rollup in self.rollups if rollup.chain_id},
             l1=self.l1,
             max_item_gas=self.parameters.evm_max_item_gas,
             is_development=self.is_development,
             chain_ids={rollup.id: rollup.chain_id for rollup in self.rollups if rollup.chain_id},
             directory_digest=self.directory_digest,
-            securities={rollup.id: rollup.supports for rollup in self.rollups if rollup.supports.steps},
+            securities={rollup.id: rollup.supports for rollup in self.rollups if rollup.is_secured},
         )
 
     @property
     def state_quotas(self) -> dict[RollupId, int]:
         """The quota in bytes of the system state and of each embedded rollup (A28)."""
-        quotas = {rollup.id: rollup.state_quota for rollup in self.rollups if not rollup.supports.attestations}
+        quotas = {rollup.id: rollup.state_quota for rollup in self.rollups if not rollup.is_external}
         return {SYSTEM_NAMESPACE: self.parameters.system_state_quota, **quotas}
 
     @property
@@ -589,7 +590,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     def get_data_rollup(self, name: str) -> Rollup:
         """Return the data rollup with this name, or raise `LocalError`."""
-        rollups = {rollup.name: rollup for rollup in self.rollups if rollup.supports.entries}
+        rollups = {rollup.name: rollup for rollup in self.rollups if rollup.is_data}
         if name not in rollups:
             if rollups:
                 remedy = f"choose from {', '.join(rollups)}"

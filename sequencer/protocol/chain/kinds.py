@@ -1,7 +1,8 @@
 """The kinds of rollup, and what each of them supports.
 
-A rollup's kind follows from its VM and from who executes it. Other code asks for a capability, as in
-`rollup.supports.calls`, so that `KINDS` is the only place that says which kinds have it.
+A rollup's kind follows from its VM and from who executes it. Other code asks what a rollup is, as in
+`rollup.is_external`, or whether it has one of five features, as in `rollup.supports.calls`. `KINDS` is the only place
+that says which kinds have a feature.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ REFUSALS: dict[Feature, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """One row of the table. The fields are the features that users choose by, and the properties are mechanisms."""
+    """One row of the table. The fields are the features that users choose by, and the properties classify it."""
 
     name: str
     vms: tuple[str, ...]
@@ -80,104 +81,179 @@ class Kind:
     """A user can have a bundle executed without the consent of its executors."""
 
     @property
-    def entries(self) -> bool:
+    def is_data(self) -> bool:
         """Whether its legs hold opaque entries, which nobody executes (A22)."""
         return DATA_VM in self.vms
 
     @property
-    def ethereum(self) -> bool:
+    def is_ethereum(self) -> bool:
         """Whether its legs hold signed Ethereum transactions, so that it has a chain id."""
-        return self.evm_state or self.engine_api
+        return self.has_evm_state or self.is_geth
 
     @property
-    def operations(self) -> bool:
+    def has_operations(self) -> bool:
         """Whether its legs hold named operations."""
-        return not (self.entries or self.ethereum)
+        return not (self.is_data or self.is_ethereum)
 
     @property
-    def evm_state(self) -> bool:
+    def has_evm_state(self) -> bool:
         """Whether its state tree holds Ethereum accounts, on which this program runs transactions."""
         return EVM_VM in self.vms
 
     @property
-    def engine_api(self) -> bool:
+    def is_geth(self) -> bool:
         """Whether its executors have another program build its blocks and keep its accounts (A37)."""
         return GETH_VM in self.vms
 
     @property
-    def attestations(self) -> bool:
+    def is_external(self) -> bool:
         """Whether only executors hold its state, so that other nodes wait for their verdicts and roots (A9)."""
         return self.security is not None
 
     @property
-    def evm_bundles(self) -> bool:
+    def is_embedded_evm(self) -> bool:
         """Whether every node runs its Ethereum transactions, so that they need no wrapper (A29)."""
-        return self.ethereum and not self.attestations
+        return self.is_ethereum and not self.is_external
 
     @property
-    def gateway(self) -> bool:
+    def is_external_ethereum(self) -> bool:
         """Whether its executors accept Ethereum transactions and send them in wrappers (A36)."""
-        return self.ethereum and self.attestations
+        return self.is_ethereum and self.is_external
 
     @property
-    def vault(self) -> bool:
+    def has_vault(self) -> bool:
         """Whether its L1 ether comes and goes through a contract on an embedded EVM rollup (A57)."""
-        return self.gateway and not self.steps
+        return self.is_external_ethereum and not self.is_secured
 
     @property
-    def deposits(self) -> bool:
+    def takes_deposits(self) -> bool:
         """Whether the inbox credits it directly, and its own withdrawals become claims (B5, B6)."""
-        return self.bridge and not self.vault
+        return self.bridge and not self.has_vault
 
     @property
-    def fraud_proofs(self) -> bool:
+    def is_optimistic(self) -> bool:
         """Whether its executors assert results that anybody can challenge (W12)."""
         return self.security is Security.OPTIMISTIC
 
     @property
-    def validity_proofs(self) -> bool:
+    def has_validity_proofs(self) -> bool:
         """Whether its steps are single payments, which become final with a proof (Z1)."""
         return self.security is Security.VALIDITY
 
     @property
-    def steps(self) -> bool:
+    def is_secured(self) -> bool:
         """Whether validators record its steps, and value leaves it only once they are final (W1)."""
-        return self.fraud_proofs or self.validity_proofs
+        return self.is_optimistic or self.has_validity_proofs
 
     @property
-    def gas_rate(self) -> bool:
+    def has_gas_rate(self) -> bool:
         """Whether it sets the gas that it admits per second (A36, W4)."""
-        return self.gateway or self.steps
+        return self.is_external_ethereum or self.is_secured
 
     @property
-    def state_quota(self) -> bool:
+    def has_state_quota(self) -> bool:
         """Whether validators hold state of it, which a quota limits (A28)."""
-        return not (self.attestations or self.entries)
+        return not (self.is_external or self.is_data)
 
     @property
-    def account_claims(self) -> bool:
+    def has_account_claims(self) -> bool:
         """Whether validators can read what each of its accounts holds, so that each has a claim of its own (S3)."""
-        return self.state_quota and PLUGIN not in self.vms
+        return self.has_state_quota and PLUGIN not in self.vms
 
     @property
     def example(self) -> str:
         """An entry of `--rollups` that creates a rollup of this kind."""
-        entry = f"NAME:{self.vms[0]}:executors=N" if self.attestations else f"NAME:{self.vms[0]}"
-        if self.security and self.steps:
+        entry = f"NAME:{self.vms[0]}:executors=N" if self.is_external else f"NAME:{self.vms[0]}"
+        if self.security and self.is_secured:
             return f"{entry}:security={self.security.value}"
         return entry
 
     def check_gas_rate(self, rate: int) -> None:
         """Raise `DecodeError` unless a rollup of this kind can have this `gas_per_second`."""
-        if rate < MIN_GAS_PER_SECOND if self.gas_rate else rate:
+        if rate < MIN_GAS_PER_SECOND if self.has_gas_rate else rate:
             detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum or secured rollup, and else 0"
             raise DecodeError("gas_per_second", detail)
 
     def explain(self, feature: Feature) -> str:
         """Say why this kind lacks a feature, and name the most similar kind that has it."""
         others = (kind for kind in KINDS if getattr(kind, feature))
-        other = max(others, key=lambda other: (other.vms == self.vms, other.ethereum == self.ethereum))
+        other = max(others, key=lambda other: (other.vms == self.vms, other.is_ethereum == self.is_ethereum))
         return f"a rollup of the kind {self.name!r} {REFUSALS[feature]}; use the kind {other.name!r} ({other.example})"
+
+
+class HasKind:
+    """Lets the description of a rollup answer the questions of its `Kind`, which documents them."""
+
+    __slots__ = ()
+
+    @property
+    def supports(self) -> Kind:
+        """The rollup's row in the table of kinds."""
+        raise NotImplementedError
+
+    @property
+    def is_data(self) -> bool:
+        return self.supports.is_data
+
+    @property
+    def is_ethereum(self) -> bool:
+        return self.supports.is_ethereum
+
+    @property
+    def has_operations(self) -> bool:
+        return self.supports.has_operations
+
+    @property
+    def has_evm_state(self) -> bool:
+        return self.supports.has_evm_state
+
+    @property
+    def is_geth(self) -> bool:
+        return self.supports.is_geth
+
+    @property
+    def is_external(self) -> bool:
+        return self.supports.is_external
+
+    @property
+    def is_embedded_evm(self) -> bool:
+        return self.supports.is_embedded_evm
+
+    @property
+    def is_external_ethereum(self) -> bool:
+        return self.supports.is_external_ethereum
+
+    @property
+    def has_vault(self) -> bool:
+        return self.supports.has_vault
+
+    @property
+    def takes_deposits(self) -> bool:
+        return self.supports.takes_deposits
+
+    @property
+    def is_optimistic(self) -> bool:
+        return self.supports.is_optimistic
+
+    @property
+    def has_validity_proofs(self) -> bool:
+        return self.supports.has_validity_proofs
+
+    @property
+    def is_secured(self) -> bool:
+        return self.supports.is_secured
+
+    @property
+    def has_gas_rate(self) -> bool:
+        return self.supports.has_gas_rate
+
+    @property
+    def has_state_quota(self) -> bool:
+        return self.supports.has_state_quota
+
+    @property
+    def has_account_claims(self) -> bool:
+        return self.supports.has_account_claims
 
 
 KINDS = (
@@ -205,7 +281,7 @@ def find_kind(vm: str, has_executors: bool, security: Security = Security.ATTEST
 def _find_kind(vm: str, has_executors: bool, security: Security) -> Kind:
     kinds = [kind for kind in KINDS if vm in kind.vms]
     for kind in kinds:
-        if kind.attestations == has_executors and (kind.security or Security.ATTESTED) is security:
+        if kind.is_external == has_executors and (kind.security or Security.ATTESTED) is security:
             return kind
     remedy = f"use {' or '.join(kind.example.replace(kind.vms[0], vm) for kind in kinds)}"
     if security is Security.ATTESTED:

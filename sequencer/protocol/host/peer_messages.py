@@ -436,6 +436,7 @@ def peek_message_type(data: bytes) -> type | None:
 
 def encode_message(message: PeerMessage) -> bytes:
     """Return the encoding of [number, body]."""
+    body: object
     if isinstance(message, EvidenceMessage):
         body = (Raw(encode_evidence(message.evidence)),)
     else:

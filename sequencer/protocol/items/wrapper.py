@@ -126,10 +126,10 @@ def make_legs(
             continue
         chain_id = part.chain_id or 0
         sent = messages.get(index, ())
-        permit_gas = PERMIT_GAS if sent and rules.chains[chain_id].engine_api else 0
+        permit_gas = PERMIT_GAS if sent and rules.chains[chain_id].is_geth else 0
         operation = Operation(TRANSACT, (part.gas + permit_gas + delivery_gas.pop(chain_id, 0),))
         for message in sent:
-            if message.chain_id in rules.chains and rules.chains[message.chain_id].engine_api:
+            if message.chain_id in rules.chains and rules.chains[message.chain_id].is_geth:
                 delivery_gas[message.chain_id] = delivery_gas.get(message.chain_id, 0) + compute_delivery_gas(message)
         access = () if chain_id in rules.evm_rollups else None
         window = TimeWindow(0, 1_000 * valid_until + 999)
@@ -234,7 +234,7 @@ def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
 
 def get_fork(rollup: RollupId, rules: ItemRules) -> Fork:
     """Return the rules under which the transactions of an Ethereum rollup are decoded."""
-    return Fork.CANCUN if rules.kinds[rollup].engine_api else Fork.OSAKA
+    return Fork.CANCUN if rules.kinds[rollup].is_geth else Fork.OSAKA
 
 
 def check_transaction_rules(
@@ -253,7 +253,7 @@ def check_transaction_rules(
         return Rejection(Reason.WRONG_CHAIN, path, detail)
     if transaction.sender == COURIER:
         return Rejection(Reason.BAD_SIGNATURE, path, "invalid sender: only executors send from the courier's account")
-    has_own_fees = rules.chains[chain_id].engine_api or (rules.is_development and rules.chains[chain_id].controls)
+    has_own_fees = rules.chains[chain_id].is_geth or (rules.is_development and rules.chains[chain_id].controls)
     if not has_own_fees and (problem := admission.check_fee(transaction.max_fee_per_gas, MIN_BASE_FEE)):
         return Rejection(Reason.UNDERPRICED, path, problem[1])
     if any(address == FORCED_ONLY_ADDRESS for address, _ in transaction.access_list):

@@ -65,7 +65,7 @@ def verify_effects(
 
 
 def _authenticate_blocks(proof: EffectsProof, genesis: Genesis) -> list[tuple[Rollup, CommittedEvmBlock]]:
-    rollups = {rollup.id: rollup for rollup in genesis.rollups if rollup.supports.evm_bundles}
+    rollups = {rollup.id: rollup for rollup in genesis.rollups if rollup.is_embedded_evm}
     sealed = [entry for entry in proof.entries if entry.namespace in rollups and entry.receipt_root != compute_root(())]
     if [entry.receipt_root for entry in sealed] != [keccak(block.header) for block in proof.blocks]:
         raise VerificationError("blocks: are not those that the height sealed", check="effects.blocks")

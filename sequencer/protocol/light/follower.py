@@ -80,6 +80,7 @@ class CommitteeFollower:
 
     def get_committee(self, epoch: Epoch) -> Committee:
         """Return the committee of a recent epoch or of the genesis, or raise `UnknownEpochError`."""
+        committee: Committee | None
         if epoch == self._genesis.first_epoch:
             committee = self._genesis.committee
         else:

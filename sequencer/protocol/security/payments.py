@@ -125,7 +125,9 @@ def read_backlog(read: ReadState, rollup: RollupId) -> Backlog:
         segment = read_segment(read, rollup, end)
         assert segment is not None
         for step in segment.steps:
-            each = read_payment(read, rollup, step)
-            payments.append(Payment(step, int.from_bytes(each.payer), int.from_bytes(each.recipient), each.amount))
+            candidate = read_payment(read, rollup, step)
+            payments.append(
+                Payment(step, int.from_bytes(candidate.payer), int.from_bytes(candidate.recipient), candidate.amount)
+            )
         end += 1
     return Backlog(read_validity(read, rollup), progress.final, end, tuple(payments))

@@ -100,7 +100,7 @@ def build_solvency_proof(
         return None
     tree = SumTree(index := Journal(claims.index), asset)
     balances = []
-    for rollup in (rollup for rollup in genesis.rollups if rollup.supports.account_claims):
+    for rollup in (rollup for rollup in genesis.rollups if rollup.has_account_claims):
         if len(account) == 20:
             payee = account
         else:

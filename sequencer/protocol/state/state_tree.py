@@ -353,8 +353,8 @@ def _make_subtree(with_path: list[_PathEntry], depth: int) -> tuple[TreeNode, Di
     if len(with_path) <= MAX_BUCKET_ENTRIES or depth == MAX_DEPTH:
         return _make_bucket(sorted([entry for _, entry in with_path]))
     groups: list[list[_PathEntry]] = [[] for _ in range(BRANCH_WIDTH)]
-    for each in with_path:
-        groups[each[0][depth]].append(each)
+    for located in with_path:
+        groups[located[0][depth]].append(located)
     subtrees = [_make_subtree(group, depth + 1) if group else (EMPTY, ZERO_DIGEST) for group in groups]
     children, digests = zip(*subtrees, strict=True)
     return (*children, b"".join(digests)), compute_branch_digest(digests)

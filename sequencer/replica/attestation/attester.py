@@ -121,9 +121,9 @@ class Attester:
         self._engine = engine
         self._speculation = Speculation(engine, identity.rollup)
         supports = genesis.get_rollup(identity.rollup).supports
-        self.geth = ExecutionSession(engine, identity.rollup) if supports.engine_api else None
+        self.geth = ExecutionSession(engine, identity.rollup) if supports.is_geth else None
         """Set if an execution client runs the rollup."""
-        self.watcher = Watcher(identity.rollup, identity.signer) if supports.fraud_proofs else None
+        self.watcher = Watcher(identity.rollup, identity.signer) if supports.is_optimistic else None
         self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_AWAITED_ROOTS)
         """Roots that lack the hash of geth's block with this number (A38)."""
         self._signed: dict[Digest, _LatestVote] = {}

@@ -45,7 +45,7 @@ def _are_due(engine: ExecutionEngine, local: ExecutionEntry) -> bool:
 def _has_new_results(engine: ExecutionEngine, local: ExecutionEntry) -> bool:
     """Return whether the latest block has decided one of the rollup's items or, on geth, has sealed a block."""
     rollup = local.namespace
-    if engine.genesis.get_rollup(rollup).supports.engine_api:
+    if engine.genesis.get_rollup(rollup).is_geth:
         state = engine.get_state(rollup)
         sealed = read_block(state, read_cursor(state).sealed)
         return sealed is not None and sealed.sealed_height == engine.height

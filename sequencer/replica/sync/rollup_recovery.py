@@ -38,7 +38,7 @@ class IncompleteSnapshot:
                 self._state = make_initial_state(restored.genesis, definition, dict(definition.state))
             if self._state is not None:  # A frozen rollup stays frozen.
                 self.requirement = self._find_requirement(config, restored, self._state, own.height)
-            if restored.genesis.get_rollup(self._rollup).supports.fraud_proofs:
+            if restored.genesis.get_rollup(self._rollup).is_optimistic:
                 self._note_unchecked_assertions(restored, own.height)
 
     def _note_unchecked_assertions(self, restored: ExecutionEngine, own_height: int) -> None:
@@ -56,10 +56,10 @@ class IncompleteSnapshot:
         genesis = restored.genesis
         rollup = restored.genesis.get_rollup(self._rollup)
         first_height = restored.get_changed_height(rollup.id)
-        if rollup.supports.engine_api:
+        if rollup.is_geth:
             if own_height < first_height or not is_at_rest(state):
                 first_height = restored.height
-        elif rollup.supports.operations and config.vms[rollup.vm].make_factory is not None:
+        elif rollup.has_operations and config.vms[rollup.vm].make_factory is not None:
             first_height = restored.height  # Such a VM can write at the end of any block.
         if own_height >= first_height:
             return None

@@ -101,9 +101,9 @@ class Bridge:
         """
         target = self._get_rollup(rollup)
         address = recipient.address if isinstance(recipient, Account) else recipient
-        if len(address) != (size := ADDRESS_BYTES if target.supports.ethereum else 32):
+        if len(address) != (size := ADDRESS_BYTES if target.is_ethereum else 32):
             raise LocalError(f"recipient: an address on {rollup} has {size} bytes, not {len(address)}")
-        if target.supports.vault:
+        if target.has_vault:
             return await self._deposit_through_vault(key, target, address, gwei, seconds)
         if isinstance(recipient, Account) and await self.get_exit(address) is None:
             await self.contract.prepare_deposit(key, target.id, address, gwei)  # Registering may cost a fee.
@@ -224,8 +224,8 @@ class Bridge:
             NotFinalError: The withdrawal may still happen.
         """
         target = self._get_rollup(rollup)
-        if isinstance(owner, Account) == target.supports.ethereum:
-            needed = "a secp256k1 key" if target.supports.ethereum else "an Ed25519 account"
+        if isinstance(owner, Account) == target.is_ethereum:
+            needed = "a secp256k1 key" if target.is_ethereum else "an Ed25519 account"
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
         if escape:
             target.require("escapes")
@@ -238,7 +238,7 @@ class Bridge:
                 raise L1Error(
                     "the settlement contract is frozen, so a withdrawal would be void; exit instead", "Frozen"
                 )
-        if target.supports.vault and not isinstance(owner, Account):
+        if target.has_vault and not isinstance(owner, Account):
             return await VaultClient.for_rollup(self.client, target, journal).withdraw(owner, payee, gwei, step)
         try:
             if isinstance(owner, Account):
@@ -296,7 +296,7 @@ class Bridge:
         except ResponseError as error:
             if error.is_retryable or error.code == ErrorCode.INTERNAL_ERROR:  # The node may have it nevertheless.
                 raise
-            if self._get_rollup(rollup).supports.steps:  # Only its executors know a transaction by its hash.
+            if self._get_rollup(rollup).is_secured:  # Only its executors know a transaction by its hash.
                 is_known = (report := await evm.find_report(item)) is not None and report.status not in DROPPED_STATUSES
             else:
                 is_known = await self._is_known(item.id)
@@ -340,7 +340,7 @@ class Bridge:
         """
         poller = Poller()
         with anyio.move_on_after(seconds):
-            if rollup is not None and (target := self._get_rollup(rollup)).supports.steps:
+            if rollup is not None and (target := self._get_rollup(rollup)).is_secured:
                 problem = f"it is not yet final on {rollup}; see seq_getSecurity, and repeat the command later"
                 height = await self._wait_for_release(target, height)
             problem = "is a relayer running?"
@@ -381,7 +381,7 @@ class Bridge:
     def _get_rollup(self, name: str) -> Rollup:
         rollup = self.client.genesis.get_rollup_by_name(name)
         rollup.require("bridge")
-        if not (rollup.supports.ethereum or has_balances(rollup)):
+        if not (rollup.is_ethereum or has_balances(rollup)):
             raise LocalError(f"rollup: {name} has no bridge, because its VM has no balances; choose another rollup")
         return rollup
 

@@ -52,7 +52,7 @@ def list_backed_rollups(genesis: Genesis) -> list[Rollup]:
         return []
     backed = []
     for rollup in genesis.rollups:
-        if rollup.supports.vault:
+        if rollup.has_vault:
             vault_wei = read_account(dict(rollup.state), VAULT_ADDRESS).balance
             if vault_wei and sum_balances(rollup.state) - vault_wei <= read_initial_backing(escrow, rollup):
                 backed.append(rollup)

@@ -63,7 +63,16 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign, check_covers
-from sequencer.sdk.evm.types import BundleReport, Call, Conditions, LegReport, Outcome, RevertedError, SignedItem
+from sequencer.sdk.evm.types import (
+    BundleReport,
+    Call,
+    Conditions,
+    LegReport,
+    LegResult,
+    Outcome,
+    RevertedError,
+    SignedItem,
+)
 from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages, open_wrapper
 from sequencer.sdk.transport import Backoff, Endpoint
 
@@ -113,14 +122,14 @@ class EvmClient(AsyncResource):
     @property
     def rollups(self) -> list[Rollup]:
         """The network's embedded EVM rollups."""
-        return [rollup for rollup in self.client.genesis.rollups if rollup.supports.evm_bundles]
+        return [rollup for rollup in self.client.genesis.rollups if rollup.is_embedded_evm]
 
     def get_rollup(self, rollup: str | int) -> Rollup:
         """Return the embedded or external EVM rollup with this name or chain id, or raise `LocalError`."""
         rollups = [rollup for rollup in self.client.genesis.rollups if rollup.chain_id]
-        for each in rollups:
-            if rollup in (each.name, each.chain_id):
-                return each
+        for candidate in rollups:
+            if rollup in (candidate.name, candidate.chain_id):
+                return candidate
         known = ", ".join(f"{known.name} ({known.chain_id})" for known in rollups)
         known = known or f"none; {explain_missing_rollups()}"
         raise LocalError(f"{rollup!r} is not an EVM rollup; this network has {known}")
@@ -338,6 +347,7 @@ class EvmClient(AsyncResource):
             check_covers(receipt, item.hashes)
         self._newest_outcome_height = max(self._newest_outcome_height, receipt.height)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
+        legs: tuple[LegResult, ...]
         if report is None:
             legs = ()
         else:
@@ -595,7 +605,7 @@ class EvmClient(AsyncResource):
 
     async def make_withdrawal(self, rollup: str | int, gwei: int, *, key: bytes, payee: bytes | None = None) -> Call:
         """Return the call that `withdraw` sends."""
-        if self.get_rollup(rollup).supports.vault:
+        if self.get_rollup(rollup).has_vault:
             problem = "a withdrawal from an attested rollup is a bundle; use `Bridge.start_withdrawal`"
             raise LocalError(f"rollup: {problem}", check="rollup.bridge")
         if not self.client.genesis.l1:

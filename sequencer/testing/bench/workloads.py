@@ -79,7 +79,7 @@ class BenchTraffic:
         entries = []
         for rollup in self._rollups:
             recipient = payer
-            if rollup.supports.entries:
+            if rollup.is_data:
                 entries = [self._random.randbytes(ENTRY_BYTES) for _ in range(min(max_weight, MAX_ENTRIES_PER_TX))]
             else:
                 recipient = self._accounts[index - self._random.randrange(1, len(self._accounts))]

@@ -69,4 +69,4 @@ class BackingAudit:
             for log in call(url, "eth_getLogs", query):
                 self._counts[_EVENT_NAMES[log["topics"][0]]] += 1
             self._counted_blocks[rollup.name] = number
-        return sum_balances(rollup.state) + COURIER_BALANCE * rollup.supports.engine_api - unissued
+        return sum_balances(rollup.state) + COURIER_BALANCE * rollup.is_geth - unissued

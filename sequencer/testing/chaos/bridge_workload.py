@@ -51,9 +51,9 @@ class BridgeWorkload:
         self.last_error = ""
         (entry,) = (account for account in ready["accounts"] if account["name"] == HOT_ACCOUNT)
         self._account = Account(read_key(Path(entry["key_file"])))
-        embedded = [rollup for rollup in genesis.rollups if not rollup.supports.attestations]
+        embedded = [rollup for rollup in genesis.rollups if not rollup.is_external]
         self.rollups = list_backed_rollups(genesis)
-        self.rollups += [rollup for rollup in embedded if rollup.supports.evm_bundles or has_balances(rollup)]
+        self.rollups += [rollup for rollup in embedded if rollup.is_embedded_evm or has_balances(rollup)]
         call(ready["l1"]["rpc"], "anvil_setBalance", to_hex(self.payee), hex(L1_BALANCE_WEI))
 
     def run(self, draining: threading.Event, stopped: threading.Event) -> None:
@@ -88,19 +88,19 @@ class BridgeWorkload:
         await trio.sleep(PAUSE_SECONDS)
 
     async def _deposit(self, bridge: Bridge, rollup: Rollup) -> None:
-        recipient = self.payee if rollup.supports.ethereum else self._account.address
+        recipient = self.payee if rollup.is_ethereum else self._account.address
         await bridge.wait_for_entry(await bridge.deposit(self._key, rollup.name, recipient, DEPOSIT_GWEI))
 
     async def _withdraw(self, bridge: Bridge, rollup: Rollup) -> None:
-        owner = self._key if rollup.supports.ethereum else self._account
+        owner = self._key if rollup.is_ethereum else self._account
         await bridge.start_withdrawal(owner, rollup.name, self.payee, _draw_gwei())
 
     async def _force_withdrawal(self, bridge: Bridge, rollup: Rollup) -> None:
-        if rollup.supports.vault:
+        if rollup.has_vault:
             return  # Its withdrawal is a mixed bundle, which cannot be forced (A36).
         if await bridge.contract.read("depositFee()(uint256)") > await bridge.contract.read("BASE_PRICE()(uint256)"):
             return  # A long run would otherwise raise the contract's price without bound.
-        if rollup.supports.evm_bundles:
+        if rollup.is_embedded_evm:
             evm = EvmClient(bridge.client)
             signed = await evm.sign_transaction(await evm.make_withdrawal(rollup.name, _draw_gwei(), key=self._key))
             record = await bridge.force(self._key, signed.item_bytes)

@@ -552,7 +552,7 @@ class Checker:
         if not height:
             raise CallError(f"{node} has no block yet")
         sample = Sample(height, {}, self._read_state(node, "system", height), node=node, executors=executors)
-        sample.secured = {rollup.name: rollup.id for rollup in self.workload.native_rollups if rollup.supports.steps}
+        sample.secured = {rollup.name: rollup.id for rollup in self.workload.native_rollups if rollup.is_secured}
         if self.settlement is not None:
             self.settlement.update()
             sample.deposits = self.settlement.sum_deposits(sample.system)

@@ -51,7 +51,7 @@ class SettlementAudit:
         self.is_frozen = False
         self._url = url
         self._contract = to_hex(genesis.l1.contract)
-        self._evm_rollups = {rollup.id: rollup.name for rollup in genesis.rollups if rollup.supports.evm_bundles}
+        self._evm_rollups = {rollup.id: rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm}
         self._next_block: int | None = None
         self._shortfall_wei = 0
         self._first_entry: int | None = None

@@ -83,9 +83,9 @@ class Workload:
         self._payments: Counter[str] = Counter()
         self._lock = threading.Lock()
         self._legs = Legs(self.genesis)
-        self.native_rollups = [rollup for rollup in self._legs.rollups if rollup.supports.operations]
-        self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.supports.evm_bundles]
-        self.external_chains = [rollup for rollup in self.genesis.rollups if rollup.supports.gateway]
+        self.native_rollups = [rollup for rollup in self._legs.rollups if rollup.has_operations]
+        self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]
+        self.external_chains = [rollup for rollup in self.genesis.rollups if rollup.is_external_ethereum]
         self.geth_recipients: list[str] = []
         self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
         self.groups = {"+".join(rollup.name for rollup in group): group for group in self._legs.groups}
@@ -186,7 +186,7 @@ class Workload:
         rollups = self.groups[group]
         turn = number % ABORT_PERIOD
         chains = [rollup for rollup in rollups if rollup.chain_id]
-        is_evm = all(rollup.supports.evm_bundles for rollup in rollups)
+        is_evm = all(rollup.is_embedded_evm for rollup in rollups)
         is_wrapper = bool(chains) and not is_evm
         must_abort = turn == ABORT_PERIOD - 1
         encrypt = number % ENCRYPTION_PERIOD == 1 and bool(self._recipients) and not is_wrapper

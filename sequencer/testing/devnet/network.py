@@ -152,10 +152,10 @@ def _make_state(
     config: DevnetConfig, rollup: RollupConfig, funded: Sequence[Address], fork: Fork | None
 ) -> Mapping[str, StateValue]:
     """Return the entries that a devnet adds to the initial state of a rollup."""
-    if not rollup.supports.ethereum:
+    if not rollup.is_ethereum:
         holders = funded if load_vm(rollup.vm).describe().has_balances else ()
         return {make_balance_key(LOAD_ASSET, address): SERVICE_BALANCE for address in holders}
-    entries = {} if config.l1 and rollup.supports.deposits else config.accounts.make_entries()
+    entries = {} if config.l1 and rollup.takes_deposits else config.accounts.make_entries()
     if config.is_development:
         entries |= make_development_contracts()
     base_fee = None if config.base_fee is None else (1, config.base_fee)

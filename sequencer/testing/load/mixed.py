@@ -71,10 +71,9 @@ class _Route(enum.Enum):
 
 def _list_ordered_groups(legs: Legs) -> list[list[Rollup]]:
     """Let only one external rollup share bundles with an embedded EVM rollup, because two could overtake each other."""
-    others = {rollup.id for rollup in [rollup for rollup in legs.rollups if rollup.supports.gateway][1:]}
+    others = {rollup.id for rollup in [rollup for rollup in legs.rollups if rollup.is_external_ethereum][1:]}
     return [
-        [rollup for rollup in group if not (rollup.supports.evm_bundles and group[0].id in others)]
-        for group in legs.groups
+        [rollup for rollup in group if not (rollup.is_embedded_evm and group[0].id in others)] for group in legs.groups
     ]
 
 
@@ -138,7 +137,7 @@ class MixedTraffic:
         draft = self._legs.make_plain(rollup, payer.account.address, recipient, turn)
         if not isinstance(draft, Transaction):
             return self._signer.sign([draft], payer).item
-        if rollup.supports.evm_bundles:
+        if rollup.is_embedded_evm:
             return make_plain_item(rollup, sender.sign_plain(draft))
         return self._signer.wrap_plain(rollup, [sender.sign_plain(draft)], payer)
 
@@ -153,7 +152,7 @@ class MixedTraffic:
             is_hot = kind is TxKind.HOT and not rollups[0].chain_id and self._legs.has_transfers(rollup)
             further = [operation("transfer", LOAD_ASSET, address, 1)] if is_hot else []
             drafts.append(self._legs.make_marked(rollup, self._hot.address if is_hot else address, mark, further))
-            if not rollup.supports.entries:
+            if not rollup.is_data:
                 markers.append((rollup.name, mark.get_state_key(rollup)))
         if kind is TxKind.ABORTING:
             drafts = self._legs.add_failure(drafts, rollups[-1], address)
@@ -164,7 +163,7 @@ class MixedTraffic:
 
     def _take_accounts(self, rollups: Sequence[Rollup]) -> tuple[Payer, EthereumSender]:
         """Choose who signs legs on these rollups, and use up the payer's sequence number if the item needs it."""
-        if all(rollup.supports.evm_bundles for rollup in rollups):
+        if all(rollup.is_embedded_evm for rollup in rollups):
             route = _Route.EVM_PLAIN if len(rollups) == 1 else _Route.EVM_BUNDLE
         elif rollups[0].chain_id:
             route = _Route.EXTERNAL_WRAPPER if rollups[0].executors else _Route.EMBEDDED_WRAPPER

@@ -94,8 +94,8 @@ class Workload:
     @property
     def rollups(self) -> list[Rollup]:
         """The rollups that execute operations."""
-        rollups = (rollup for rollup in self.genesis.rollups if rollup.supports.operations)
-        return [rollup for rollup in rollups if self.uses_secured or not rollup.supports.steps]
+        rollups = (rollup for rollup in self.genesis.rollups if rollup.has_operations)
+        return [rollup for rollup in rollups if self.uses_secured or not rollup.is_secured]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""

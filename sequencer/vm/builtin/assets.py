@@ -23,7 +23,7 @@ from sequencer.vm.builtin.context import MAX_ASSET_LENGTH
 
 
 def _holds_ether(rollup: Rollup) -> bool:
-    if not (rollup.supports.ethereum and rollup.supports.deposits):
+    if not (rollup.is_ethereum and rollup.takes_deposits):
         return sum_assets(rollup.state)[ETHER] > 0
     return sum_balances(rollup.state) > 0
 
@@ -36,12 +36,12 @@ def verify_genesis_assets(genesis: Genesis) -> None:
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: must be an amount")
             if key.startswith(WITHDRAWN_PREFIX):
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: nothing can be withdrawn at genesis")
-            if rollup.supports.validity_proofs and not key.startswith(BALANCE_PREFIX):
+            if rollup.has_validity_proofs and not key.startswith(BALANCE_PREFIX):
                 raise LocalError(f"genesis.rollups.{rollup.name}: {key}: a validity rollup holds only balances")
         if genesis.l1 is not None and _holds_ether(rollup):
             remedy = "every unit must be backed by the contract, so fund accounts by deposits"
             raise LocalError(f"genesis.rollups.{rollup.name}: must hold no ether in a network with an L1; {remedy}")
-    limit = AMOUNT_LIMIT - 1 if any(rollup.supports.validity_proofs for rollup in genesis.rollups) else U64_MAX  # Z1
+    limit = AMOUNT_LIMIT - 1 if any(rollup.has_validity_proofs for rollup in genesis.rollups) else U64_MAX  # Z1
     for asset, total in sorted(sum_genesis_assets(genesis).items()):
         if len(asset) > MAX_ASSET_LENGTH:
             raise LocalError(f"genesis.rollups: the asset name {asset} must have at most {MAX_ASSET_LENGTH} characters")

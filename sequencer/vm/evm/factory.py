@@ -24,11 +24,11 @@ def make_evm_factory(
     """
     require_engine(rollup.name)
     engine = Engine(
-        wait_seconds=wait_seconds, shares_code=not rollup.supports.steps, records_console=genesis.is_development
+        wait_seconds=wait_seconds, shares_code=not rollup.is_secured, records_console=genesis.is_development
     )
     parameters = rollup.apply_gas_rate(genesis.parameters)
     # An upgrade must not change the results of an external rollup's steps, which can be executed again later.
-    if rollup.supports.attestations:
+    if rollup.is_external:
         limit = 0
     else:
         limit = compute_gas_limit(rollup, genesis, genesis.parameters)
@@ -43,9 +43,9 @@ def make_rollup_factory(
     rollup: Rollup, genesis: Genesis, wait_seconds: float | None = None, upstreams: Collection[Upstream] = ()
 ) -> VMFactory:
     """Return the factory of the VMs with which the engine executes the rollup."""
-    if rollup.supports.evm_bundles:
+    if rollup.is_embedded_evm:
         upstream = next((upstream for upstream in upstreams if upstream.rollup.id == rollup.id), None)
         return make_evm_factory(rollup, genesis, wait_seconds, upstream)
     # Only the replay of a secured rollup's step pauses between slices.
-    make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.supports.steps else None)
+    make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.is_secured else None)
     return partial(ExternalEvmVM, rollup.id, make_vm, WrapperCache(rollup.id, genesis.item_rules))

@@ -40,7 +40,7 @@ def start_chain() -> tuple[ClaimsHarness, EvmHarness]:
     for address, code in CONTRACTS.items():
         state.update(list_account_entries(address, code=code))
     base, entries = add_l1(make_evm_genesis()), tuple(sorted(state.items()))
-    rollups = tuple(replace(each, state=entries) if each.supports.evm_bundles else each for each in base.rollups)
+    rollups = tuple(replace(each, state=entries) if each.is_embedded_evm else each for each in base.rollups)
     genesis = replace(base, rollups=rollups)
     chain, wallet = ClaimsHarness(genesis), EvmHarness(genesis)
     chain.enter(*(Deposit(L1_SENDER, rollup, ALICE.rjust(32, b"\0"), 10**9) for rollup in ROLLUPS.values()))

@@ -92,7 +92,7 @@ class _Operations:
             raise Revert("DIRECTORY_FULL", f"fewer than {MAX_DIRECTORY_ENTRIES} rollups and a free id", "none left")
         if request.name in self._names or system.get(make_rollup_name_key(request.name)):
             raise Revert("NAME_TAKEN", "a name that no rollup has", request.name)
-        if request.supports.ethereum:
+        if request.is_ethereum:
             chain_id = derive_chain_id(self._genesis.network_id, rollup, context.signer)
         else:
             chain_id = 0
@@ -113,11 +113,11 @@ class _Operations:
             raise Revert("NOT_ALLOWED", "an account that the genesis allows to register", f"0x{payer.hex()}")
         if request.call_group and request.call_group not in rules.call_groups:
             raise Revert("NOT_ALLOWED", "no call group, or one that the genesis has opened", str(request.call_group))
-        if request.funded_address and supports.deposits and self._genesis.l1 is not None:
+        if request.funded_address and supports.takes_deposits and self._genesis.l1 is not None:
             raise Revert("NOT_ALLOWED", "no funded address, because ether comes from the L1", "a funded address")
-        if supports.steps and not rules.gas_per_second:
+        if supports.is_secured and not rules.gas_per_second:
             raise Revert("NOT_ALLOWED", "an attested rollup, because the genesis provides no gas", supports.name)
-        if supports.validity_proofs and self._largest_supply >= AMOUNT_LIMIT:
+        if supports.has_validity_proofs and self._largest_supply >= AMOUNT_LIMIT:
             raise Revert("NOT_ALLOWED", f"no validity proofs, because a supply reaches {AMOUNT_LIMIT}", supports.name)
 
     @cached_property

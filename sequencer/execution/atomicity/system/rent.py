@@ -50,7 +50,7 @@ def _reserve(system: Journal, genesis: Genesis, rollup: RollupId, request: Rollu
     size = _count_bytes(request) - (0 if request.seats else system.get_amount(make_dormant_key(rollup)))
     if size > (free := max(0, rules.state_bytes - system.get_amount(_QUOTAS_KEY))):
         raise Revert("QUOTA_FULL", f"at most {free} further bytes of state, or seats", str(size))
-    if request.supports.evm_bundles:
+    if request.is_embedded_evm:
         if rate > (free := max(0, rules.gas_per_second - rate * system.get_amount(BUDGETS_KEY))):
             raise Revert("QUOTA_FULL", f"at most {free} further gas per second, or seats", str(rate))
         system.add(BUDGETS_KEY, 1)
@@ -64,7 +64,7 @@ def release(system: Journal, rollup: RollupId, request: RollupRequest) -> int:
     kept = kept if system.get(make_start_key(rollup)) else 0
     system.set(make_paid_key(rollup), None)
     system.add(_PLACES_KEY, -request.places)
-    system.add(BUDGETS_KEY, -int(request.supports.evm_bundles))
+    system.add(BUDGETS_KEY, -int(request.is_embedded_evm))
     system.add(_QUOTAS_KEY, kept - _count_bytes(request))
     return kept
 

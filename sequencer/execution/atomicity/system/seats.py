@@ -63,7 +63,7 @@ def offer(system: Journal, rollup: Rollup, seat: int, account: Address, payer: A
     accounts = rollup.seat_accounts
     owner = rollup.seat_accounts[seat]
     unslashed = [account for account in accounts if not ledger.read_stake(system.get, account).is_slashed]
-    allowed = unslashed if rollup.supports.steps and unslashed and owner not in unslashed else [owner]
+    allowed = unslashed if rollup.is_secured and unslashed and owner not in unslashed else [owner]
     if payer not in allowed:
         raise Revert(
             "NOT_ALLOWED", f"an account in charge of the seat, such as 0x{allowed[0].hex()}", f"0x{payer.hex()}"

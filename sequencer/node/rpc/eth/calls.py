@@ -253,7 +253,7 @@ async def open_next_block(
         runner = await chain.open_pending()
     else:
         runner = chain.backend.make_runner()
-    if chain.rollup.supports.attestations:
+    if chain.rollup.is_external:
         vm = chain.make_vm(chain.backend.get_latest_state(chain.rollup.id))
         next_block = runner.block
     else:
@@ -262,7 +262,7 @@ async def open_next_block(
     tree = vm.journal.base
     environment = vm.get_environment(next_block)
     peers: PeerStates = {key: runner.vms[peer.rollup.id].journal.base for key, peer in chain.peers.items()}
-    quotas = None if chain.rollup.supports.attestations else SimulatedQuotas(runner)
+    quotas = None if chain.rollup.is_external else SimulatedQuotas(runner)
     if block not in _PRESENT:
         tree = await chain.get_state(block)
     parent = layout.read_head(tree)

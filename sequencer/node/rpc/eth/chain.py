@@ -142,7 +142,7 @@ class Chain:
     @property
     def max_gas(self) -> int:
         """The highest gas limit of a transaction."""
-        if self.rollup.supports.attestations:
+        if self.rollup.is_external:
             return MAX_WRAPPER_GAS
         return self.settings.gas_limit or self.parameters.evm_max_item_gas
 
@@ -254,7 +254,9 @@ class Chain:
             return runner.vms[self.rollup.id].preview(runner.evm_block)
         if isinstance(block, bytes):
             known = (self._derive_block(number) for number in (self.head.number, self.first_number))
-            found = next((each for each in known if each and each.hash == block), None) or await self.find_block(block)
+            found = next(
+                (candidate for candidate in known if candidate and candidate.hash == block), None
+            ) or await self.find_block(block)
             return found if found and found.hash == block else None
         number = self.resolve_number(block)
         if number > self.head.number:
@@ -339,10 +341,12 @@ class Chain:
         if self.is_pin(block):
             block = self.first_number
         if isinstance(block, bytes):
+            found: Header | None
             if block == self.head.hash:
                 found = self.head
             else:
-                found = (sealed := await self.get_block(block)) and sealed.header
+                sealed = await self.get_block(block)
+                found = None if sealed is None else sealed.header
             if not found:
                 raise make_error("header for hash not found")
             block = found.number

@@ -164,7 +164,7 @@ async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[
     """Return a transaction from the mempool, or its block and index."""
     pending = chain.pool.get_transaction(digest)
     # A gateway forgets a transaction only some time after its block was stored.
-    if pending is not None and pending.chain_id is not None and not chain.rollup.supports.attestations:
+    if pending is not None and pending.chain_id is not None and not chain.rollup.is_external:
         return pending if pending.chain_id == chain.rollup.chain_id else None
     await chain.backend.wait_until_stored()  # A transaction leaves the mempool before its block reaches the disk.
     block = await chain.find_block(digest)

@@ -29,11 +29,11 @@ class SimulatedQuotas:
         growth = {}
         quotas = self._config.state_quotas
         for vm, savepoint in savepoints.items():
-            each = measure_growth(vm.journal, savepoint, is_evm=True)
+            increase = measure_growth(vm.journal, savepoint, is_evm=True)
             if sender is not None and sender[0] is vm:
                 account_bytes = vm.journal.get_growth_since(savepoint, {make_account_key(sender[1])})
-                each = each._replace(total=each.total - account_bytes)
-            growth[vm.rollup.id] = each
+                increase = increase._replace(total=increase.total - account_bytes)
+            growth[vm.rollup.id] = increase
         if (full := find_full_namespace(self.sizes, growth, quotas)) is None:
             record_growth(self.sizes, growth)
             return None

@@ -113,7 +113,7 @@ class EthereumService:
 
     def _get_endpoint(self, rollup: Rollup) -> Endpoint:
         if rollup.name not in self._endpoints:
-            if not rollup.supports.attestations:
+            if not rollup.is_external:
                 endpoint = self._make_embedded(rollup)
             elif self._role is not None and self._role.rollup == rollup.name:
                 endpoint = self._make_executed(rollup, self._role)
@@ -178,9 +178,7 @@ class EthereumService:
         self._connections += connections
         endpoint = Endpoint(self._node, source := relay.RelaySource(rollup, connections, self._backend.shared))
         reads = [name for name, _, _ in list_chain_methods(self._node)]
-        endpoint.add_forwarded(
-            (*POOL_METHODS, *(geth.READ_METHODS if rollup.supports.engine_api else reads)), source.read
-        )
+        endpoint.add_forwarded((*POOL_METHODS, *(geth.READ_METHODS if rollup.is_geth else reads)), source.read)
         return endpoint
 
     def _find_source(self, chain_id: int | None, path: str) -> ChainSource:
@@ -191,7 +189,7 @@ class EthereumService:
 
     def _list_external(self, bundle: api.RawBundle) -> list[ChainSource]:
         """Return the sources of a bundle's external rollups. A malformed leg is left to the later checks."""
-        external = {rollup.chain_id for rollup in self.rollups if rollup.supports.attestations}
+        external = {rollup.chain_id for rollup in self.rollups if rollup.is_external}
         found = []
         for leg in bundle.txs if external else ():
             with suppress(RpcError, DecodeError):
@@ -208,9 +206,7 @@ class EthereumService:
     def _get_embedded_chain(self) -> Chain:
         """Return a chain for the methods that handle all embedded rollups alike, or raise `DecodeError`."""
         for rollup in self.rollups:
-            if not rollup.supports.attestations and isinstance(
-                source := self._get_endpoint(rollup).source, LocalSource
-            ):
+            if not rollup.is_external and isinstance(source := self._get_endpoint(rollup).source, LocalSource):
                 return source.chain
         if not (known := ", ".join(hex(rollup.chain_id) for rollup in self.rollups)):
             raise DecodeError("$.bundle.txs", "need an Ethereum rollup, and this network has none; register one")

@@ -80,6 +80,7 @@ def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, 
 
 async def _is_upstream(chain: Chain, upstream: RemoteUpstream, params: Struct) -> bool:
     if (digest := getattr(params, "hash", None)) is None:
+        block: int | str | None
         if isinstance(params, api.FeeHistoryParams):
             block = params.newest
         else:

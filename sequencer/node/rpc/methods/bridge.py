@@ -59,7 +59,7 @@ def _read_backings(call: CallContext) -> dict[str, Amount]:
     state = call.backend.get_executed_state()
     backings = {}
     for rollup in genesis.rollups:
-        if rollup.supports.vault:
+        if rollup.has_vault:
             key = make_storage_key(VAULT_ADDRESS, compute_backing_slot(rollup.chain_id))
             if isinstance(wei := state.read_state(call.backend.stored_height, escrow.id, key).value, bytes):
                 backings[rollup.name] = Amount(int.from_bytes(wei) // inbox.WEI_PER_GWEI)

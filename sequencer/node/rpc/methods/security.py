@@ -25,7 +25,7 @@ async def get_security(call: CallContext, _: NoParams) -> list[SecurityInfo]:
     """Return the progress of each secured rollup."""
     genesis = call.backend.genesis
     state = call.backend.get_executed_state()
-    return [_describe(rollup, state) for rollup in genesis.rollups if rollup.supports.steps]
+    return [_describe(rollup, state) for rollup in genesis.rollups if rollup.is_secured]
 
 
 def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
@@ -97,5 +97,5 @@ async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, 
     return {
         rollup.name: records.read_step_status(read, rollup.id, receipt.outcome.bundle_id, height)
         for rollup in genesis.rollups
-        if rollup.supports.steps and rollup.id in rollups
+        if rollup.is_secured and rollup.id in rollups
     }

@@ -46,6 +46,6 @@ async def get_proven_balances(call: CallContext, params: ProvenBalancesParams) -
 
 def _read_validity_rollup(call: CallContext, name: str) -> Rollup:
     rollup = call.backend.genesis.get_rollup(read_rollup(name, call.backend.genesis))
-    if not rollup.supports.validity_proofs:
+    if not rollup.has_validity_proofs:
         raise DecodeError("$.rollup", "must name a validity rollup")
     return rollup

@@ -61,7 +61,7 @@ class FaultController:
             if fault.kind in ("clock_skew", "disk_errors"):
                 raise DevnetError(f"node: {node} runs your command, so only process and link faults apply", "usage")
             affected = fault.list_unreachable(node) if fault.groups else self._names
-            if other := next((each for each in self._user_nodes if each != node and each in affected), None):
+            if other := next((name for name in self._user_nodes if name != node and name in affected), None):
                 raise DevnetError(
                     f"node: no fault can reach the link between your {node} and {other}; use one --node", "usage"
                 )

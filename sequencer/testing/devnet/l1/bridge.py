@@ -136,12 +136,12 @@ async def settle_devnet(
 
 def _lower_attested_balances(genesis: Genesis, accounts: FundedAccounts) -> Genesis:
     """Give the funded accounts of attested Ethereum rollups only what the devnet deposits on an existing chain."""
-    if not any(rollup.supports.evm_bundles for rollup in genesis.rollups):
+    if not any(rollup.is_embedded_evm for rollup in genesis.rollups):
         return genesis
     rollups = []
     for rollup in genesis.rollups:
         state = dict(rollup.state)
-        if rollup.supports.vault and sum_balances(rollup.state) <= sum(accounts.balances.values()):
+        if rollup.has_vault and sum_balances(rollup.state) <= sum(accounts.balances.values()):
             for address in accounts.balances:
                 state.update(list_account_entries(address, EXTERNAL_DEPOSIT_GWEI * WEI_PER_GWEI))
         rollups.append(structs.replace(rollup, state=tuple(sorted(state.items()))))
@@ -159,8 +159,8 @@ def _list_deposits(network: NetworkSpec, accounts: FundedAccounts) -> Iterator[t
     """Yield the rollup, the recipient and the gwei of each deposit."""
     users = {account.address: ACCOUNT_BALANCE for account in network.accounts if account.name in USER_ACCOUNTS}
     for rollup in network.genesis.rollups:
-        if rollup.supports.deposits and (rollup.supports.evm_state or has_balances(rollup)):
-            balances = accounts.balances if rollup.supports.evm_state else users
+        if rollup.takes_deposits and (rollup.has_evm_state or has_balances(rollup)):
+            balances = accounts.balances if rollup.has_evm_state else users
             yield from ((rollup.id, address, wei // WEI_PER_GWEI) for address, wei in balances.items() if wei)
 
 

@@ -80,7 +80,7 @@ class Dashboard:
         genesis = homes[0].genesis
         self._children = children
         self._list_faults = list_faults
-        self._evm_paths = [EVM_PATH_PREFIX + rollup.name for rollup in genesis.rollups if rollup.supports.evm_bundles]
+        self._evm_paths = [EVM_PATH_PREFIX + rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm]
         self._has_controls = genesis.is_development and bool(self._evm_paths)
         self._samples = SampleSender(genesis)
         self._gossiping_executors = {

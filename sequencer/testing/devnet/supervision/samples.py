@@ -20,7 +20,7 @@ _NONCE_KEY = 1
 
 
 def _is_embedded(group: Sequence[Rollup]) -> bool:
-    return not any(rollup.supports.attestations for rollup in group)
+    return not any(rollup.is_external for rollup in group)
 
 
 class SampleSender:

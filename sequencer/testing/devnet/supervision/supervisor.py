@@ -174,7 +174,7 @@ class Supervisor:
 
     async def _call_controls(self) -> None:
         for method, argument in self.controls.items():
-            rollup = next(rollup for rollup in self.homes[0].genesis.rollups if rollup.supports.evm_bundles)
+            rollup = next(rollup for rollup in self.homes[0].genesis.rollups if rollup.is_embedded_evm)
             async with aclosing(Endpoint(self.children[0].rpc)) as endpoint:
                 await endpoint.call(method, [argument], EVM_PATH_PREFIX + rollup.name)
 

@@ -39,7 +39,7 @@ Draft: TypeAlias = Leg | Transaction
 
 def takes_one_payment(rollup: Rollup) -> bool:
     """Return whether a bundle's part on the rollup must be a single payment. It admits few of them per second (Z8)."""
-    return rollup.supports.validity_proofs
+    return rollup.has_validity_proofs
 
 
 class Mark(NamedTuple):
@@ -59,7 +59,7 @@ class Mark(NamedTuple):
         """Return the key that exists on a rollup with state once the leg has taken effect."""
         if takes_one_payment(rollup):
             return make_balance_key(LOAD_ASSET, self.recipient.rjust(32))
-        if rollup.supports.ethereum:
+        if rollup.is_ethereum:
             return make_account_key(self.recipient)
         return self.key
 
@@ -71,9 +71,7 @@ class Legs:
         """Raise `LocalError` if that leaves no rollup."""
         self._operations = {rollup.id: find_standard_operations(rollup) for rollup in genesis.rollups}
         self.rollups = [
-            rollup
-            for rollup in genesis.rollups
-            if not rollup.supports.operations or "set" in self._operations[rollup.id]
+            rollup for rollup in genesis.rollups if not rollup.has_operations or "set" in self._operations[rollup.id]
         ]
         if not self.rollups:
             raise LocalError("--rollups: add a rollup with the VM key_value, transfer, amm, data, evm or geth")
@@ -87,9 +85,9 @@ class Legs:
         self, rollup: Rollup, signer: Address, recipient: Address, number: int, entries: Sequence[bytes] = ()
     ) -> Draft:
         """Return a swap, a payment, a write or the publication of `entries`. `number` varies the leg."""
-        if rollup.supports.ethereum:
+        if rollup.is_ethereum:
             return _make_payment(rollup, recipient[:ADDRESS_BYTES], 1)
-        if rollup.supports.entries:
+        if rollup.is_data:
             return Leg(rollup.id, signer, (), (), (), tuple(entries) or (f"load {number}".encode(),))
         if "swap" in self._operations[rollup.id]:
             pair = (LOAD_ASSET, OTHER_ASSET) if number % 2 else (OTHER_ASSET, LOAD_ASSET)
@@ -104,9 +102,9 @@ class Legs:
         """Return a leg that leaves the mark. It then runs the `further` operations, if the rollup allows any."""
         if takes_one_payment(rollup):
             return self.make_plain(rollup, signer, mark.recipient.rjust(32), 0)
-        if rollup.supports.ethereum:
+        if rollup.is_ethereum:
             return _make_payment(rollup, mark.recipient, mark.wei)
-        if rollup.supports.entries:
+        if rollup.is_data:
             return Leg(rollup.id, signer, (), (), (), (mark.key.encode(),))
         return Leg(rollup.id, signer, (), (operation("set", mark.key, 1), *further), None)
 
@@ -118,9 +116,9 @@ class Legs:
 
     def make_failing(self, rollup: Rollup, signer: Address) -> Draft:
         """Return a leg that reverts, overdraws its account or has a false condition."""
-        if rollup.supports.ethereum:
+        if rollup.is_ethereum:
             return _make_payment(rollup, MAILBOX_ADDRESS, 1)  # The mailbox rejects payments.
-        if rollup.supports.entries:
+        if rollup.is_data:
             return Leg(rollup.id, signer, (HeightWindow(0, 0),), (), (), (b"too late",))
         if self.has_transfers(rollup):
             return Leg(
@@ -145,14 +143,14 @@ def _make_payment(rollup: Rollup, recipient: bytes, wei: int) -> Transaction:
 
 
 def _list_groups(rollups: Sequence[Rollup]) -> list[list[Rollup]]:
-    native = [rollup for rollup in rollups if rollup.supports.operations]
-    embedded = [rollup for rollup in native if not rollup.supports.attestations]
-    evm = [rollup for rollup in rollups if rollup.supports.evm_bundles]
-    wrapped = [rollup for rollup in rollups if rollup.supports.gateway]
+    native = [rollup for rollup in rollups if rollup.has_operations]
+    embedded = [rollup for rollup in native if not rollup.is_external]
+    evm = [rollup for rollup in rollups if rollup.is_embedded_evm]
+    wrapped = [rollup for rollup in rollups if rollup.is_external_ethereum]
     return [
         *_split(embedded),
-        *([*embedded[:1], rollup] for rollup in native if rollup.supports.attestations),
-        *([rollup, *embedded[:1]] for rollup in rollups if rollup.supports.entries),
+        *([*embedded[:1], rollup] for rollup in native if rollup.is_external),
+        *([rollup, *embedded[:1]] for rollup in rollups if rollup.is_data),
         *_split(evm),
         *_split(wrapped),
         *([rollup, *evm[:1], *embedded[:1]] for rollup in wrapped if evm or embedded),

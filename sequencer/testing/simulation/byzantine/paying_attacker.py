@@ -81,7 +81,7 @@ class PayingAttacker:
         slow = [
             rollup.id
             for rollup in self._reference.network.rollups
-            if rollup.supports.attestations and not (rollup.chain_id or rollup.supports.steps)
+            if rollup.is_external and not (rollup.chain_id or rollup.is_secured)
         ]
         held = Leg(_TARGET, account, (), (), (("kv/held", AccessMode.WRITE),))
         if slow:

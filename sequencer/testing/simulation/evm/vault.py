@@ -67,7 +67,7 @@ class VaultTransfers(Observer):
         self._undecided: dict[Digest, VaultTransfer] = {}
         self._committed: list[tuple[Height, VaultTransfer]] = []
         self._withdrawable: list[VaultTransfer] = []
-        self._rollups = [rollup.id for rollup in history.genesis.rollups if rollup.supports.vault]
+        self._rollups = [rollup.id for rollup in history.genesis.rollups if rollup.has_vault]
 
     @property
     def can_withdraw(self) -> bool:

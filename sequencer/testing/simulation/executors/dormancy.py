@@ -76,7 +76,7 @@ class LeavingUser(Observer):
     def _add_send(self, client: Client, source: Rollup, destination: Rollup, amount: int) -> Digest | None:
         """Sign a transfer and return its id, or None if it needs encryption and this run has none."""
         network = self._reference.network
-        needs_verdict = source.supports.attestations and not source.supports.escapes
+        needs_verdict = source.is_external and not source.supports.escapes
         send = Operation("send", (destination.id, ASSETS[0], self._account, amount))
         bundle = Bundle(
             network_id=network.network_id,

@@ -86,7 +86,7 @@ class HostileRegistrant:
         return [
             rollup
             for rollup in self._reference.network.rollups
-            if rollup.name.startswith(HOSTILE) and rollup.supports.attestations
+            if rollup.name.startswith(HOSTILE) and rollup.is_external
         ]
 
     def _draw(self, account: Address) -> list[Draft]:
@@ -118,7 +118,7 @@ class HostileRegistrant:
             if rollup.name == _DEAD and not self.counts["hostile_backlog"]:
                 self.counts["hostile_backlog"] = 1
                 drafts += [((leg,), True)] * MAX_PENDING
-            elif rollup.name != _DEAD and not rollup.supports.validity_proofs:
+            elif rollup.name != _DEAD and not rollup.has_validity_proofs:
                 theft = Operation("send", (reference.network.rollups[0].id, ASSETS[0], account, 1))
                 drafts.append(((rng.choice((leg, replace(leg, operations=(theft,)))),), True))
         return drafts

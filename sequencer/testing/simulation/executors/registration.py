@@ -103,8 +103,8 @@ class RollupTeam:
         started = [
             rollup for rollup in self._reference.network.rollups[len(founders) :] if not rollup.name.startswith(HOSTILE)
         ]
-        legs = [Leg(rollup.id, account, (), (), (), (key.encode(),)) for rollup in started if rollup.supports.entries]
-        if ledgers := [rollup.id for rollup in started if rollup.supports.operations]:
+        legs = [Leg(rollup.id, account, (), (), (), (key.encode(),)) for rollup in started if rollup.is_data]
+        if ledgers := [rollup.id for rollup in started if rollup.has_operations]:
             source, target = self._rng.sample((founders[0].id, self._rng.choice(ledgers)), 2)
             asset = ASSETS[0]
             amount = self._rng.randint(1, 9)

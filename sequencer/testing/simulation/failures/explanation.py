@@ -100,9 +100,9 @@ class _Explanation:
             )
         if violations := self._history.violations[:MAX_FINDINGS]:
             report.findings = list(dict.fromkeys(map(self._make_finding, violations)))
-            for each in (*simulation.nodes, *simulation.executors.nodes):
-                if each.index == violations[0].node and each.snapshots_installed:
-                    report.notes.append(f"{self._nodes[each.index].name} had skipped blocks by state sync.")
+            for member in (*simulation.nodes, *simulation.executors.nodes):
+                if member.index == violations[0].node and member.snapshots_installed:
+                    report.notes.append(f"{self._nodes[member.index].name} had skipped blocks by state sync.")
             self._add_bundle(report, violations)
             self._add_messages(report, *self._find_view(violations[0]))
         return report

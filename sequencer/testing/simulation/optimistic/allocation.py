@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from hashlib import sha256
 
@@ -42,7 +42,8 @@ def add_optimistic_rollup(
     # Ether can leave an EVM rollup only if there is an L1, so those seeds choose one more often.
     vm = rng.choice(("transfer", PLUGIN_VM, *(EVM_VM,) * allows_evm * (1 if genesis.l1 is None else 2)))
     keys = [scheme.make_signer(name).public_key for name in (*SEATS, WATCHER)]
-    is_ethereum = find_kind(vm, True, Security.OPTIMISTIC).ethereum
+    is_ethereum = find_kind(vm, True, Security.OPTIMISTIC).is_ethereum
+    state: Iterable[tuple[str, int | bytes]]
     if is_ethereum:
         state = _make_evm_state(genesis.l1 is None)
     else:

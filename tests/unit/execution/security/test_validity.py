@@ -412,8 +412,6 @@ def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes(
 
 
 def test_Z8_lowest_gas_rate_admits_six_escapes_at_once() -> None:
-    rollups = (
-        replace(each, gas_per_second=MIN_GAS_PER_SECOND * each.supports.steps) for each in VALIDITY_GENESIS.rollups
-    )
+    rollups = (replace(each, gas_per_second=MIN_GAS_PER_SECOND * each.is_secured) for each in VALIDITY_GENESIS.rollups)
     log = ValidityLog(replace(VALIDITY_GENESIS, rollups=tuple(rollups)))
     assert log.run(*[log.bundle(TRANSFER) for _ in range(7)]) == ["COMMIT"] * 6 + ["GAS_FULL"]

@@ -76,6 +76,7 @@ class BundleTable:
             return bundle_hash
         if simulation.reason:
             failure = simulation.failure
+            cause: str | None
             if failure:
                 cause = f"{failure.actual} (at txs{failure.path.removeprefix('legs')})"
             else:
@@ -119,10 +120,10 @@ class BundleTable:
             state = self._node.get_executed_state()
             require(admission.check_expiry(submission.valid_until, state.time_ms // 1_000))
             rollups = [self._find_source(leg.chain_id, "$").rollup for leg in submission.transactions]
-            is_mixed = any(rollup.supports.evm_bundles for rollup in rollups)
+            is_mixed = any(rollup.is_embedded_evm for rollup in rollups)
             for rollup in rollups:
                 if rollup.id in state.genesis.dormant_rollups:
-                    if rollup.supports.evm_bundles or not is_mixed:
+                    if rollup.is_embedded_evm or not is_mixed:
                         raise make_error(explain_abort(f"DORMANT:{rollup.name}"))
                 elif state.is_suspended(rollup.id):
                     raise UnavailableError(f"{rollup.name} is suspended; retry later")

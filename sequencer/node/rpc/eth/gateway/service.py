@@ -147,7 +147,7 @@ class Gateway:
             raise make_error(self._problem)
         legs = (make_plain_leg(self.rollup.id, [transaction], self._payer.address),)
         self._payer.check_funds(legs, PLAIN_NONCE_KEY)
-        if self.rollup.supports.steps:
+        if self.rollup.is_secured:
             await self._check_step(self._payer.build(legs, PLAIN_NONCE_KEY))
         base_fee = await self.source.get_base_fee()
         account = await self.source.read_account(transaction.sender)
@@ -214,7 +214,7 @@ class Gateway:
 
     async def _follow_nonces(self) -> None:
         updates = 0
-        seconds = GETH_SEAL_SECONDS * self.rollup.supports.engine_api
+        seconds = GETH_SEAL_SECONDS * self.rollup.is_geth
         while True:
             updates = await self._node.wait_for_update(updates)
             with suppress(*_FAILURES):
@@ -238,14 +238,14 @@ class Gateway:
                         packed_height = height
 
     def _has_room(self) -> bool:
-        if not self.rollup.supports.steps:
+        if not self.rollup.is_secured:
             return len(self._wrappers) < MAX_PLAIN_WRAPPERS
         gas = sum(entry.transaction.gas for (entry,) in self._wrappers.values())
         return len(self._wrappers) < MAX_SINGLE_WRAPPERS and gas < MAX_PLAIN_WRAPPERS * MAX_WRAPPER_GAS
 
     async def _send_wrapper(self) -> bool:
         base_fee = await self.source.get_base_fee()
-        is_single = self.rollup.supports.steps
+        is_single = self.rollup.is_secured
         entries = self._pool.take(base_fee, self._payer.get_surcharge(), is_single)
         if not entries:
             return False

@@ -156,7 +156,7 @@ class _Simulation:
             gas_limit=environment.gas_limit,
             gas_used=gas_used,
             timestamp=environment.timestamp,
-            extra_data=encode_excess(excess if self._chain.rollup.supports.evm_bundles else 0),
+            extra_data=encode_excess(excess if self._chain.rollup.is_embedded_evm else 0),
             prev_randao=environment.prev_randao,
             base_fee_per_gas=environment.base_fee,
         )

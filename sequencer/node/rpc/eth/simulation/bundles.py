@@ -126,6 +126,7 @@ class Draft:
         """Append a signed transaction or a call object, or raise `DecodeError` or `RpcError`."""
         index = len(self.legs)
         path = f"$.bundle.txs[{index}]"
+        given: api.CallObject | Transaction
         if isinstance(value, dict):
             given = from_json(value, api.CallObject, path)
         else:

@@ -44,11 +44,11 @@ async def simulate(
     destinations: dict[bytes, int] = {}
     for index, leg in enumerate(legs):
         source = find_source(leg.chain_id, f"$.bundle.txs[{index}].chainId")
-        earlier = steps.setdefault(source.rollup.id if source.rollup.supports.attestations else 0, [])
+        earlier = steps.setdefault(source.rollup.id if source.rollup.is_external else 0, [])
         inbox = tuple(
             (key, messages) for key, (_, messages) in mailbox.open.items() if destinations[key] == leg.chain_id
         )
-        if index < len(legs) - 1 and not source.rollup.supports.engine_api:  # geth permits every simulated send.
+        if index < len(legs) - 1 and not source.rollup.is_geth:  # geth permits every simulated send.
             inbox += tuple((key, payload) for key, (_, payload) in PERMIT.items())
         step = api.LegStep(_make_call(leg), inbox, is_admitted)
         result = await source.run_steps([*earlier, step])
@@ -57,7 +57,7 @@ async def simulate(
             simulation.limits[index] = step.call.gas or 0
         earlier.append(step)
         simulation.results[index] = result
-        if not source.rollup.supports.attestations:
+        if not source.rollup.is_external:
             simulation.quota_error = result.quota_error
         if result.code:
             return _abort(simulation, source, index, (result.code, result.error))

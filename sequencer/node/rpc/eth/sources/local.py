@@ -113,7 +113,7 @@ class LocalSource:
 
     def _open_next_blocks(self, runner: EvmRunner) -> dict[int, tuple[EvmVM, Environment]]:
         chain = self.chain
-        if not self.rollup.supports.attestations:
+        if not self.rollup.is_external:
             return {vm.rollup.chain_id: (vm, vm.get_environment(runner.evm_block)) for vm in runner.vms.values()}
         vm = chain.make_vm(chain.backend.get_latest_state(self.rollup.id))
         return {self.rollup.chain_id: (vm, vm.get_environment(runner.block))}

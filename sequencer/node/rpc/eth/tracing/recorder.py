@@ -74,9 +74,9 @@ class Recorder:
         further = []
         with _report_size():
             execution = await state.run(transaction, self._limit(tracer))
-            for each in list_further_tracers(tracer) if execution.called_chains else ():
+            for further_tracer in list_further_tracers(tracer) if execution.called_chains else ():
                 state.revert(savepoint)
-                further.append((await state.run(transaction, self._limit(each))).trace)
+                further.append((await state.run(transaction, self._limit(further_tracer))).trace)
         view = self._make_view(state.vm.state, self._chain.rollup.chain_id)
         return execution._replace(trace=await self._finish(view, tracer, execution, further))
 

@@ -6,6 +6,7 @@ trace, which lists the opcodes with their stack and memory.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
 import msgspec
@@ -40,6 +41,7 @@ class _OpenCall(Struct):
 
 def wants_undone_logs(tracer: Tracer) -> bool:
     """Return whether the tracer asks for the whole tree across all chains with its logs."""
+    config: Mapping[str, Any]
     if tracer.is_parity:
         config = {}
     else:

@@ -90,8 +90,8 @@ def _run_throttling(given: Json) -> Json:
         window.on_executed(classify_items([(item["lane"], 1) for item in items], _make_executed(height, items)))
     limits = window.get_limits(given["parent_height"])
     return {
-        name: [lane for lane, limit in enumerate(each or ()) if limit == THROTTLED_ADVANCE]
-        for name, each in (("throttled", limits.voting), ("throttled_by_leader", limits.proposing))
+        name: [lane for lane, limit in enumerate(lanes or ()) if limit == THROTTLED_ADVANCE]
+        for name, lanes in (("throttled", limits.voting), ("throttled_by_leader", limits.proposing))
     }
 
 

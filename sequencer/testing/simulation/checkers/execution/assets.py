@@ -29,7 +29,7 @@ class AssetChecker(LogObserver):
         self._conserved = [rollup.id for rollup in allocation.rollups]
         self._held = Counter[tuple[RollupId, str]]()
         for rollup in (
-            rollup for rollup in history.genesis.rollups if rollup.supports.steps or rollup.id in self._conserved
+            rollup for rollup in history.genesis.rollups if rollup.is_secured or rollup.id in self._conserved
         ):
             self._held.update({(rollup.id, asset): total for asset, total in sum_assets(rollup.state).items()})
         self._undelivered: Counter[tuple[RollupId, str]] = Counter()
