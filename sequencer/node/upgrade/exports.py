@@ -168,7 +168,7 @@ def _add_executor_state(
     if (own := _replay(home, store, top)) is not None:
         config = make_replica_config(home)
         data = snapshot.split(MAX_INLINE_STATE_BYTES).data
-        restored = ExecutionEngine.restore(home.genesis, data, header, (), config.vms, states)
+        restored = ExecutionEngine.restore(home.genesis, data, header, frozenset(), config.vms, states)
         incomplete = IncompleteSnapshot(config, restored, own)
         if incomplete.requirement is None:
             return incomplete.make_snapshot(None).with_head(own.capture_snapshot().external_states[0].head)
