@@ -1,4 +1,4 @@
-"""The TypeScript client in docs/clients/typescript, which is a second implementation of the client's rules."""
+"""The TypeScript client in clients/typescript, which is a second implementation of the client's rules."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ TIMEOUT_SECONDS = 300
 
 pytestmark = [pytest.mark.slow, needs_node, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
 
-SOURCE = ROOT / "docs/clients/typescript"
+SOURCE = ROOT / "clients/typescript"
 TSC = NODE_MODULES / "typescript/bin/tsc"
 ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm,outer:evm:executors=1"
 HANDLERS = {
