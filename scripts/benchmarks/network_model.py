@@ -293,6 +293,8 @@ class Node:
                 network.geth_calls.append((self, call))
             case effects.BanPeer() | effects.RaiseAlarm():
                 raise RuntimeError(f"node {self.index} reports {effect}")
+            case _:
+                pass
 
 
 async def _refuse_download(number: int, block_hash: bytes) -> None:

@@ -85,7 +85,8 @@ def list_milestones(record: Event | Effect) -> list[str]:
             return [f"executed {block.header.height}"]
         case StoreCommitmentCertificate(certificate):
             return [f"certified {certificate.height}"]
-    return []
+        case _:
+            return []
 
 
 def run_validator(home: Path, output: Path) -> None:

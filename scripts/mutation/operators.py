@@ -157,6 +157,8 @@ def _find_sites(node: ast.AST) -> Iterator[_Site]:
             | ast.Assign([ast.Attribute() | ast.Subscript() | ast.Tuple([ast.Attribute() | ast.Subscript(), *_])])
         ):
             yield _Site("delete", node, ast.unparse(node))
+        case _:
+            pass
     for child in ast.iter_child_nodes(node):
         yield from _find_sites(child)
 
@@ -178,4 +180,5 @@ def _rewrite(node: Any, site: _Site, number: int) -> ast.AST:
             return call("compare", node.left, node.comparators[0], ast.Constant(_BOUNDS[type(node.ops[0])]))
         case "drop":
             return ast.Call(call("choose", node.func, ast.Constant(site.argument)), node.args, [])
-    return call("force", node, ast.Constant(site.verb == "always"))
+        case _:
+            return call("force", node, ast.Constant(site.verb == "always"))

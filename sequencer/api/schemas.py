@@ -51,6 +51,8 @@ def _find_docstrings(body: list[ast.stmt], prefix: str) -> Iterator[tuple[str, s
                 ast.Expr(value=ast.Constant(value=str(text))),
             ):
                 yield prefix + name, text
+            case _:
+                pass
 
 
 def _omit_none(**keywords: object) -> Schema:
@@ -151,7 +153,8 @@ class SchemaBuilder:
                 return self._register(info.cls, _describe_enum(info.cls))
             case types.StructType() | types.TypedDictType():
                 return self._register(info.cls, self._describe_object(info, is_result))
-        raise TypeError(f"{info} has no JSON Schema; add one to {__name__}")
+            case _:
+                raise TypeError(f"{info} has no JSON Schema; add one to {__name__}")
 
     def _register(self, cls: type, schema: Schema) -> Schema:
         schema = {"title": cls.__name__, **schema}

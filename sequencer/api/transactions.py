@@ -290,7 +290,8 @@ def _to_argument(argument: str | ArgumentObject, path: str) -> Argument:
             return text
         case ArgumentObject(text=UnsetType(), leg=int(leg), output=str(output)):
             return OutputReference(leg, output)
-    raise DecodeError(path, 'must be a string, {"text": …} or {"leg": …, "output": …}')
+        case _:
+            raise DecodeError(path, 'must be a string, {"text": …} or {"leg": …, "output": …}')
 
 
 def _starts_with_digit(text: str) -> bool:

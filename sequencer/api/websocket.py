@@ -83,6 +83,8 @@ class WebSocket:
                     raise DisconnectedError(f"the connection was closed with code {event.code}")
                 case events.Ping():
                     await self.send_event(event.response())
+                case _:
+                    pass
             await anyio.sleep(EXTRA_FRAME_SECONDS)
 
     async def send_close(self) -> None:

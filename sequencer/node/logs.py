@@ -21,10 +21,36 @@ from structlog.typing import FilteringBoundLogger
 from sequencer.node.store.disk import wrap_os_errors
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import Proposal
-from sequencer.protocol.chain.commitment import CommitmentVote
-from sequencer.protocol.chain.vote import Vote
-from sequencer.protocol.host.peer_messages import Batches, Hello, PeerMessage
+from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
+from sequencer.protocol.chain.evidence import SignedDigest
+from sequencer.protocol.chain.l1 import L1Vote
+from sequencer.protocol.chain.link_report import LinkReport
+from sequencer.protocol.chain.vote import Certificate, Vote
+from sequencer.protocol.host.peer_messages import (
+    Batches,
+    BlockHeaders,
+    DecryptionShares,
+    EpochChanges,
+    EvidenceMessage,
+    ForwardedProposal,
+    GetBatches,
+    GetBlockHeaders,
+    GetCertificates,
+    GetEpochChanges,
+    GetSnapshot,
+    GetSnapshotChunk,
+    GetStateNodes,
+    Have,
+    Hello,
+    PeerMessage,
+    SnapshotChunk,
+    SnapshotOffer,
+    StateNodes,
+    SyncRequest,
+    SyncResponse,
+)
 from sequencer.protocol.host.recovery import RecordKind
+from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.primitives import Digest, Epoch, Signature, ValidatorIndex
 
 EVENT_LOG_FILE = "events.jsonl"
@@ -112,6 +138,33 @@ def extract_signatures(sender: ValidatorIndex, message: PeerMessage) -> Iterator
             yield _read_batch(message)
         case Batches(batches=batches):
             yield from map(_read_batch, batches)
+        case (
+            Have()
+            | Certificate()
+            | GetBlockHeaders()
+            | GetCertificates()
+            | BlockHeaders()
+            | CommitmentCertificate()
+            | GetBatches()
+            | SyncRequest()
+            | SyncResponse()
+            | GetSnapshot()
+            | SnapshotOffer()
+            | GetSnapshotChunk()
+            | SnapshotChunk()
+            | GetStateNodes()
+            | StateNodes()
+            | EvidenceMessage()
+            | SignedDigest()
+            | GetEpochChanges()
+            | EpochChanges()
+            | L1Vote()
+            | RangeVote()
+            | DecryptionShares()
+            | LinkReport()
+            | ForwardedProposal()
+        ):
+            pass  # These carry no vote of the sender and no batch of its lane.
 
 
 def _read_vote(sender: ValidatorIndex, vote: Vote) -> WireSignature:

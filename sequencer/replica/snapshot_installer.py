@@ -25,7 +25,7 @@ from sequencer.protocol.host.events import (
     MessageReceived,
     PeerDisconnected,
     TimerFired,
-    estimate_bulk_bytes,
+    count_queued_bytes,
 )
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.primitives import ValidatorIndex
@@ -126,7 +126,7 @@ class SnapshotInstaller:
         ):
             self._hello_peers.add(event.peer)
         elif isinstance(event, MessageReceived | ItemsGossiped | ExecutorVotesReceived):
-            size = estimate_bulk_bytes(event)
+            size = count_queued_bytes(event)
             if self.deferred_messages >= MAX_DEFERRED_MESSAGES or self._deferred_bytes + size > MAX_DEFERRED_BYTES:
                 self.events_dropped += 1
                 return

@@ -44,7 +44,8 @@ class ResponseError(ClientError):
                 return milliseconds
             case {"retry_after_seconds": int(seconds)}:
                 return 1000 * seconds
-        return 0
+            case _:
+                return 0
 
 
 class RejectedError(ResponseError):

@@ -235,6 +235,8 @@ def sum_assets(states: Iterable[Mapping[str, str | int | bytes]]) -> Counter[str
             match key.split("/"):
                 case ["balance", asset, *_] | ["pool", *_, asset]:
                     totals[asset] += int(value)
+                case _:
+                    pass
     return totals
 
 

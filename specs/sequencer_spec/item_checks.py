@@ -341,6 +341,8 @@ def _check_balance(bundle: Bundle) -> None:
                 surplus[asset, output] += sign
             case ("burn" | "mint", *_):
                 raise RejectedError(Reason.UNBALANCED)
+            case _:
+                pass
     check(not any(surplus.values()), Reason.UNBALANCED)
 
 

@@ -1,7 +1,7 @@
 """The messages that nodes exchange, and the checks that precede their handling (messages.md)."""
 
 from dataclasses import dataclass, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeAlias
 
 from sequencer_spec.encoding import U32, U64, DecodeError, Range, convert, decode, encode, is_ascending, require
 from sequencer_spec.evidence import Evidence, SignedDigest
@@ -269,6 +269,39 @@ class EvidenceMessage:
     evidence: Evidence
 
 
+Message: TypeAlias = (
+    Hello
+    | Have
+    | Proposal
+    | Vote
+    | Certificate
+    | GetBlockHeaders
+    | BlockHeaders
+    | CommitmentVote
+    | CommitmentCertificate
+    | Batch
+    | GetBatches
+    | Batches
+    | SyncRequest
+    | SyncResponse
+    | GetSnapshot
+    | SnapshotOffer
+    | GetSnapshotChunk
+    | SnapshotChunk
+    | EvidenceMessage
+    | SignedDigest
+    | GetCertificates
+    | GetEpochChanges
+    | EpochChanges
+    | L1Vote
+    | RangeVote
+    | DecryptionShares
+    | GetStateNodes
+    | StateNodes
+    | LinkReport
+    | ForwardedProposal
+)
+
 MESSAGES: dict[str, dict[int, type]] = {
     "votes": {
         1: Hello,
@@ -320,10 +353,24 @@ def decode_message(data: bytes, stream: str) -> Any:
     return convert(body, MESSAGES[stream][number])
 
 
-def get_epoch(message: Any) -> Epoch | None:
+def get_epoch(message: Message) -> Epoch | None:
     """Return the only epoch in which a node processes the message, or None if it does so in any epoch (E6)."""
     match message:
-        case Hello():
+        case (
+            Hello()
+            | GetBlockHeaders()
+            | SyncRequest()
+            | SyncResponse()
+            | GetSnapshot()
+            | SnapshotOffer()
+            | GetSnapshotChunk()
+            | SnapshotChunk()
+            | GetStateNodes()
+            | StateNodes()
+            | EvidenceMessage()
+            | GetEpochChanges()
+            | EpochChanges()
+        ):
             return None
         case Batch() | Proposal() | ForwardedProposal():
             return message.header.epoch
@@ -331,4 +378,18 @@ def get_epoch(message: Any) -> Epoch | None:
             return message.batches[0].header.epoch if message.batches else None
         case BlockHeaders():
             return message.headers[0].epoch if message.headers else None
-    return getattr(message, "epoch", None)
+        case (
+            Vote()
+            | Have()
+            | CommitmentVote()
+            | Certificate()
+            | CommitmentCertificate()
+            | GetCertificates()
+            | GetBatches()
+            | SignedDigest()
+            | L1Vote()
+            | RangeVote()
+            | DecryptionShares()
+            | LinkReport()
+        ):
+            return message.epoch

@@ -40,7 +40,8 @@ def is_impure(node: ast.AST) -> bool:
             return module.split(".")[0] not in PURE_MODULES and module != "p2p.addresses"
         case ast.Call(ast.Name(name)):
             return name in IMPURE_BUILTINS
-    return isinstance(node, ast.Global | ast.AsyncFunctionDef)
+        case _:
+            return isinstance(node, ast.Global | ast.AsyncFunctionDef)
 
 
 def test_G5_core_uses_no_clock_randomness_or_io() -> None:
@@ -75,7 +76,8 @@ def is_kind_test(node: ast.AST) -> bool:
             return re.search(r"VM\b", ast.unparse(classes)) is not None
         case ast.If(test) | ast.IfExp(test) | ast.UnaryOp(ast.Not(), test) | ast.comprehension(ifs=[test]):
             return re.search(r"(rollup|each)\.executors($| and| or)", ast.unparse(test)) is not None
-    return False
+        case _:
+            return False
 
 
 def has_kind_test(node: ast.AST) -> bool:

@@ -113,6 +113,8 @@ def explain(receipt: Mapping[str, Any]) -> str:
         case "pending":
             deadline = "" if receipt["deadline"] is None else f" at least until height {receipt['deadline']}"
             return f"The bundle is waiting for a verdict{deadline}."
+        case _:
+            pass
     if list_ethereum_legs(receipt):
         cost = "each used its nonce and paid for gas"
     else:

@@ -13,7 +13,13 @@ from sequencer.execution.security.step_log import StepLog, StepLogRecord
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import WireStruct, cached_property
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation, VerdictAttestation
+from sequencer.protocol.items.attestation import (
+    Assertion,
+    ExecutorCertificate,
+    HeartbeatAttestation,
+    RootAttestation,
+    VerdictAttestation,
+)
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.proofs import decode_certificate_file, encode_certificate_file
@@ -108,6 +114,8 @@ class Auditor:
                     attestation = structs.replace(attestation, receipt_root=ZERO_DIGEST)
                 if self._roots.get(attestation.height) not in (None, attestation.digest):
                     self._report(certificate, "false roots", freezes=False)
+            case HeartbeatAttestation() | Assertion():
+                pass
 
     def check_verdict(self, certified: VerdictAttestation, result: RollupResult, freezes: bool) -> bool:
         """Return whether a verdict under the final assumption equals the local result. If not, record a dispute."""

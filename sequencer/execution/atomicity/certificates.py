@@ -98,4 +98,6 @@ def apply_certificate(block: OpenBlock, coordinator: Coordinator, certificate: E
         case RootAttestation(rollup, height, resolved_height, state_root, receipt_root):
             system_state.set_certified_height(block.system, rollup, height)
             block.certified_entries[rollup] = ExecutionEntry(rollup, resolved_height, state_root, receipt_root)
+        case Assertion():
+            pass
     return None

@@ -22,6 +22,7 @@ from sequencer.protocol.host.events import (
     ItemsSubmitted,
     PeerConnected,
     PeerDisconnected,
+    count_queued_bytes,
     estimate_bulk_bytes,
 )
 
@@ -50,11 +51,13 @@ class _Queued(NamedTuple):
 
 
 def _classify(event: Event) -> tuple[_Priority, int]:
-    """Return an event's priority and an upper bound on its bulk payload in bytes."""
-    size = estimate_bulk_bytes(event)
+    """Return an event's priority and its size in bytes."""
+    size = count_queued_bytes(event)
     if isinstance(event, ItemsSubmitted | ItemsGossiped):
         return _Priority.ADMISSION, size
-    return _Priority.DATA if size else _Priority.CONTROL, size
+    if estimate_bulk_bytes(event):
+        return _Priority.DATA, size
+    return _Priority.CONTROL, size
 
 
 def divide_entries(entries: Sequence[_T]) -> list[tuple[_T, ...]]:
@@ -73,7 +76,8 @@ def _divide_gossip(event: Event) -> Sequence[Event]:
             ]
         case ExecutorVotesReceived(votes) if len(votes) > MAX_ENTRIES_PER_EVENT:
             return [replace(event, votes=part) for part in divide_entries(votes)]
-    return (event,)
+        case _:
+            return (event,)
 
 
 class EventQueue:

@@ -27,6 +27,7 @@ from sequencer.node.store.interface import Store
 from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.host.peer_messages import (
+    MESSAGE_TYPES,
     EvidenceMessage,
     GetBatches,
     GetEpochChanges,
@@ -34,7 +35,9 @@ from sequencer.protocol.host.peer_messages import (
     GetSnapshotChunk,
     GetStateNodes,
     PeerMessage,
+    Request,
     SnapshotOffer,
+    Stream,
     SyncRequest,
     SyncResponse,
     encode_message,
@@ -73,12 +76,9 @@ STATE_NODE_COST_BYTES = 512
 """The minimum charge for each requested tree node."""
 
 REQUEST_NAMES: dict[type, str] = {
-    SyncRequest: "blocks",
-    GetBatches: "batches",
-    GetEpochChanges: "epoch_changes",
-    GetSnapshot: "offers",
-    GetSnapshotChunk: "chunks",
-    GetStateNodes: "state_nodes",
+    body: row.limit.name
+    for body, row in MESSAGE_TYPES.items()
+    if isinstance(row.limit, Request) and row.stream is Stream.DATA
 }
 """The message types that followers may send, with their names in counters."""
 _RequestKey: TypeAlias = tuple[str, type, int]

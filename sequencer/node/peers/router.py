@@ -283,6 +283,10 @@ class MessageRouter:
                 self._fallback.on_disconnected(name)
                 self._follow_follower(self._fallback.current)
                 self.counters["followers_down"] += 1
+            case PeerUp() | PeerDown() | OpenPeerUp() | OpenPeerDown():
+                pass  # The peer has left the membership.
+            case GossipArrived():
+                pass  # The network passes gossip to `on_gossip`.
 
     async def on_gossip(self, event: GossipArrived) -> ValidationResult:
         try:
@@ -329,7 +333,7 @@ class MessageRouter:
         await self.wait_for_capacity("verdicts")
         votes, verified = self._verdicts.unpack(event.data)
         self.counters["gossip_verdicts_received"] += len(votes)
-        self._event_queue.put_nowait(ExecutorVotesReceived(votes))
+        self._event_queue.put_nowait(ExecutorVotesReceived(votes, wire_bytes=len(event.data)))
         if verified is None:
             return ValidationResult.IGNORE
         if self._paid_votes.claim(verified):
@@ -366,7 +370,7 @@ class MessageRouter:
             message = self._decode(event)
             if self._recorder is not None and (index := self._membership.committee.indices.get(state.id)) is not None:
                 self._recorder.record(event.name, index, message)
-            self._event_queue.put_nowait(MessageReceived(state.id, message))
+            self._event_queue.put_nowait(MessageReceived(state.id, message, wire_bytes=len(event.payload)))
 
     def _decode(self, event: MessageArrived) -> PeerMessage:
         try:

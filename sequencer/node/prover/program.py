@@ -98,7 +98,8 @@ class ProverProgram:
                 return answer
             case ["error", *reason]:
                 raise LocalError(f"the prover refused its inputs: {' '.join(reason)}", check="prover.refused")
-        raise LocalError("the prover has exited; it needs about 2 GB of memory", check="prover.exited")
+            case _:
+                raise LocalError("the prover has exited; it needs about 2 GB of memory", check="prover.exited")
 
     def prove_batch(self, inputs: bytes) -> bytes:
         """Return the proof for a result of `Ledger.run_batch`."""

@@ -40,7 +40,12 @@ from sequencer.protocol.host.effects import (
     FetchRollupState,
     InstallSnapshot,
     LoadForPeer,
+    PersistBatch,
     PersistBlock,
+    PersistClaims,
+    PersistEpoch,
+    PersistEpochChange,
+    PersistVote,
     PublishExecutorVotes,
     PublishItems,
     RaiseAlarm,
@@ -51,6 +56,7 @@ from sequencer.protocol.host.effects import (
     StoreEvidence,
     StoreExecution,
     StoreStateNodes,
+    StoreStates,
     SubmissionResult,
     UpdateMembership,
 )
@@ -311,6 +317,10 @@ class Driver:
                 self._sink.ban(peer, reason)
             case RaiseAlarm(reason):
                 self._sink.on_alarm(reason)
+            case (
+                PersistVote() | PersistBatch() | PersistClaims() | PersistEpochChange() | PersistEpoch() | StoreStates()
+            ):
+                pass  # The write itself was the whole effect.
 
     def _start(self, work: Callable[..., Awaitable[None]], *arguments: object) -> None:
         assert self._nursery is not None

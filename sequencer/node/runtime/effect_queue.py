@@ -11,7 +11,24 @@ from collections import deque
 from collections.abc import Iterable
 
 from sequencer.node.store.interface import StoreEffect
-from sequencer.protocol.host.effects import CheckItems, Continue, Effect, PersistBatch, PersistBlock, StoreStateNodes
+from sequencer.protocol.host.effects import (
+    CheckItems,
+    Continue,
+    Effect,
+    InstallSnapshot,
+    PersistBatch,
+    PersistBlock,
+    PersistClaims,
+    PersistEpoch,
+    PersistEpochChange,
+    PersistVote,
+    RaiseAlarm,
+    StoreCommitmentCertificate,
+    StoreEvidence,
+    StoreExecution,
+    StoreStateNodes,
+    StoreStates,
+)
 
 MAX_DEFERRED_BATCHES = 16
 MAX_DEFERRED_BYTES = 64 << 10
@@ -87,4 +104,16 @@ def _count_payload_bytes(effect: StoreEffect) -> int:
             return sum(len(batch.payload) for batch in block.batches)
         case StoreStateNodes(_, nodes):
             return sum(len(preimage) for _, preimage in nodes)
-    return 0
+        case (
+            PersistVote()
+            | PersistClaims()
+            | PersistEpochChange()
+            | PersistEpoch()
+            | InstallSnapshot()
+            | RaiseAlarm()
+            | StoreExecution()
+            | StoreStates()
+            | StoreCommitmentCertificate()
+            | StoreEvidence()
+        ):
+            return 0

@@ -509,6 +509,8 @@ class NodeStore:
                     self._disk.replace(self.home / ALARM_FILE, f"{reason}\n".encode())
                 case InstallSnapshot(manifest):
                     values.append(manifest.chain.certificate)
+                case PersistVote() | PersistEpochChange() | PersistEpoch() | RaiseAlarm() | StoreStates():
+                    pass  # These have files of their own, and only the first alarm is recorded.
         position = VoteLogPosition(0, 0) if self._vote_log is None else self._vote_log.position
         self._blocks.write(values, position, sync=any(isinstance(effect, PersistEffect) for effect in effects))
         for effect in effects:

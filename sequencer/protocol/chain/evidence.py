@@ -285,7 +285,8 @@ def decode_evidence(data: bytes, path: str = "evidence") -> Evidence:
             return convert(value[3:], InvalidProposal, path)
         case SignatureKind.BATCH_HEADER:
             return convert(value[3:], InvalidBatch, path)
-    raise DecodeError(f"{path}.object", "must be 1 (a proposal) or 5 (a batch header)")
+        case _:
+            raise DecodeError(f"{path}.object", "must be 1 (a proposal) or 5 (a batch header)")
 
 
 def _make_equivocation(kind: EvidenceKind, body: _EquivocationBody, path: str) -> Equivocation:

@@ -14,14 +14,8 @@ from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
 from sequencer.protocol.host.peer_messages import (
-    MAX_MESSAGE_BYTES,
-    Batches,
-    EpochChanges,
-    EvidenceMessage,
+    MESSAGE_TYPES,
     PeerMessage,
-    SnapshotChunk,
-    StateNodes,
-    SyncResponse,
 )
 from sequencer.protocol.host.recovery import RecoveredState
 from sequencer.protocol.host.stored_data import StoredData, StoreRequest
@@ -53,6 +47,8 @@ class MessageReceived:
 
     peer: ValidatorId
     message: PeerMessage
+    wire_bytes: int = field(default=0, compare=False, repr=False)
+    """The size of the network message, or 0 if the driver does not encode messages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +123,8 @@ class ExecutorVotesReceived:
 
     votes: tuple[ExecutorVote, ...]
     """The contents of one gossip message, which has at most 64 KiB."""
+    wire_bytes: int = field(default=0, compare=False, repr=False)
+    """The size of the network message, or 0 if the driver does not encode messages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,14 +210,38 @@ def estimate_bulk_bytes(event: Event) -> int:
     match event:
         case MessageReceived(_, Batch() as batch):
             return len(batch.payload)
-        case MessageReceived(
-            _, Batches() | SyncResponse() | SnapshotChunk() | StateNodes() | EpochChanges() | EvidenceMessage()
-        ):
-            return MAX_MESSAGE_BYTES
+        case MessageReceived(_, message):
+            row = MESSAGE_TYPES[type(message)]
+            return row.max_bytes if row.is_bulk else 0
         case L1EntriesFinalized(block):
             return sum(map(len, block.entries))
         case ItemsGossiped(_, checked) if checked:
             return sum(estimate_decoded_bytes(item, result) for item, result in checked.items())
         case ItemsSubmitted(_, items) | ItemsGossiped(items):
             return sum(map(len, items))
-    return 0
+        case ExecutorVotesReceived():
+            return 0  # Votes must not wait behind batches. `count_queued_bytes` still covers them.
+        case (
+            PeerConnected()
+            | PeerDisconnected()
+            | ItemsChecked()
+            | LoadedForPeer()
+            | KeysAdded()
+            | LastEpochChanged()
+            | StateNodesStored()
+            | SnapshotInstalled()
+            | RollupStateFetched()
+            | ExecutionClientResponded()
+            | L1FinalityViolated()
+            | TimerFired()
+            | Continued()
+            | LoadMeasured()
+        ):
+            return 0  # These are small, or answer one of the node's own requests, whose number is limited.
+
+
+def count_queued_bytes(event: Event) -> int:
+    """Return the size with which an event counts towards the limit of a queue, whether or not it is bulk data."""
+    if isinstance(event, MessageReceived | ExecutorVotesReceived):
+        return estimate_bulk_bytes(event) or event.wire_bytes
+    return estimate_bulk_bytes(event)

@@ -2,16 +2,19 @@
 
 A message is encoded as [number, body]. Small consensus messages use the votes stream and bulk transfers use the data
 stream, so that a large transfer cannot delay a vote. Votes, proposals and batches are defined in their own modules.
+`MESSAGE_TYPES` has one row for each message, from which the queues and limiters take their facts.
+
 A lane is one validator's chain of batches, and a position is an index in that chain.
 """
 
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import KW_ONLY, dataclass
 from hashlib import sha256
 from itertools import pairwise
-from typing import Annotated, TypeAlias
+from typing import Annotated, TypeAlias, get_args
 
 from msgspec import Meta, Raw
 
@@ -335,98 +338,180 @@ PeerMessage: TypeAlias = (
     | ForwardedProposal
 )
 
-MESSAGE_TYPES: tuple[tuple[int, type, Stream], ...] = (
-    (1, Hello, Stream.VOTES),
-    (2, Have, Stream.VOTES),
-    (3, Proposal, Stream.VOTES),
-    (4, Vote, Stream.VOTES),
-    (5, Certificate, Stream.VOTES),
-    (6, GetBlockHeaders, Stream.VOTES),
-    (7, BlockHeaders, Stream.VOTES),
-    (8, CommitmentVote, Stream.VOTES),
-    (9, CommitmentCertificate, Stream.VOTES),
-    (10, Batch, Stream.DATA),
-    (11, GetBatches, Stream.DATA),
-    (12, Batches, Stream.DATA),
-    (13, SyncRequest, Stream.DATA),
-    (14, SyncResponse, Stream.DATA),
-    (15, GetSnapshot, Stream.DATA),
-    (16, SnapshotOffer, Stream.DATA),
-    (17, GetSnapshotChunk, Stream.DATA),
-    (18, SnapshotChunk, Stream.DATA),
-    (20, EvidenceMessage, Stream.DATA),
-    (21, SignedDigest, Stream.VOTES),
-    (22, GetCertificates, Stream.VOTES),
-    (23, GetEpochChanges, Stream.DATA),
-    (24, EpochChanges, Stream.DATA),
-    (25, L1Vote, Stream.VOTES),
-    (26, RangeVote, Stream.VOTES),
-    (27, DecryptionShares, Stream.VOTES),
-    (28, GetStateNodes, Stream.DATA),
-    (29, StateNodes, Stream.DATA),
-    (30, LinkReport, Stream.VOTES),
-    (31, ForwardedProposal, Stream.VOTES),
-)
-FIXED_SIZE_TYPES = frozenset(
-    [
-        GetBlockHeaders,
-        GetCertificates,
-        GetBatches,
-        SyncRequest,
-        GetSnapshot,
-        GetSnapshotChunk,
-        CommitmentVote,
-        GetEpochChanges,
-        L1Vote,
-        RangeVote,
-    ]
-)
-"""Messages without lists. Untrusted peers may send some of them, so they get a tight size limit before decoding."""
 
-_TYPES_WITH_EPOCH = frozenset(
-    [
-        Vote,
-        Have,
-        Certificate,
-        CommitmentVote,
-        CommitmentCertificate,
-        GetCertificates,
+@dataclass(frozen=True, slots=True)
+class Request:
+    """Marks a message that is served only while its sender has budget left. Followers may send those for data."""
+
+    response: type[PeerMessage]
+    cost_bytes: int
+    """The fixed charge, which covers disk reads. The response's size is charged in addition."""
+    name: str
+    """The name of the requested data in counters."""
+
+
+@dataclass(frozen=True, slots=True)
+class Response:
+    """Marks a message that is dropped unless this node has asked its sender for it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rate:
+    """Marks a message of which a node accepts only a certain number from each peer."""
+
+    per_second: int
+    burst: int
+    counter: str
+    """The name of the counter for dropped messages."""
+
+
+@dataclass(frozen=True, slots=True)
+class MessageType:
+    """What the codec, the queues and the limiters know about one kind of message before they look inside it."""
+
+    number: int
+    body: type[PeerMessage]
+    stream: Stream
+    max_bytes: int
+    """The limit on its encoding, which is checked before decoding."""
+    _: KW_ONLY
+    limit: Request | Response | Rate | None
+    """How often a peer may send it. None leaves that to the stream's rate and to the component that handles it."""
+    is_bulk: bool = False
+    """Whether consensus messages may overtake it in the node's queue."""
+    is_routine: bool = False
+    """Whether it concerns only ordering and execution, so that the replica need not poll its other components."""
+
+
+_HELLO_RATE = Rate(per_second=4, burst=8, counter="hellos_repeated")
+"""A peer sends at most two HELLOs per epoch, so this suits epochs of half a second or more (E6)."""
+_SHARES_RATE = Rate(per_second=256, burst=1_024, counter="shares_over_budget")
+"""A peer sends one message per block. Block sync replaces any that are dropped (H10)."""
+
+_ROWS = (
+    MessageType(1, Hello, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=_HELLO_RATE),
+    MessageType(2, Have, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(3, Proposal, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(4, Vote, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(5, Certificate, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
+    MessageType(
+        6,
+        GetBlockHeaders,
+        Stream.VOTES,
+        MAX_FIXED_SIZE_MESSAGE_BYTES,
+        limit=Request(BlockHeaders, cost_bytes=128 << 10, name="headers"),
+    ),
+    MessageType(7, BlockHeaders, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=Response()),
+    MessageType(8, CommitmentVote, Stream.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(9, CommitmentCertificate, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
+    MessageType(10, Batch, Stream.DATA, MAX_MESSAGE_BYTES, limit=None, is_bulk=True, is_routine=True),
+    MessageType(
+        11,
         GetBatches,
-        SignedDigest,
-        L1Vote,
-        RangeVote,
-        DecryptionShares,
-        LinkReport,
-    ]
+        Stream.DATA,
+        MAX_FIXED_SIZE_MESSAGE_BYTES,
+        limit=Request(Batches, cost_bytes=64 << 10, name="batches"),
+    ),
+    MessageType(12, Batches, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(
+        13,
+        SyncRequest,
+        Stream.DATA,
+        MAX_FIXED_SIZE_MESSAGE_BYTES,
+        limit=Request(SyncResponse, cost_bytes=2 << 20, name="blocks"),
+    ),
+    MessageType(14, SyncResponse, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(
+        15,
+        GetSnapshot,
+        Stream.DATA,
+        MAX_FIXED_SIZE_MESSAGE_BYTES,
+        limit=Request(SnapshotOffer, cost_bytes=2 << 20, name="offers"),
+    ),
+    MessageType(16, SnapshotOffer, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response()),
+    MessageType(
+        17,
+        GetSnapshotChunk,
+        Stream.DATA,
+        MAX_FIXED_SIZE_MESSAGE_BYTES,
+        limit=Request(SnapshotChunk, cost_bytes=64 << 10, name="chunks"),
+    ),
+    MessageType(18, SnapshotChunk, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(20, EvidenceMessage, Stream.DATA, MAX_MESSAGE_BYTES, limit=None, is_bulk=True),
+    MessageType(21, SignedDigest, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
+    MessageType(22, GetCertificates, Stream.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
+    MessageType(
+        23,
+        GetEpochChanges,
+        Stream.DATA,
+        MAX_FIXED_SIZE_MESSAGE_BYTES,
+        limit=Request(EpochChanges, cost_bytes=128 << 10, name="epoch_changes"),
+    ),
+    MessageType(24, EpochChanges, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(25, L1Vote, Stream.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
+    MessageType(26, RangeVote, Stream.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
+    MessageType(27, DecryptionShares, Stream.VOTES, MAX_SHARES_MESSAGE_BYTES, limit=_SHARES_RATE),
+    MessageType(
+        28,
+        GetStateNodes,
+        Stream.DATA,
+        128 * MAX_STATE_NODES,
+        limit=Request(StateNodes, cost_bytes=256 << 10, name="state_nodes"),
+    ),
+    MessageType(29, StateNodes, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(30, LinkReport, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
+    MessageType(31, ForwardedProposal, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
 )
-_SIZE_LIMITS: dict[type | None, int] = {
-    **dict.fromkeys(FIXED_SIZE_TYPES, MAX_FIXED_SIZE_MESSAGE_BYTES),
-    DecryptionShares: MAX_SHARES_MESSAGE_BYTES,
-    GetStateNodes: 128 * MAX_STATE_NODES,
-}
-MESSAGE_NUMBERS = {kind: number for number, kind, _ in MESSAGE_TYPES}
-_STREAMS = {kind: stream for _, kind, stream in MESSAGE_TYPES}
+MESSAGE_TYPES: Mapping[type, MessageType] = {row.body: row for row in _ROWS}
+"""The row of each member of `PeerMessage`, in order of number."""
+assert MESSAGE_TYPES.keys() == set(get_args(PeerMessage)), "every peer message needs a row"
 # 0x92 starts an array of two elements, and a number below 128 is encoded as one byte.
-_TYPES_BY_PREFIX = {bytes((0x92, number)): kind for number, kind, _ in MESSAGE_TYPES}
+_TYPES_BY_PREFIX = {bytes((0x92, row.number)): row.body for row in _ROWS}
 
 
 def get_stream(message: PeerMessage) -> Stream:
     """Return the stream on which the message must be sent."""
-    return _STREAMS[type(message)]
+    return MESSAGE_TYPES[type(message)].stream
 
 
 def get_message_epoch(message: PeerMessage) -> Epoch | None:
     """Return the epoch to which a message of consensus or of the lanes belongs, or None if it suits any (E6)."""
-    if type(message) in _TYPES_WITH_EPOCH:
-        epoch: Epoch = message.epoch  # type: ignore[union-attr] # The set lookup is faster than isinstance.
-        return epoch
-    if isinstance(message, Batch | Proposal | ForwardedProposal):
-        return message.header.epoch
-    if isinstance(message, Batches):
-        return message.batches[0].header.epoch if message.batches else None
-    if isinstance(message, BlockHeaders):
-        return message.headers[0].epoch if message.headers else None
-    return None
+    match message:
+        case Vote() | Have() | CommitmentVote() | Certificate():  # The most frequent messages come first.
+            return message.epoch
+        case Batch() | Proposal() | ForwardedProposal():
+            return message.header.epoch
+        case (
+            CommitmentCertificate()
+            | GetCertificates()
+            | GetBatches()
+            | SignedDigest()
+            | L1Vote()
+            | RangeVote()
+            | DecryptionShares()
+            | LinkReport()
+        ):
+            return message.epoch
+        case Batches():
+            return message.batches[0].header.epoch if message.batches else None
+        case BlockHeaders():
+            return message.headers[0].epoch if message.headers else None
+        case (
+            Hello()
+            | GetBlockHeaders()
+            | SyncRequest()
+            | SyncResponse()
+            | GetSnapshot()
+            | SnapshotOffer()
+            | GetSnapshotChunk()
+            | SnapshotChunk()
+            | GetStateNodes()
+            | StateNodes()
+            | EvidenceMessage()
+            | GetEpochChanges()
+            | EpochChanges()
+        ):
+            return None
 
 
 def peek_message_type(data: bytes) -> type | None:
@@ -441,7 +526,7 @@ def encode_message(message: PeerMessage) -> bytes:
         body = (Raw(encode_evidence(message.evidence)),)
     else:
         body = message
-    return encode((MESSAGE_NUMBERS[type(message)], body))
+    return encode((MESSAGE_TYPES[type(message)].number, body))
 
 
 def decode_message(data: bytes, stream: Stream) -> PeerMessage:
@@ -452,11 +537,13 @@ def decode_message(data: bytes, stream: Stream) -> PeerMessage:
     """
     kind = peek_message_type(data)
     stream_limit = MAX_VOTES_MESSAGE_BYTES if stream is Stream.VOTES else MAX_MESSAGE_BYTES
-    check_size(data, _SIZE_LIMITS.get(kind, stream_limit), "message")
-    if kind is None or _STREAMS[kind] is not stream:
+    check_size(data, stream_limit, "message")
+    if kind is None or MESSAGE_TYPES[kind].stream is not stream:
         raise DecodeError("message.number", f"does not identify a message of the {stream.value} stream")
+    row = MESSAGE_TYPES[kind]
+    check_size(data, row.max_bytes, "message")
     body = data[2:]
-    path = f"message[{MESSAGE_NUMBERS[kind]}]"
+    path = f"message[{row.number}]"
     if kind is EvidenceMessage:
         (evidence,) = decode(body, tuple[Raw], path)
         return EvidenceMessage(decode_evidence(bytes(evidence), f"{path}.evidence"))

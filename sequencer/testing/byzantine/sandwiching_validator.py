@@ -217,3 +217,5 @@ def _list_swaps(bundle: Bundle) -> Iterator[tuple[RollupId, str, str, int, int]]
             match operation:
                 case Operation("swap", (str(asset_in), str(asset_out), int(amount_in), int(min_out))):
                     yield leg.rollup, asset_in, asset_out, amount_in, min_out
+                case _:
+                    pass

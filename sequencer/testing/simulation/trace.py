@@ -17,7 +17,7 @@ from sequencer.protocol.chain.evidence import Evidence, SignedDigest
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.host.effects import RespondToSubmission, SubmissionStatus
-from sequencer.protocol.host.peer_messages import MESSAGE_NUMBERS, DecryptionShares, EvidenceMessage, Hello, PeerMessage
+from sequencer.protocol.host.peer_messages import MESSAGE_TYPES, DecryptionShares, EvidenceMessage, Hello, PeerMessage
 from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
@@ -99,7 +99,7 @@ class Recorder(Observer):
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         self.listener.on_sent(node, peer, message)
-        codes = [MESSAGE_NUMBERS[type(message)], -1 if peer is None else peer]
+        codes = [MESSAGE_TYPES[type(message)].number, -1 if peer is None else peer]
         if isinstance(message, Vote | Certificate):
             codes.append(message.kind)
         self._add(node.index, Action.SEND, *_identify(message), *codes)

@@ -271,4 +271,6 @@ def _declare(operations: Sequence[Operation], signer: Address) -> AccessSet:
                 keys.add(key)
             case "transfer", (str(asset), bytes(to), _):
                 keys.add(f"balance/{asset}/{to.hex()}")
+            case _:
+                pass
     return tuple((key, AccessMode.WRITE) for key in sorted(keys))

@@ -10,7 +10,18 @@ from typing import Any, TypeAlias
 
 from sequencer_spec.execution.rollup_table import RollupTable
 from sequencer_spec.execution.vm import OPERATIONS, LegView, Revert, check_arguments, is_key
-from sequencer_spec.types.bundle import AccessMode, AtLeast, Bundle, Equals, InRange, Leg, NonceIs, OutputReference
+from sequencer_spec.types.bundle import (
+    AccessMode,
+    AtLeast,
+    Bundle,
+    Equals,
+    HeightWindow,
+    InRange,
+    Leg,
+    NonceIs,
+    OutputReference,
+    TimeWindow,
+)
 from sequencer_spec.types.primitives import RollupId
 
 MAX_IMPLIED_KEYS = 256
@@ -51,10 +62,13 @@ def find_implied_access(leg: Leg, rollups: RollupTable) -> tuple[tuple[str, Acce
 
 def _list_implied_access(leg: Leg, rollups: RollupTable) -> Iterator[tuple[str, AccessMode]]:
     for condition in leg.conditions:
-        if isinstance(condition, Equals | AtLeast | InRange):
-            yield condition.key, AccessMode.READ
-        elif isinstance(condition, NonceIs) and condition.account == leg.signer:
-            yield f"nonce/{leg.signer.hex()}", AccessMode.WRITE
+        match condition:
+            case Equals() | AtLeast() | InRange():
+                yield condition.key, AccessMode.READ
+            case NonceIs() if condition.account == leg.signer:
+                yield f"nonce/{leg.signer.hex()}", AccessMode.WRITE
+            case NonceIs() | HeightWindow() | TimeWindow():
+                pass
     for operation in leg.operations:
         arguments = [1 if isinstance(each, OutputReference) else each for each in operation.arguments]
         try:

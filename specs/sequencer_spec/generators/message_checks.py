@@ -26,7 +26,8 @@ def _route(given: Json) -> Json:
             return {"epoch": first.header.epoch}
         case messages.BlockHeaders(headers=(header, *_)):
             return {"epoch": header.epoch}
-    return {"epoch": None}
+        case _:
+            return {"epoch": None}
 
 
 def _list_messages() -> Iterator[Case]:

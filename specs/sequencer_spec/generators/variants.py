@@ -121,7 +121,8 @@ def _increment(value: Any, step: int = 1) -> Any:
             return f"{value}{step:04}"
         case bytes():
             return ((int.from_bytes(value) + step) % 256 ** len(value)).to_bytes(len(value)) or b"\1"
-    return put(value, (0,), _increment(_list_parts(value)[0], step))
+        case _:
+            return put(value, (0,), _increment(_list_parts(value)[0], step))
 
 
 def _is_new(seen: set[object], *keys: object) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Any
 
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.ordering import order_positions
@@ -25,12 +24,12 @@ from sequencer_spec.replication import (
 from sequencer_spec.replication.node import Node, Settings
 from sequencer_spec.signatures import SignatureKind, decode_signers
 from sequencer_spec.types.batch import Batch
-from sequencer_spec.types.block import BlockHeader, FinalizedBlock
+from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.inbox import RangeVote
 from sequencer_spec.types.l1 import L1Vote
-from sequencer_spec.types.vote import Certificate, VoteKind
+from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 MAX_DEFERRED_MESSAGES = 1_024
 
@@ -149,7 +148,7 @@ def on_head_proof(node: Node, peer: int, proof: messages.HeadProof) -> None:
     node.claims[peer] = max(node.claims.get(peer, 0), proof.header.epoch)
 
 
-def receive(node: Node, peer: int, message: Any) -> None:
+def receive(node: Node, peer: int, message: messages.Message) -> None:
     """Handle a message. One of another epoch is dropped, and an invalid one bans its sender (E6, G5)."""
     if node.deferred is not None:
         node.deferred += 1
@@ -163,7 +162,7 @@ def receive(node: Node, peer: int, message: Any) -> None:
         node.ban(peer)
 
 
-def _dispatch(node: Node, peer: int, message: Any) -> None:
+def _dispatch(node: Node, peer: int, message: messages.Message) -> None:
     match message:
         case messages.Hello():
             on_hello(node, peer, message)
@@ -191,9 +190,32 @@ def _dispatch(node: Node, peer: int, message: Any) -> None:
             node.send(peer, messages.EpochChanges(tuple(node.changes[first:][:32])))
         case messages.EpochChanges():
             epochs.on_changes(node, peer, message)
+        case (
+            messages.Have()
+            | Proposal()
+            | Vote()
+            | Certificate()
+            | messages.GetBlockHeaders()
+            | messages.BlockHeaders()
+            | CommitmentVote()
+            | CommitmentCertificate()
+            | SignedDigest()
+            | messages.GetCertificates()
+            | L1Vote()
+            | RangeVote()
+            | messages.DecryptionShares()
+            | messages.LinkReport()
+            | messages.ForwardedProposal()
+            | Batch()
+            | messages.GetSnapshot()
+            | messages.GetSnapshotChunk()
+            | messages.EvidenceMessage()
+            | messages.GetStateNodes()
+        ):
+            pass
 
 
-def _dispatch_from_member(node: Node, peer: int, index: int, message: Any) -> None:
+def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.Message) -> None:
     match message:
         case CommitmentVote():
             commitments.on_vote(node, index, message)
@@ -213,6 +235,34 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: Any) -> No
             shares.add_shares(node, peer, message.height, [ValidatorShares(index, message.shares)])
         case RangeVote():
             inbox.on_vote(node, index, message)
+        case (
+            messages.Hello()
+            | messages.Have()
+            | Proposal()
+            | Vote()
+            | Certificate()
+            | messages.GetBlockHeaders()
+            | messages.BlockHeaders()
+            | CommitmentCertificate()
+            | messages.GetCertificates()
+            | messages.DecryptionShares()
+            | messages.LinkReport()
+            | messages.ForwardedProposal()
+            | messages.GetBatches()
+            | messages.Batches()
+            | messages.SyncRequest()
+            | messages.SyncResponse()
+            | messages.GetSnapshot()
+            | messages.SnapshotOffer()
+            | messages.GetSnapshotChunk()
+            | messages.SnapshotChunk()
+            | messages.EvidenceMessage()
+            | messages.GetEpochChanges()
+            | messages.EpochChanges()
+            | messages.GetStateNodes()
+            | messages.StateNodes()
+        ):
+            pass
 
 
 def find_batches(node: Node, header: BlockHeader) -> tuple[Batch, ...] | None:

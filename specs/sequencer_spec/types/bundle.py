@@ -142,7 +142,8 @@ class Leg:
         match self.entries, [(each.name, *each.arguments) for each in self.operations]:
             case [_, *_], [("transact", int(gas))]:
                 return gas
-        return 0
+            case _:
+                return 0
 
     @property
     def references(self) -> list[OutputReference]:

@@ -93,7 +93,7 @@ def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
             return checked.id
         case ListedEntry():
             return checked.id
-        case _:
+        case Rejection() | ExecutorCertificate() | Accusation() | CertifiedRange():
             return hash_tagged(Tag.ITEM, item)
 
 
@@ -108,7 +108,7 @@ def list_legs(checked: CheckedItem) -> list[tuple[RollupId, Digest]]:
             return [(checked.destination, checked.id)]
         case ListedEntry(has_leg=True):
             return [(checked.transfer.destination, checked.id)]
-        case _:
+        case SignedBundle() | ListedEntry() | Rejection() | ExecutorCertificate() | Accusation() | CertifiedRange():
             return []
 
 

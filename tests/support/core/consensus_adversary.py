@@ -160,6 +160,8 @@ class AdversarialRun:
                     core.on_get_blocks(source, message)
                 case BlockHeaders():
                     core.on_block_headers(message, at(self.ms))
+                case _:
+                    pass
         except PeerError as error:
             if source != BYZANTINE:
                 self.alarms.append(f"correct validator {source} is blamed: {error}")
@@ -181,6 +183,8 @@ class AdversarialRun:
                     self.send(validator.node.index, target, message)
                 case RaiseAlarm(reason):
                     self.alarms.append(reason)
+                case _:
+                    pass
         for entry in validator.node.core.output.finalized.drain():
             validator.final[entry.header.height] = entry.header.digest
         self.verify_evidence(validator)

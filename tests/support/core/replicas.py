@@ -85,6 +85,8 @@ class FakeDisk:
                 self.commitment = certificate
             case out.StoreEvidence(evidence):
                 self.evidence.append(evidence)
+            case _:
+                pass
 
     def find_batches(self, request: GetBatches) -> tuple[Batch, ...]:
         found: list[Batch] = []
@@ -297,6 +299,8 @@ class ReplicaCluster:
                     for other in sorted(self.replicas):
                         if other != index:
                             self._post(other, HOP_MS, events.ItemsGossiped(items))
+                case _:
+                    pass
 
     def _survives(self, index: int) -> bool:
         left = self.effects_left.get(index)

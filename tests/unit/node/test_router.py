@@ -24,7 +24,7 @@ from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peers.event_queue import MAX_QUEUED_EVENT_BYTES, EventQueue
 from sequencer.node.peers.follower_server import FollowerServer
-from sequencer.node.peers.peer_limiter import RESPONSE_BURST_BYTES, SHARE_MESSAGE_BURST, PeerLimiter
+from sequencer.node.peers.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
 from sequencer.node.peers.router import MessageRouter
 from sequencer.protocol.chain.batch import Batch, BatchHeader
 from sequencer.protocol.chain.epoch_change import Membership
@@ -39,12 +39,14 @@ from sequencer.protocol.host.events import (
     PeerDisconnected,
 )
 from sequencer.protocol.host.peer_messages import (
+    MESSAGE_TYPES,
     Batches,
     DecryptionShares,
     GetBatches,
     GetBlockHeaders,
     Have,
     Hello,
+    Rate,
     Stream,
     SyncRequest,
     SyncResponse,
@@ -212,9 +214,11 @@ async def test_excess_hellos_are_dropped_without_a_ban(nursery: trio.Nursery, ge
 def test_H7_excess_decryption_shares_are_dropped_until_the_budget_refills() -> None:
     counters: Counter[str] = Counter()
     limiter = PeerLimiter(counters)
-    admitted = sum(limiter.admit(DecryptionShares, 0) for _ in range(2 * SHARE_MESSAGE_BURST))
-    assert SHARE_MESSAGE_BURST <= admitted <= SHARE_MESSAGE_BURST + 1
-    assert counters["shares_over_budget"] == 2 * SHARE_MESSAGE_BURST - admitted
+    rate = MESSAGE_TYPES[DecryptionShares].limit
+    assert isinstance(rate, Rate)
+    admitted = sum(limiter.admit(DecryptionShares, 0) for _ in range(2 * rate.burst))
+    assert rate.burst <= admitted <= rate.burst + 1
+    assert counters["shares_over_budget"] == 2 * rate.burst - admitted
     assert limiter.admit(DecryptionShares, 1)
 
 

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from typing import get_args
+
 import pytest
 
+from sequencer.node.peers.event_queue import MAX_QUEUED_EVENT_BYTES, EventQueue
+from sequencer.node.peers.follower_server import REQUEST_NAMES
+from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
 from sequencer.protocol.chain.l1 import BridgeState, L1Vote
@@ -11,8 +16,9 @@ from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import (
-    FIXED_SIZE_TYPES,
+    MESSAGE_TYPES,
     Batches,
     BlockHeaders,
     DecryptionShares,
@@ -30,6 +36,8 @@ from sequencer.protocol.host.peer_messages import (
     HeadProof,
     Hello,
     PeerMessage,
+    Request,
+    Response,
     SnapshotChunk,
     SnapshotOffer,
     StateNodes,
@@ -38,9 +46,11 @@ from sequencer.protocol.host.peer_messages import (
     SyncResponse,
     decode_message,
     encode_message,
+    get_message_epoch,
     get_stream,
     peek_message_type,
 )
+from sequencer.protocol.host.stored_data import StoreRequest
 from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES
 from tests.support.core.committee import SigningCommittee, name_digest, set_tip, tip
@@ -150,12 +160,12 @@ def test_message_above_the_stream_limit_is_rejected_before_decoding() -> None:
         decode_message(bytes((1 << 20) + 1), Stream.VOTES)
 
 
-@pytest.mark.parametrize("message", [one for one in MESSAGES if type(one) in FIXED_SIZE_TYPES], ids=name)
-def test_oversized_fixed_size_message_is_rejected_before_decoding(message: PeerMessage) -> None:
+@pytest.mark.parametrize("message", MESSAGES, ids=name)
+def test_oversized_message_is_rejected_before_decoding(message: PeerMessage) -> None:
     prefix = encode_message(message)[:2]
     assert peek_message_type(prefix) is type(message)
     with raises(DecodeError, "message"):
-        decode_message(prefix + bytes(255), get_stream(message))
+        decode_message(prefix + bytes(MESSAGE_TYPES[type(message)].max_bytes - 1), get_stream(message))
 
 
 @pytest.mark.parametrize(("low", "high"), [(0, 1), (3, 2), (1, 17)])
@@ -163,3 +173,31 @@ def test_L6_request_for_an_invalid_batch_range_is_rejected(low: int, high: int) 
     data = encode_message(GetBatches(1, CHAIN[1].digest, low, high))
     with raises(DecodeError, "message[11].high"):
         decode_message(data, Stream.DATA)
+
+
+def test_every_kind_of_message_has_a_sample() -> None:
+    assert {type(message) for message in MESSAGES} == MESSAGE_TYPES.keys()
+
+
+@pytest.mark.parametrize("message", MESSAGES, ids=name)
+def test_E6_message_that_names_an_epoch_counts_only_in_that_epoch(message: PeerMessage) -> None:
+    parts = [message, *getattr(message, "batches", ()), *getattr(message, "headers", ())]
+    epochs = {getattr(getattr(part, "header", part), "epoch", None) for part in parts} - {None}
+    is_exempt = isinstance(message, Hello)  # It tells a node that its peer is in another epoch.
+    assert get_message_epoch(message) == (epochs.pop() if epochs and not is_exempt else None)
+
+
+@pytest.mark.parametrize("message", MESSAGES, ids=name)
+def test_I14_messages_of_the_largest_size_fill_the_queue_before_they_exceed_its_bytes(message: PeerMessage) -> None:
+    size = len(message.payload) if isinstance(message, Batch) else MESSAGE_TYPES[type(message)].max_bytes
+    queue = EventQueue()
+    while queue.has_capacity(is_bulk=True):
+        queue.put_nowait(MessageReceived(1, message, wire_bytes=size))
+    assert (len(queue) - 1) * size < MAX_QUEUED_EVENT_BYTES
+
+
+def test_each_response_answers_one_request_on_its_own_stream_and_the_store_answers_those_for_data() -> None:
+    rows = MESSAGE_TYPES.values()
+    requested = [(row.limit.response, row.stream) for row in rows if isinstance(row.limit, Request)]
+    assert requested == [(row.body, row.stream) for row in rows if isinstance(row.limit, Response)]
+    assert REQUEST_NAMES.keys() == set(get_args(StoreRequest))

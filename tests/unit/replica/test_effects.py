@@ -85,6 +85,8 @@ class PersistedData:
                 self.items |= set(read_ids(batch))
             case out.PersistBlock(block):
                 self.height = block.header.height
+            case _:
+                pass
 
 
 def read_ids(batch: Batch) -> Iterator[Digest]:

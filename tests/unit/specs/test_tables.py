@@ -167,8 +167,8 @@ def test_messages_match_the_code() -> None:
     _, rows = read_tables(split_sections(read_document("specs/messages.md"))[1])
     documented = [(int(row[0]), row[1], row[2], row[3].split(", ")) for row in rows]
     assert documented == [
-        (number, kind.__name__, stream.value, get_field_names(kind))
-        for number, kind, stream in peer_messages.MESSAGE_TYPES
+        (row.number, kind.__name__, row.stream.value, get_field_names(kind))
+        for kind, row in peer_messages.MESSAGE_TYPES.items()
     ]
 
 

@@ -110,6 +110,19 @@ class Controller:
             case controls.MineItems(items):
                 self.unmined = items
                 self._runner.is_suspended = False
+            case (
+                controls.TakeSnapshot()
+                | controls.RevertToSnapshot()
+                | controls.EditAccounts()
+                | controls.IncreaseTime()
+                | controls.SetTime()
+                | controls.Mine()
+                | controls.SetMining()
+                | controls.SetTimestampInterval()
+                | controls.EditChain()
+                | controls.Reset()
+            ):
+                pass
         self._control = control
         return None
 

@@ -109,4 +109,5 @@ async def _make_cursor(source: ChainSource, params: api.SubscribeParams) -> Curs
             return LogCursor(source, await source.get_head_number(), params.filter or api.LogCriteria())
         case "newPendingTransactions":
             return await PendingCursor.open(source)
-    raise DecodeError("$.kind", "must be newHeads, logs or newPendingTransactions")
+        case _:
+            raise DecodeError("$.kind", "must be newHeads, logs or newPendingTransactions")

@@ -29,7 +29,7 @@ from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.node.rpc.methods.transactions import make_failure_infos
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import UnknownEpochError
-from sequencer.protocol.items.attestation import VerdictAttestation
+from sequencer.protocol.items.attestation import Assertion, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import RollupVerdict
@@ -138,6 +138,8 @@ def _find_signers(verdict: RollupVerdict, trace: BundleTrace, genesis: Genesis) 
         match ordered.certificate.attestation:
             case VerdictAttestation(rollup=verdict.rollup, verdict=verdict.verdict, reason=verdict.reason):
                 return _get_signer_names(ordered, genesis)
+            case VerdictAttestation() | HeartbeatAttestation() | RootAttestation() | Assertion():
+                pass
     return None
 
 

@@ -168,6 +168,8 @@ def _verify_file(verify: Callable[..., light.VerifiedFile], given: Json) -> Json
             facts["resolved_height"] = str(proven.resolved_height)
         case light.VerifiedEffects():
             facts = {"transactions": [to_hex(effect.transaction_hash) for effect in proven.effects]}
+        case _:
+            pass
     return {"height": str(proven.height), **facts}
 
 

@@ -235,4 +235,6 @@ class ScriptedChain:
                 return wire.EpochChanges(tuple(self.changes[first:]))
             case wire.GetSnapshot():
                 return wire.SnapshotOffer(min(1, len(self.blocks)), len(self.blocks), None)
+            case _:
+                pass
         return None

@@ -27,7 +27,8 @@ def describe(value: object) -> str:
             return f"[{', '.join(map(describe, value[:MAX_ELEMENTS]))}{', ..' * (len(value) > MAX_ELEMENTS)}]"
         case Enum():
             return value.name
-    return str(value)
+        case _:
+            return str(value)
 
 
 class Exchange:

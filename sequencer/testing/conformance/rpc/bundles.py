@@ -152,6 +152,8 @@ def _check_rejection(client: Client, reason: str) -> None:
             bundle = replace(bundle, network_id=bytes(32))
         case "BAD_DECIDE_WITHIN":
             bundle = replace(bundle, decide_within=100)
+        case _:
+            pass
     client.require_error("seq_sendTransaction", sender.sign(bundle), _reject(reason))
 
 

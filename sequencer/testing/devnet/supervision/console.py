@@ -94,7 +94,8 @@ def _decode(kind: str, data: bytes, position: int) -> str:
             if kind == "string":
                 return content.decode(errors="replace")
             return f"0x{content.hex()}"
-    return f"0x{word[: int(kind.removeprefix('bytes'))].hex()}"
+        case _:
+            return f"0x{word[: int(kind.removeprefix('bytes'))].hex()}"
 
 
 def _format_argument(specifier: str, argument: _Argument) -> str:
@@ -108,7 +109,8 @@ def _format_argument(specifier: str, argument: _Argument) -> str:
             return f"'{text}'"
         case "d", "bool":
             return "1" if text == "true" else "0"
-    return "NaN"
+        case _:
+            return "NaN"
 
 
 def _format_integer(specifier: str, value: int) -> str:

@@ -82,6 +82,8 @@ class EpochChecker(Observer):
             case InstallSnapshot(manifest):
                 state.height = manifest.height
                 state.is_installing = True
+            case _:
+                pass
 
     def _check_block(self, node: int, header: BlockHeader) -> None:
         parent = self._history.headers.get(header.parent_digest)

@@ -58,6 +58,8 @@ class SimulatedGeth:
                 return api.SimulatedBlock(self._build(timestamp, b"", transactions).head.receipts)
             case api.SealBlock(_, timestamp, extra_data, raws):
                 self.blocks.append(self._build(timestamp, extra_data, list(map(decode_transaction, raws))))
+            case _:
+                pass
         return self.blocks[-1].head
 
     def _build(self, timestamp: int, extra_data: bytes, transactions: Sequence[Transaction]) -> GethBlock:

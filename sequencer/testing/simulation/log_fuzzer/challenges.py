@@ -65,4 +65,5 @@ def draw_invalid_challenge(reference: ReferenceInterpreter, assertion: Assertion
         case 2:
             challenge = make_challenge(reference, assertion, index)
             return replace(challenge, witness=challenge.witness[:-1])
-    return replace(make_challenge(reference, assertion, index), index=len(assertion.results) % 256)
+        case _:
+            return replace(make_challenge(reference, assertion, index), index=len(assertion.results) % 256)

@@ -177,6 +177,8 @@ def make_access_set(leg: Leg) -> AccessSet:
                 writes.add(f"balance/{asset}/{to.hex()}")
             case "swap" | "add_liquidity", _:
                 writes.update(f"pool/{'-'.join(ASSETS)}/{asset}" for asset in ASSETS)
+            case _:
+                pass
         if operation.name in SPENDING:
             writes.update(f"balance/{asset}/{leg.signer.hex()}" for asset in ASSETS)
     modes = dict.fromkeys(reads, AccessMode.READ) | dict.fromkeys(writes, AccessMode.WRITE)

@@ -29,6 +29,8 @@ from sequencer_spec.evidence import SignedDigest
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.block import FinalizedBlock, Proposal
 from sequencer_spec.types.commitment import CommitmentCertificate, CommitmentVote
+from sequencer_spec.types.inbox import RangeVote
+from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.vote import Certificate, Vote
 
 
@@ -48,7 +50,7 @@ def start(host: Host, execute_block: Callable[[FinalizedBlock], ExecutionResult]
     return state
 
 
-def on_message(state: ValidatorState, peer: int, message: object) -> None:
+def on_message(state: ValidatorState, peer: int, message: messages.Message) -> None:
     """Process a message, and ban its sender if it is invalid. Its earlier valid parts stay in effect (G5)."""
     if messages.get_epoch(message) not in (EPOCH, None):  # E6
         return
@@ -88,6 +90,22 @@ def on_message(state: ValidatorState, peer: int, message: object) -> None:
                 state.certifier.on_vote(peer, message)
             case CommitmentCertificate():
                 state.certifier.on_certificate(message)
+            case (
+                L1Vote()
+                | RangeVote()
+                | messages.DecryptionShares()
+                | messages.SyncRequest()
+                | messages.SyncResponse()
+                | messages.GetSnapshot()
+                | messages.SnapshotOffer()
+                | messages.GetSnapshotChunk()
+                | messages.SnapshotChunk()
+                | messages.GetEpochChanges()
+                | messages.EpochChanges()
+                | messages.GetStateNodes()
+                | messages.StateNodes()
+            ):
+                pass  # These belong to replication.
     except InvalidError:
         state.host.ban(peer)
 

@@ -48,6 +48,8 @@ def _run(given: Json) -> Json:
                     certifier.on_vote(step["from"], vote)
                 case CommitmentCertificate() as certificate:
                     certifier.on_certificate(certificate)
+                case _:
+                    pass
         except InvalidError:
             banned.append(step["from"])
         state = {"certified_height": certifier.certified_height, "is_halted": certifier.is_halted}

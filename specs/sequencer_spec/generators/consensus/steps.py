@@ -290,7 +290,8 @@ class Run:
                     "votes": sorted(f"{vote.kind.name.lower()} {vote.view}" for vote in message.votes),
                     "have": sorted([lane, position, to_hex(digest)] for lane, position, digest in message.have.entries),
                 }
-        return None
+            case _:
+                return None
 
     def report_lanes(self, to: Json, message: object) -> Json:
         """Return the report of a message about batches, or None."""
@@ -323,6 +324,8 @@ class Run:
                 return {"type": "get_batches", "lane": lane, "position": position, "digest": to_hex(digest)}
             case messages.Batches():
                 return {"type": "batches", "to": to, "batches": [*map(name_batch, message.batches)]}
+            case _:
+                pass
         return None
 
     def report_commitment(self, to: Json, message: object) -> Json:
@@ -354,7 +357,8 @@ class Run:
             case SignedDigest(number=number, digest=digest):
                 kind = f"{SignatureKind(message.kind).name} {message.signer}"
                 return {"type": "signed_digest", "kind": kind, "number": number, "digest": to_hex(digest)}
-        return None
+            case _:
+                return None
 
     def is_first(self, *subject: object) -> bool:
         """Return whether this is the first call with these arguments."""
@@ -390,7 +394,8 @@ def report_links(to: Json, message: object) -> Json:
             return {"type": "forwarded_proposal", "to": to, "view": header.view, "digest": to_hex(header.digest)}
         case CommitmentCertificate():
             return {"type": "commitment_certificate", "to": to, "height": message.height}
-    return None
+        case _:
+            return None
 
 
 def run_steps(given: Json) -> Json:

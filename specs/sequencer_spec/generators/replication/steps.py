@@ -253,6 +253,8 @@ class Run:
                 state_sync.install(node)
             case {"client": status}:
                 node.client_chain.is_responding, node.client_chain.is_open = status == "ready", status != "failed"
+            case _:
+                pass
 
     def _report(self, observed: list[str]) -> Json:
         node, sent, needed = self.node, dict[str, set[int]](), self.node.state_sync.needed_state
@@ -366,6 +368,8 @@ def _describe(message: Any) -> tuple[Any, ...]:
             return "l1_vote", message.epoch, to_hex(message.signature)
         case messages.DecryptionShares():
             return "decryption_shares", message.height, len(message.shares)
+        case _:
+            pass
     assert isinstance(message, RangeVote)
     return "range_vote", message.epoch, message.end_index, to_hex(message.signature)
 

@@ -174,7 +174,8 @@ def find_lost(
                 return block.header.height <= base or blocks.get(block.header.height) == block
             case SaveSnapshot(header):
                 return header.height <= base
-        return True
+            case _:
+                return True
 
     return [effect for effect in performed if not is_recovered(effect)]
 

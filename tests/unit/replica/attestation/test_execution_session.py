@@ -44,6 +44,8 @@ class NonceClient:
                 receipts = self._run(list(map(decode_transaction, call.transactions)), self.nonces)
                 hashes = (*self.head.hashes, keccak(self.salt + repr(call).encode()))
                 self.head = api.GethHead(len(self.blocks), hashes, 10**9, receipts)
+            case _:
+                pass
         return self.head
 
     def _run(self, transactions: list[Transaction], nonces: Counter[bytes]) -> tuple[api.GethReceipt, ...]:

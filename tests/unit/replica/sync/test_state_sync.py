@@ -92,6 +92,8 @@ class SyncHarness:
                     chunks = split_snapshot(data) if data else []
                     chunk = chunks[index] if index < len(chunks) else b""
                     self.sync.on_chunk(send.peer, SnapshotChunk(height, index, chunk), at(self.now_ms))
+                case _:
+                    pass
         except PeerError as error:
             self.errors[send.peer] = str(error)
             self.sync.on_disconnected(send.peer)

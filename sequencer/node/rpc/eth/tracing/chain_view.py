@@ -66,7 +66,8 @@ class ChainView(NamedTuple):
                 return format_prestate(execution.remote_accounts[self.chain_id], self._read_code, config)
             case None | "":
                 return self._format_opcodes(further[0], further[1], options)
-        return execution.trace  # The engine reports the state of the transaction's own chain only.
+            case _:
+                return execution.trace  # The engine reports the state of the transaction's own chain only.
 
     def _read_code(self, code_hash: bytes) -> bytes:
         code = read_code(self.state, code_hash)

@@ -160,6 +160,8 @@ def _run_commitment_steps(given: Json) -> Json:
                     votes.append({"height": vote.height, "signature": to_hex(vote.signature), "is_logged": is_logged})
                 case BanPeer(peer):
                     banned.append(peer)
+                case _:
+                    pass
         state = {"certified_height": certifier.certified_height, "is_halted": certifier.is_halted}
         results.append({"votes": votes, **state, "alarm": certifier.alarm is not None, "banned": banned})
     return results
@@ -186,6 +188,8 @@ def _perform_commitment_step(certifier: CommitmentCertifier, genesis: Genesis, s
             certifier.on_vote(step["from"], vote)
         case CommitmentCertificate() as certificate:
             certifier.on_certificate(certificate)
+        case _:
+            pass
 
 
 HANDLERS = {

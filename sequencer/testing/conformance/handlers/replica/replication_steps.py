@@ -59,7 +59,7 @@ from sequencer.testing.simulation.runtime.scratch import remove_new_directories
 from sequencer.testing.simulation.runtime.store import StoreHarness
 
 _MAX_REQUEST_WAIT_MS = 10_000
-_VOTES_STREAM = tuple(kind for _, kind, stream in messages.MESSAGE_TYPES if stream is messages.Stream.VOTES)
+_VOTES_STREAM = tuple(body for body, row in messages.MESSAGE_TYPES.items() if row.stream is messages.Stream.VOTES)
 
 
 def _read_config(given: Json) -> ReplicaConfig:
@@ -306,6 +306,8 @@ class _Driver(ReplicaDriver):
                 self._membership = membership
             case out.FetchRollupState(needed):
                 self._needed_state = [needed.first_height, needed.certified_root and to_hex(needed.certified_root)]
+            case _:
+                pass
 
     def _write(self, effect: out.Effect) -> None:
         """Perform an effect's output to the disk."""
@@ -318,6 +320,8 @@ class _Driver(ReplicaDriver):
                 self._evidence.append(to_hex(compute_evidence_id(evidence)))
             case out.InstallSnapshot():
                 self._is_installing = True
+            case _:
+                pass
 
     def _respond(self, effect: out.Effect) -> events.Event | None:
         """Return the event that an effect causes, if any."""
@@ -338,7 +342,8 @@ class _Driver(ReplicaDriver):
                 return self._client.respond(call)
             case out.LoadForPeer(peer, request):
                 return events.LoadedForPeer(peer, request, load_requested(self._store.opened, request))
-        return None
+            case _:
+                return None
 
     def _list_exceeded(self) -> list[str]:
         """Measure tables afresh where possible, because a node that overlooks entries would also report too few."""
@@ -485,7 +490,8 @@ def _describe(message: messages.PeerMessage) -> tuple[object, ...]:
             return "decryption_shares", message.height, len(message.shares)
         case RangeVote():
             return "range_vote", message.epoch, message.end_index, to_hex(message.signature)
-    return (type(message).__name__,)
+        case _:
+            return (type(message).__name__,)
 
 
 @remove_new_directories()

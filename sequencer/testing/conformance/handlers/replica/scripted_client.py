@@ -52,7 +52,8 @@ class ScriptedClient:
                 digest = sha256(parent + timestamp.to_bytes(8) + extra_data + b"".join(raws)).digest()
                 self._head = api.GethHead(self._head.number + 1, (*self._head.hashes, digest), BASE_FEE, receipts)
                 return replace(self._head, hashes=(digest,), receipts=receipts if needs_receipts else ())
-        return self._head
+            case _:
+                return self._head
 
 
 def _run(transactions: Iterable[Transaction], earlier: list[Transaction]) -> Iterator[api.GethReceipt]:

@@ -142,6 +142,8 @@ class _Driver(ReplicaDriver):
                 return events.ItemsChecked(request, check_items(items, self._genesis.item_rules, verify_ed25519))
             case out.Continue():
                 return events.Continued()
+            case _:
+                pass
         return None
 
 
@@ -252,7 +254,8 @@ class _Report:
                     "votes": sorted(f"{vote.kind.name.lower()} {vote.view}" for vote in message.votes),
                     "have": _name_tips(message.have.entries),
                 }
-        return None
+            case _:
+                return None
 
     def _describe_lanes(self, to: int | str, message: messages.PeerMessage) -> Json:
         match message:
@@ -286,6 +289,8 @@ class _Report:
                 return {"type": "get_batches", "lane": message.lane, "position": message.high, "digest": to_hex(digest)}
             case messages.Batches():
                 return {"type": "batches", "to": to, "batches": [*map(_name_batch, message.batches)]}
+            case _:
+                pass
         return None
 
     def _describe_commitment(self, to: int | str, message: messages.PeerMessage) -> Json:
@@ -342,7 +347,8 @@ def _describe_links(to: int | str, message: messages.PeerMessage) -> Json:
             return {"type": "forwarded_proposal", "to": to, "view": header.view, "digest": to_hex(header.digest)}
         case CommitmentCertificate():
             return {"type": "commitment_certificate", "to": to, "height": message.height}
-    return None
+        case _:
+            return None
 
 
 def _describe_evidence(to: int | str, message: messages.PeerMessage) -> Json:
@@ -356,7 +362,8 @@ def _describe_evidence(to: int | str, message: messages.PeerMessage) -> Json:
         case SignedDigest(number=number, digest=digest):
             kind = f"{message.kind.name} {message.signer}"
             return {"type": "signed_digest", "kind": kind, "number": number, "digest": to_hex(digest)}
-    return None
+        case _:
+            return None
 
 
 def list_exceeded(bounds: TableBounds) -> list[str]:
@@ -382,8 +389,8 @@ def make_first_hello(genesis: Genesis) -> messages.Hello:
 
 def read_message(data: bytes) -> messages.PeerMessage:
     """Decode a message as if it had arrived on its proper stream."""
-    streams = {kind: stream for _, kind, stream in messages.MESSAGE_TYPES}
-    return messages.decode_message(data, streams[messages.peek_message_type(data) or Vote])
+    row = messages.MESSAGE_TYPES[messages.peek_message_type(data) or Vote]
+    return messages.decode_message(data, row.stream)
 
 
 def _name_certificate(certificate: Certificate) -> str:

@@ -61,6 +61,8 @@ class AssetChecker(LogObserver):
                     self._held[leg.rollup, asset] += amount
                 case "send", (_, str(asset), _, int(amount)):
                     self._undelivered[leg.rollup, asset] += amount
+                case _:
+                    pass
 
     def check_balances(self, engine: ExecutionEngine) -> None:
         """Compare the ledger with the balances and pools of an engine that has executed the latest block."""
