@@ -26,7 +26,7 @@ from tests.support.clock import run_test
 from tests.support.guides import list_steps
 from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
-from tests.support.tools import SHARED_IS_MISSING, TOOL_PATH
+from tests.support.tools import ETHEREUM_DATA_IS_MISSING, TOOL_PATH
 
 RECURSION_LIMIT = sys.getrecursionlimit()
 
@@ -100,7 +100,7 @@ def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
 def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: str = "") -> None:
     if LOAD_ERROR and report.failed and FAILURE in error + report.longreprtext + report.capstdout + report.capstderr:
         report.outcome, report.longrepr = "skipped", (report.fspath, 0, LOAD_ERROR)
-    may_skip = os.environ.get("GITHUB_ACTIONS") == "true" and SHARED_IS_MISSING in str(report.longrepr)
+    may_skip = os.environ.get("GITHUB_ACTIONS") == "true" and ETHEREUM_DATA_IS_MISSING in str(report.longrepr)
     if report.skipped and os.environ.get("CI") == "true" and not may_skip:
         report.outcome = "failed"
         report.longrepr = f"tests must not be skipped in CI: {report.longrepr}"

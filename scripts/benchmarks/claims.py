@@ -15,7 +15,7 @@ from hashlib import sha256
 from itertools import pairwise
 from time import thread_time
 
-from scripts.benchmarks.coordinator_throughput import GENESIS
+from scripts.benchmarks.harness import BASE_GENESIS
 from sequencer.execution.engine.baseline import Baseline, make_baseline
 from sequencer.execution.engine.claims import assign_claims
 from sequencer.execution.engine.genesis_state import make_genesis_states
@@ -53,7 +53,7 @@ def main() -> None:
     accounts = [sha256(index.to_bytes(4)).digest() for index in range(options.accounts)]
     keys = [make_balance_key("eth", account) for account in accounts]
     genesis = replace(
-        GENESIS, rollups=(Rollup(1, "alpha", "transfer", RollupKind.EMBEDDED, ((keys[0], 7 * len(keys)),)),)
+        BASE_GENESIS, rollups=(Rollup(1, "alpha", "transfer", RollupKind.EMBEDDED, ((keys[0], 7 * len(keys)),)),)
     )
     exits = {EXIT_PREFIX + account.hex(): account[:20] for account in accounts[::2]}
     system = make_genesis_states(genesis)[SYSTEM_NAMESPACE].update(exits)

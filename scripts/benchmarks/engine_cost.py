@@ -20,8 +20,7 @@ from time import process_time
 
 import psutil
 
-from scripts.benchmarks.coordinator_throughput import GENESIS
-from scripts.benchmarks.harness import make_child
+from scripts.benchmarks.harness import BASE_GENESIS, make_child
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.process import GC_THRESHOLDS
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
@@ -53,7 +52,7 @@ def make_genesis(accounts: Sequence[Address]) -> Genesis:
     """Return a genesis that funds the sorted `accounts` on both rollups."""
     balances = tuple((make_balance_key("USD", account), BALANCE) for account in accounts)
     rollups = tuple(Rollup(rollup, f"r{rollup}", "transfer", RollupKind.EMBEDDED, balances) for rollup in ROLLUPS)
-    return replace(GENESIS, rollups=rollups, fee_balances=tuple((account, BALANCE) for account in accounts))
+    return replace(BASE_GENESIS, rollups=rollups, fee_balances=tuple((account, BALANCE) for account in accounts))
 
 
 def generate_items(genesis: Genesis, accounts: Sequence[Address], leg_count: int, rng: Random) -> Iterator[bytes]:

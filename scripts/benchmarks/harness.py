@@ -8,7 +8,7 @@ votes are delivered before the next block. Signatures are simulated.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import BlockHeader
@@ -80,6 +80,10 @@ def make_genesis(rollups: int, accounts: int) -> Genesis:
 def _make_executors(rollup: RollupId) -> tuple[GenesisExecutor, ...]:
     signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(EXECUTORS)]
     return tuple(GenesisExecutor(f"r{rollup}-{index}", signer.public_key) for index, signer in enumerate(signers))
+
+
+BASE_GENESIS = replace(make_genesis(1, 0), parameters=Parameters())
+"""Four validators with the default parameters, for the benchmarks that supply their own rollups."""
 
 
 @dataclass

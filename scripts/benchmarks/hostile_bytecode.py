@@ -16,8 +16,7 @@ from dataclasses import replace
 from time import process_time
 from typing import NamedTuple
 
-from scripts.benchmarks.coordinator_throughput import GENESIS
-from scripts.benchmarks.harness import VERIFY, make_child
+from scripts.benchmarks.harness import BASE_GENESIS, VERIFY, make_child
 from scripts.benchmarks.hostile_programs import PROGRAMS, TARGET
 from sequencer.api.mnemonic import derive_key
 from sequencer.execution.engine.engine import ExecutionEngine
@@ -69,7 +68,7 @@ def measure(contracts: Mapping[bytes, bytes], gas_limits: Sequence[int]) -> Meas
     for address, code in contracts.items():
         state.update(list_account_entries(address, code=code))
     rollup = Rollup(1, "evm", EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state.items())), chain_id=CHAIN_ID)
-    genesis, key, to = replace(GENESIS, rollups=(rollup,)), derive_key(0), TARGET.to_bytes(20)
+    genesis, key, to = replace(BASE_GENESIS, rollups=(rollup,)), derive_key(0), TARGET.to_bytes(20)
     items = []
     for nonce, gas in enumerate(gas_limits):
         transaction = Transaction(chain_id=CHAIN_ID, nonce=nonce, max_fee_per_gas=MIN_BASE_FEE, gas=gas, to=to)

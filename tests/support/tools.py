@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from importlib.util import find_spec
+from pathlib import Path
 
 import pytest
 
@@ -12,8 +13,8 @@ from sequencer.protocol import native
 from tests.support.repository import ROOT
 
 NODE_MODULES = ROOT / "node_modules"
-SHARED = ROOT.parent / "shared"
-"""Test data that is too large or too foreign for the repository."""
+ETHEREUM_DATA = Path(os.environ.get("SEQUENCER_ETHEREUM_DATA", ""))
+"""The folder with Ethereum's state tests and RPC schemas, which belong to other projects."""
 TOOL_PATH = os.pathsep.join([*map(str, sorted(NODE_MODULES.glob("@foundry-rs/*/bin"))), os.environ.get("PATH", "")])
 """A value for PATH that finds the Foundry programs from npm."""
 
@@ -39,8 +40,8 @@ QUINT = NODE_MODULES / ".bin/quint"
 needs_quint = pytest.mark.skipif(
     shutil.which("node") is None or not QUINT.exists(), reason="needs Node.js and Quint; run `npm install`"
 )
-SHARED_IS_MISSING = "needs the Ethereum test data in ../shared/evm"
-needs_shared = pytest.mark.skipif(not (SHARED / "evm").exists(), reason=SHARED_IS_MISSING)
+ETHEREUM_DATA_IS_MISSING = "needs the folder SEQUENCER_ETHEREUM_DATA; see CONTRIBUTING.md"
+needs_ethereum_data = pytest.mark.skipif(not os.environ.get("SEQUENCER_ETHEREUM_DATA"), reason=ETHEREUM_DATA_IS_MISSING)
 needs_prover = pytest.mark.skipif(
     "true" not in (os.environ.get("SEQUENCER_TEST_PROVER"), os.environ.get("CI")),
     reason="compiles the prover, which takes minutes; set SEQUENCER_TEST_PROVER=true",

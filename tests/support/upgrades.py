@@ -81,7 +81,7 @@ class Operators:
                         status = await client.get_status()
                     if condition(status):
                         return status
-                await trio.sleep(0.05)
+                await trio.lowlevel.checkpoint()
 
     async def wait_for_problem(self, problem: str, *names: str) -> str:
         """Wait until all these nodes report a health problem, and return the last one's description."""

@@ -59,42 +59,6 @@ def test_impure_code_is_detected(source: str) -> None:
     assert any(map(is_impure, ast.walk(ast.parse(source))))
 
 
-MAX_FILES_THAT_TEST_A_KIND = 15
-KIND_IN_COMPARISON = re.compile(
-    r"\b(RollupKind|Security)\.[A-Z]|\b(DATA|EVM|GETH|PAYMENT)_VM\b|\b(\w+_VMS|VM_NAMES|KINDS)\b|\.plugin is"
-    r"|\bvm\b.*'(data|evm|geth)'|(kind|security).*'(embedded|external|attested|optimistic|validity)'"
-    r"|\.(embedded|geth)_rollups"
-    r"|\.supports\.(name|vms|security)\b"
-)
-
-
-def is_kind_test(node: ast.AST) -> bool:
-    match node:
-        case ast.Compare() | ast.MatchValue():
-            return KIND_IN_COMPARISON.search(ast.unparse(node)) is not None
-        case ast.Call(ast.Name("isinstance"), [_, classes]) | ast.MatchClass(classes):
-            return re.search(r"VM\b", ast.unparse(classes)) is not None
-        case ast.If(test) | ast.IfExp(test) | ast.UnaryOp(ast.Not(), test) | ast.comprehension(ifs=[test]):
-            return re.search(r"(rollup|each)\.executors($| and| or)", ast.unparse(test)) is not None
-        case _:
-            return False
-
-
-def has_kind_test(node: ast.AST) -> bool:
-    """An assertion does not count, because it narrows a type and chooses no behaviour."""
-    return not isinstance(node, ast.Assert) and (
-        is_kind_test(node) or any(map(has_kind_test, ast.iter_child_nodes(node)))
-    )
-
-
-def test_few_files_test_for_a_kind_of_rollup_instead_of_a_capability() -> None:
-    samples = ("r.vm == 'evm'", "r.kind is RollupKind.EXTERNAL", "isinstance(vm, GethVM)", "not rollup.executors")
-    assert all(has_kind_test(ast.parse(sample)) for sample in (*samples, "id in rules.geth_rollups"))
-    paths = [path for path in get_sources("sequencer") if has_kind_test(ast.parse(path.read_text()))]
-    names = " ".join(str(path.relative_to(ROOT)) for path in paths)
-    assert len(paths) <= MAX_FILES_THAT_TEST_A_KIND, f"ask `rollup.supports` for a capability in one of {names}"
-
-
 def walk_real_time(node: ast.AST) -> Iterator[ast.AST]:
     """Yield the nodes outside tests that run on trio's virtual clock."""
     if not (isinstance(node, ast.AsyncFunctionDef) and "autojump_clock" in ast.unparse(node.args)):

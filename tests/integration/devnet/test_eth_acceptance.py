@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import pytest
 import trio
 
 from tests.support.devnet import start_devnet
-from tests.support.tools import NODE_MODULES, SHARED, needs_node, needs_shared
+from tests.support.tools import needs_node
 
 SUPPORTED_CHECKS = "^(transactions|evm|tracing): (?!keyless|the Otterscan)"
 
@@ -17,16 +16,13 @@ SUPPORTED_CHECKS = "^(transactions|evm|tracing): (?!keyless|the Otterscan)"
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @needs_node
-@needs_shared
 @pytest.mark.parametrize(
     ("name", "arguments", "checks"),
     [("acceptance.mjs", [], 40), ("compat.mjs", [SUPPORTED_CHECKS], 17)],
     ids=["acceptance", "compat"],
 )
 async def test_script_passes_on_both_chains(tmp_path: Path, name: str, arguments: list[str], checks: int) -> None:
-    # Node.js resolves imports from the script's directory, and the shared one is read-only.
-    script = shutil.copyfile(SHARED / "evm" / name, tmp_path / name)
-    (tmp_path / "node_modules").symlink_to(NODE_MODULES)
+    script = Path(__file__).with_name("eth_acceptance") / name
     outputs: list[str] = []
 
     async def run_script(url: str) -> None:

@@ -23,12 +23,12 @@ from sequencer.protocol.ethereum.transaction import SET_CODE
 from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, FOREVER, KEYS, sign
 from tests.support.repository import ROOT
-from tests.support.tools import SHARED, needs_shared
+from tests.support.tools import ETHEREUM_DATA, needs_ethereum_data
 
 ONE, TWO = (1).to_bytes(32), (2).to_bytes(32)
 
 
-@needs_shared
+@needs_ethereum_data
 async def test_results_match_the_schemas_of_execution_apis(node: EthNode) -> None:
     validators, checked = load_result_validators(), set()
 
@@ -365,7 +365,7 @@ def load_result_validators() -> dict[str, Draft201909Validator]:
     """Return a validator for the result of each method that the standard defines."""
     schemas: dict[str, Any] = {}
     methods: list[Any] = []
-    with tarfile.open(SHARED / "evm" / "data" / "execution-apis-schemas.tar.xz") as archive:
+    with tarfile.open(ETHEREUM_DATA / "execution-apis-schemas.tar.xz") as archive:
         for member in archive:
             if (file := archive.extractfile(member)) is None:
                 continue

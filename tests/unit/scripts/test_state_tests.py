@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from scripts.state_tests import Json, load_tests, main, run_test
-from tests.support.tools import SHARED, needs_shared
+from tests.support.tools import ETHEREUM_DATA, needs_ethereum_data
 
-pytestmark = needs_shared
-DATA = SHARED / "evm/data/state-tests.jsonl.xz"
+pytestmark = needs_ethereum_data
+DATA = ETHEREUM_DATA / "state-tests.jsonl.xz"
 
 
 @pytest.fixture
