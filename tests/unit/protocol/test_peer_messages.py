@@ -11,6 +11,7 @@ from sequencer.node.peers.follower_server import REQUEST_NAMES
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
+from sequencer.protocol.chain.evidence import SignedDigest, find_equivocation
 from sequencer.protocol.chain.l1 import BridgeState, L1Vote
 from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.chain.vote import VoteKind
@@ -23,6 +24,7 @@ from sequencer.protocol.host.peer_messages import (
     BlockHeaders,
     DecryptionShares,
     EpochChanges,
+    EvidenceMessage,
     ForwardedProposal,
     GetBatches,
     GetBlockHeaders,
@@ -53,6 +55,7 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.protocol.host.stored_data import StoreRequest
 from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES
+from sequencer.protocol.signing import SignatureKind
 from tests.support.core.committee import SigningCommittee, name_digest, set_tip, tip
 from tests.support.core.snapshots import make_chain, make_manifest
 from tests.support.errors import raises
@@ -67,6 +70,9 @@ L1_CERTIFICATE = L1Certificate(BridgeState(name_digest("root"), 5, 1, name_diges
 CHANGE = EpochChange(
     CERTIFIED.commitments[0], CERTIFIED.certificate, VALIDATORS.committee.validators[:1], L1_CERTIFICATE
 )
+CONFLICT = [SignedDigest(SignatureKind.NOTARIZE, 0, 1, 2, name_digest(block), bytes(64)) for block in "ab"]
+EQUIVOCATION = find_equivocation(*CONFLICT)
+assert EQUIVOCATION is not None
 MESSAGES: list[PeerMessage] = [
     Hello(
         VALIDATORS.network_id,
@@ -110,6 +116,8 @@ MESSAGES: list[PeerMessage] = [
     DecryptionShares(0, 3, bytes(MAX_BLOCK_SHARE_BYTES)),
     LinkReport(0, 1, b"\x04", True, 5, 2, (0, 2, 0, 0), bytes(64)),
     ForwardedProposal(HEADER, VALIDATORS.propose(HEADER).signature),
+    CONFLICT[0],
+    EvidenceMessage(EQUIVOCATION),
 ]
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus.host import EPOCH, Disk, Host, Record
 from sequencer_spec.consensus.spam import ExecutedItem
@@ -116,7 +118,7 @@ def write_message(message: object) -> str:
     return to_hex(encode((numbers[type(message)], message)))
 
 
-def read_message(text: str, zeros: int = 0) -> object:
+def read_message(text: str, zeros: int = 0) -> Any:
     """Reverse `write_message`, after appending zero bytes."""
     data = from_hex(text) + bytes(zeros)
     return messages.decode_message(data, "votes" if data[1] in messages.MESSAGES["votes"] else "data")
