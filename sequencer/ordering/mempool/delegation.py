@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.evm_index import EvmIndex
 from sequencer.ordering.mempool.queues import SequenceQueue
-from sequencer.ordering.mempool.tables import MempoolEntry
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import QueueKey

@@ -37,11 +37,14 @@ class EvmIndex:
             self.arrivals += 1
 
     def remove(self, bundle: ClientItem) -> None:
+        """Remove the item's Ethereum transactions from the index, if it has any."""
+        if not isinstance(bundle, EvmBundle):
+            return
         for key in bundle.authorities:
             self.authorities[key] -= 1
             if not self.authorities[key]:
                 del self.authorities[key]
-        for transaction in bundle.transactions if isinstance(bundle, EvmBundle) else ():
+        for transaction in bundle.transactions:
             if self.bundles.get(transaction.hash) is bundle:
                 del self.bundles[transaction.hash]
 

@@ -4,6 +4,11 @@ A transaction that is ordered while its budget is spent or its fee is too low ha
 its lane (L9). The gas that a transaction needs is unknown until it runs. Unused gas is free, so a pacer counts a gas
 limit in full only while the budget is scarce, which nobody can cause without paying. A bundle pays for all the gas that
 it declares, so that always counts.
+
+For example, a plain transfer with a gas limit of 1,000,000 counts as 84,000 while gas is plentiful, which is four times
+its minimum. With 8,000,000 gas to spare, each of four validators fills its backlog until that counts 2,000,000.
+
+In this module, a *tip* is the priority fee that a transaction offers above the base fee.
 """
 
 from __future__ import annotations
@@ -21,6 +26,11 @@ from sequencer.protocol.primitives import QueueKey
 
 LIKELY_GAS_FACTOR = 4
 """While gas is plentiful, a transaction counts with at most this multiple of its minimum gas."""
+
+
+def estimate_likely_gas(demand: GasDemand) -> int:
+    """Return the gas with which a demand counts while its budget is not scarce."""
+    return min(demand.certain + demand.possible, LIKELY_GAS_FACTOR * demand.certain)
 
 
 class GasState(Protocol):
@@ -62,7 +72,7 @@ class GasPacer:
         """Record that an item has entered the backlog (`sign` is 1) or left it (-1)."""
         for demand in demands:
             queue = self.queues[demand.budget]
-            queue.likely_gas += sign * min(demand.certain + demand.possible, LIKELY_GAS_FACTOR * demand.certain)
+            queue.likely_gas += sign * estimate_likely_gas(demand)
             queue.max_gas += sign * (demand.certain + demand.possible)
 
     def has_room(self, demand: GasDemand) -> bool:
@@ -105,9 +115,8 @@ class GasPacer:
             turns = count()
             heap = [(-self.get_tip(demand), next(turns), key) for key, demand in queue.waiting.items()]
             heapq.heapify(heap)
-            smallest = GasDemand(
-                budget, 0, is_small_escape=any(entry.is_small_escape for entry in queue.waiting.values())
-            )
+            has_small_escape = any(demand.is_small_escape for demand in queue.waiting.values())
+            smallest = GasDemand(budget, 0, is_small_escape=has_small_escape)
             while heap and heap[0][0] <= 0 and self.has_room(smallest):
                 if budget == ENCRYPTED_BUDGET and not can_decrypt():
                     break

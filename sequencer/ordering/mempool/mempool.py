@@ -1,23 +1,25 @@
 """Admission of client transactions, and their hand-over to this validator's lane (A5, A6, A18).
 
-Each payer has several nonce keys, which are independent series of sequence numbers (nonces). The replica submits
-transactions here, and the mempool passes them to the lane for batching in sequence order. A transaction stays until its
-sequence number is consumed, or until it expires, is replaced or is evicted.
+The replica calls `on_submitted` and `on_gossiped` with new transactions, `on_batched` once the lane has stored some,
+and `on_executed` after each block. Most events end in `_promote`, which moves the transactions of one nonce key as far
+towards the lane as they can go. The package's docstring draws that path, with an example.
 
-Transactions that have all their predecessors form the backlog, which admission windows limit (O6). The others are
-parked. If the node has no lane or blocks leave its lane out, it gossips its backlog. Each receiving validator waits in
-proportion to its rank for a transaction's nonce key, so that usually only one includes it (O7).
+Several validators receive a gossiped transaction. Each waits in proportion to its rank for the transaction's nonce key,
+so that usually only one includes it (O7).
 """
 
 from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
+from functools import partial
 
 from sequencer.ordering.mempool.decryption_pacing import DecryptionPacer
 from sequencer.ordering.mempool.delegation import check_delegations
+from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.evm_index import EvmIndex
 from sequencer.ordering.mempool.gas_pacing import GasPacer
+from sequencer.ordering.mempool.gossip import GossipSchedule
 from sequencer.ordering.mempool.interface import AccountState, AddToLane, MempoolCounters, MempoolOutput
 from sequencer.ordering.mempool.queues import (
     SequenceQueue,
@@ -37,11 +39,7 @@ from sequencer.ordering.mempool.tables import (
     DroppedTx,
     DroppedTxs,
     DropReason,
-    EntryStage,
     FeeReservations,
-    GossipLog,
-    GossipRecord,
-    MempoolEntry,
     TimerQueue,
 )
 from sequencer.ordering.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
@@ -71,10 +69,6 @@ from sequencer.protocol.primitives import (
 
 LANE_RETRY_MS = 50
 """How long to wait before retrying a full lane."""
-MIN_BLOCKS_LEFT_OUT = 4
-"""The number of consecutive blocks that must leave out this validator's backlog before it gossips."""
-MAX_BACKLOG_GOSSIP_DELAYS = 8
-"""Without a lane, a transaction leaves the backlog once blocks have omitted it for this many gossip delays."""
 INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
 """The gossip window starts larger, because its senders have windows of their own and are slow to notice a loss."""
 MAX_FINALIZATION_TIMES = 1_024
@@ -95,12 +89,11 @@ class Mempool:
         is_gossip_enabled: bool,
     ) -> None:
         """Create an empty mempool. `add_to_lane` is None on a node without a lane."""
-        self._parameters = parameters
+        self.parameters = parameters
         self._committee_size = committee_size
         self._own_index = own_index
-        self._accounts = accounts
+        self.accounts = accounts
         self._add_to_lane = add_to_lane
-        self._is_gossip_enabled = is_gossip_enabled
         self.client_window = AdmissionWindow()
         self.gossip_window = AdmissionWindow(INITIAL_GOSSIP_LIMIT)
         """Gossip has a separate window, so that neither source can shut out the other."""
@@ -110,32 +103,31 @@ class Mempool:
         """A moving average of the time from a block's finalization to the end of its execution."""
         self._finalized: deque[tuple[Height, int]] = deque(maxlen=MAX_FINALIZATION_TIMES)
         """The height and local finalization time of each unexecuted block."""
-        self._blocks_left_out = 0
-        self._left_out_since_ms = 0
-        self._resubmitted: set[Digest] = set()
-        """The transactions of this node's clients that count towards the gossip window, because gossip came first."""
-        self._executed_ms = 0
-        """When the latest block was executed."""
         self._lane_retry_ms = 0
         """The time until which the lane is assumed to be full."""
-        self._lane_queue: OrderedDict[QueueKey, None] = OrderedDict()
+        self.lane_queue: OrderedDict[QueueKey, None] = OrderedDict()
         """Nonce keys waiting for lane capacity, in service order."""
         self._certified_height = 0
-        self._pacer = GasPacer(committee_size, accounts)
-        self._slot_pacer = SlotPacer(committee_size, accounts)
-        self._queues = TransactionQueues(self._pacer, self._slot_pacer, self.client_window)
-        self._entries = self._queues.entries
-        self._nonce_keys = self._queues.nonce_keys
-        self._reservations = FeeReservations(parameters)
+        self.gas_pacer = GasPacer(committee_size, accounts)
+        self.slot_pacer = SlotPacer(committee_size, accounts)
+        self.queues = TransactionQueues(self.gas_pacer, self.slot_pacer, self.client_window)
+        self._entries = self.queues.entries
+        self._nonce_keys = self.queues.nonce_keys
+        self.reservations = FeeReservations(parameters)
         self._by_time = TimerQueue()
         self._by_height = TimerQueue()
         self._by_timestamp = TimerQueue()
-        self._decryption_pacer = DecryptionPacer(committee_size)
+        self.decryption_pacer = DecryptionPacer(committee_size)
         self._responses = PendingResponses()
         self.unreachable: frozenset[ValidatorIndex] = frozenset()
         """The validators to which this one has no link. It does not wait for their turns (O7)."""
         self.dropped = DroppedTxs()
-        self.gossip_log = GossipLog()
+        self.gossip = GossipSchedule(
+            delay_ms=parameters.gossip_delay_ms,
+            is_enabled=is_gossip_enabled,
+            has_lane=add_to_lane is not None,
+            set_timer=partial(self._add_timer, self._by_time),
+        )
         self.evm_index = EvmIndex()
         self.output = MempoolOutput(self._responses.ready, OutputQueue())
         self.counters = MempoolCounters()
@@ -153,12 +145,12 @@ class Mempool:
         """Return the nonce key's lowest sequence number that is neither executed nor in the mempool."""
         queue = self._nonce_keys.get((payer, nonce_key))
         if queue is None:
-            return self._accounts.get_sequence(payer, nonce_key)
+            return self.accounts.get_sequence(payer, nonce_key)
         return queue.first_missing
 
     def list_waiting(self) -> list[bytes]:
         """Return the transactions of this node's clients that are in no batch, oldest first (O5)."""
-        local = (entry for entry in self._entries.values() if entry.is_submitted or not entry.is_gossiped)
+        local = (entry for entry in self._entries.values() if not entry.is_gossiped)
         return [entry.signed.item_bytes for entry in local if entry.stage is not EntryStage.BATCHED]
 
     @property
@@ -169,20 +161,21 @@ class Mempool:
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
         return {
-            **self._queues.get_bounds(),
+            **self.queues.get_bounds(),
             "submissions_checked": (self.client_window.checking, self.client_window.max_checking),
             "gossip_checked": (self.gossip_window.checking, self.gossip_window.max_checking),
             "requests_waiting": (self._responses.size, MAX_PENDING_REQUESTS),
             "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
-            "gossip_records": (len(self.gossip_log.records), MAX_GOSSIP_RECORDS),
+            "gossip_records": (len(self.gossip.log.records), MAX_GOSSIP_RECORDS),
         }
 
     def check_header(self, header: BundleHeader, size: int) -> Rejection | None:
         """Return why an item of `size` bytes with this header is stale or unfunded whatever its legs are (O8)."""
         key = header.payer, header.nonce_key
-        is_stale = (queue := self._nonce_keys.get(key)) and header.sequence < queue.next_sequence
-        pending_fees = 0 if is_stale else self._reservations.compute_pending_fees(key, header.sequence)
-        return self._accounts.check_header(header, size, pending_fees)
+        queue = self._nonce_keys.get(key)
+        is_stale = queue is not None and header.sequence < queue.next_sequence
+        pending_fees = 0 if is_stale else self.reservations.compute_pending_fees(key, header.sequence)
+        return self.accounts.check_header(header, size, pending_fees)
 
     def is_worth_gossiping(self, message: Collection[CheckedItem]) -> bool:
         """Return whether at least half of a message's checked items are new transactions that will pay a fee (O8).
@@ -197,30 +190,21 @@ class Mempool:
             after = {key: awaited.get(key) or self._get_first_gapped(key) for key, _ in item.nonces}
             for key, sequence in item.nonces:
                 after[key] = sequence + 1 if sequence == after[key] and not self._is_pending((key, sequence)) else -1
-            is_valid = not isinstance(item, EvmBundle) or self._accounts.check_evm_bundle(item, {}) is None
+            is_valid = not isinstance(item, EvmBundle) or self.accounts.check_evm_bundle(item, {}) is None
             if is_valid and -1 not in after.values():
                 awaited |= after
                 paying += 1
         return paying > 0 and 2 * paying >= len(message)
 
     def is_overdue(self, item: bytes) -> bool:
-        """Return whether blocks have omitted a known transaction for so long that its retransmission should travel on.
-
-        The first message may have been lost beyond this node, which may be the sender's only path. The time grows
-        with each retransmission, so that a transaction can carry only a few messages through the network (O7).
-        """
+        """Return whether blocks have omitted a known transaction for so long that a copy of it should travel on."""
         signed = self.by_bytes.get(item)
-        if signed is None:
-            return False
-        entry = self._entries[signed.id]
-        last_ms = max(entry.admitted_ms, entry.forwarded_ms)
-        wait_ms = max(self._parameters.gossip_delay_ms, (last_ms - entry.admitted_ms) // 2)
-        return not entry.is_gapped and self._executed_ms >= last_ms + wait_ms
+        return signed is not None and self.gossip.is_overdue(self._entries[signed.id])
 
     def _get_first_gapped(self, key: QueueKey) -> int:
         queue = self._nonce_keys.get(key)
         if queue is None:
-            return self._accounts.get_sequence(*key)
+            return self.accounts.get_sequence(*key)
         return queue.first_gapped
 
     # Events
@@ -302,9 +286,9 @@ class Mempool:
             if is_batched:
                 entry.stage = EntryStage.BATCHED
             queues = self._get_queues(entry)
-            if self._check(entry, queues) is None and not (
-                self._queues.is_full_for(entry) and self._make_room(entry, queues)
-            ):
+            if self._check(entry, queues) is not None:
+                continue
+            if not self.queues.is_full_for(entry) or self._make_room(entry, queues) is None:
                 self._insert(entry, queues, now)
 
     @property
@@ -336,9 +320,9 @@ class Mempool:
             over_capacity: Bundles rejected by a rollup's pending limit. Those that need a verdict wait for a slot,
                 and the others are dropped.
         """
-        self._executed_ms = now.mono_ms
+        self.gossip.executed_ms = now.mono_ms
         keys = dict.fromkeys(key for key in touched if key in self._nonce_keys)
-        passed = (entry for key in keys for entry in self._queues.advance(key, self._accounts.get_sequence(*key)))
+        passed = (entry for key in keys for entry in self.queues.advance(key, self.accounts.get_sequence(*key)))
         consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
         for done in consumed:
@@ -348,7 +332,7 @@ class Mempool:
             if entry is not None and entry.stage is not EntryStage.HELD:
                 self._requeue(entry, item_id in over_capacity)
                 keys |= dict.fromkeys(entry.nonce_keys)
-        for entry in self._pop_due(self._by_height, height) + self._pop_due(self._by_timestamp, self._accounts.time_ms):
+        for entry in self._pop_due(self._by_height, height) + self._pop_due(self._by_timestamp, self.accounts.time_ms):
             if self._has_expired(entry):
                 self.counters.expired += 1
                 self._drop(entry, DropReason.EXPIRED)
@@ -357,29 +341,31 @@ class Mempool:
         for key in keys:
             if key in self._nonce_keys:
                 self._promote(key, now)
-                self._evict(self._queues.find_far_ahead(key))
-        self._evict(self._queues.find_aged(now.mono_ms))
+                self._evict(self.queues.find_far_ahead(key))
+        self._evict(self.queues.find_aged(now.mono_ms))
         self._enforce_gapped_quota()
-        self._gossip_if_left_out(bool(own_delivered), now)
+        has_backlog = self.client_window.backlog > 0
+        if self.gossip.count_block(now, includes_lane=bool(own_delivered), has_client_backlog=has_backlog):
+            self._publish_due([entry for entry in self._entries.values() if entry.is_in_backlog], now)
 
     def evict_rewound(self) -> list[QueueKey]:
         """Evict the transactions of senders whose nonces a test control has lowered, and return the other queues."""
         rewound = [
-            queue for key, queue in self._nonce_keys.items() if self._accounts.get_sequence(*key) < queue.next_sequence
+            queue for key, queue in self._nonce_keys.items() if self.accounts.get_sequence(*key) < queue.next_sequence
         ]
         self._evict({entry.id: entry for queue in rewound for slot in queue.slots.values() for entry in slot}.values())
         return list(self._nonce_keys)
 
     def pause_evm(self, is_paused: bool) -> None:
         """Hold back Ethereum transactions outside the backlog, or release them after the next block (B4)."""
-        self._pacer.is_paused = is_paused
+        self.gas_pacer.is_paused = is_paused
 
     def _serve_paced(self, now: Instant) -> None:
         """Give the nonce keys that wait for a pacer their turns."""
-        self._pacer.serve(lambda key: self._promote(key, now), self._decryption_pacer.admits)
-        self._slot_pacer.serve(lambda key: self._promote(key, now))
-        for key in list(self._queues.awaiting_decryption):
-            if not self._decryption_pacer.admits():
+        self.gas_pacer.serve(lambda key: self._promote(key, now), self.decryption_pacer.admits)
+        self.slot_pacer.serve(lambda key: self._promote(key, now))
+        for key in list(self.queues.awaiting_decryption):
+            if not self.decryption_pacer.admits():
                 break
             self._promote(key, now)
 
@@ -400,21 +386,8 @@ class Mempool:
         self.gossip_window.on_certified(height, now.mono_ms)
         if height > self._certified_height:
             self._certified_height = height
-            for key in list(self._queues.throttled):
+            for key in list(self.queues.throttled):
                 self._promote(key, now)
-
-    def _gossip_if_left_out(self, is_included: bool, now: Instant) -> None:
-        """Gossip the backlog if the chain keeps advancing without it. Copies would not help a stalled chain (O7)."""
-        has_client_items = self.client_window.backlog or self._resubmitted
-        if is_included or not has_client_items or self._add_to_lane is None:
-            self._blocks_left_out = 0
-            return
-        if not self._blocks_left_out:
-            self._left_out_since_ms = now.mono_ms
-        self._blocks_left_out += 1
-        is_overdue = now.mono_ms - self._left_out_since_ms >= self._parameters.gossip_delay_ms
-        if is_overdue and self._blocks_left_out >= MIN_BLOCKS_LEFT_OUT:
-            self._gossip([entry for entry in self._entries.values() if entry.is_in_backlog], now)
 
     def _drop_consumed(self, entry: MempoolEntry, consumers: Mapping[Nonce, Digest]) -> None:
         for nonce in entry.nonces:
@@ -434,26 +407,24 @@ class Mempool:
         encrypted_per_block: int = MAX_ENCRYPTED_PER_BLOCK,
     ) -> None:
         """Switch to the state and lane of a snapshot or of a new epoch. Call `resume` next."""
-        self._decryption_pacer.rebind(committee_size, encrypted_per_block)
-        self._committee_size = self._pacer.committee_size = committee_size
-        self._pacer.state = accounts
-        self._slot_pacer.committee_size = committee_size
-        self._slot_pacer.state = accounts
+        self.decryption_pacer.rebind(committee_size, encrypted_per_block)
+        self._committee_size = committee_size
+        self.gas_pacer.committee_size = committee_size
+        self.gas_pacer.state = accounts
+        self.slot_pacer.committee_size = committee_size
+        self.slot_pacer.state = accounts
         self._own_index = own_index
-        self._accounts = accounts
+        self.accounts = accounts
         self._add_to_lane = add_to_lane
+        self.gossip.has_lane = add_to_lane is not None
 
     def resume(self, now: Instant) -> None:
         """Drop the transactions that the new state has consumed, and requeue those in the previous lane (R2, E5)."""
-        if self._add_to_lane is None and self._is_gossip_enabled:  # A validator that has left passes them on.
-            for entry in self._entries.values():
-                if entry.gossip_ms is None or entry.stage is not EntryStage.HELD:
-                    entry.gossip_ms = now.mono_ms
-                self._add_timer(self._by_time, entry.gossip_ms, entry)
+        self.gossip.on_resumed(self._entries.values(), now)
         in_lane = [entry.id for entry in self._entries.values() if entry.stage is not EntryStage.HELD]
         for entry in self._entries.values():
             entry.was_accepted |= entry.stage is EntryStage.BATCHED
-        self.on_executed(tuple(self._nonce_keys), in_lane, self._accounts.height, now)
+        self.on_executed(tuple(self._nonce_keys), in_lane, self.accounts.height, now)
 
     def _requeue(self, entry: MempoolEntry, is_over_capacity: bool) -> None:
         """Requeue a transaction that was ordered but not consumed, or drop it if it is inadmissible (A4, A6)."""
@@ -463,43 +434,56 @@ class Mempool:
         may_wait_for_slot = entry.slot_pacer is not None and entry.slot_misses < MAX_SLOT_MISSES
         if (is_over_capacity and not may_wait_for_slot) or (self._is_inadmissible(entry) and not has_timed_out):
             self._evict([entry])
+        elif (replacement := self._find_incompatible_replacement(entry)) is not None:
+            self._drop(entry, DropReason.REPLACED, replacement.id)
         else:
             self.counters.requeued += 1
-            self._queues.requeue(entry)
+            self.queues.requeue(entry)
+
+    def _find_incompatible_replacement(self, entry: MempoolEntry) -> MempoolEntry | None:
+        """Return a newer transaction that shares some of an entry's nonces, but not all of them.
+
+        The two have different predecessors, so a gap in front of one would also hold up the other.
+        """
+        for key, sequence in entry.nonces:
+            newest = self._nonce_keys[key].slots[sequence][-1]
+            if newest.nonces != entry.nonces:
+                return newest
+        return None
 
     def _has_expired(self, entry: MempoolEntry) -> bool:
-        return (expiry_ms := entry.signed.expiry_ms) is not None and self._accounts.time_ms >= expiry_ms
+        expiry_ms = entry.signed.expiry_ms
+        return expiry_ms is not None and self.accounts.time_ms >= expiry_ms
 
     def _is_inadmissible(self, entry: MempoolEntry) -> bool:
         """Return whether the transaction would be rejected even as its payer's next one."""
-        return entry.signed.check(self._accounts, 0, {}) is not None
+        return entry.signed.check(self.accounts, 0, {}) is not None
 
     def on_timer(self, now: Instant) -> None:
         """Time out waiting requests, retry the lane, and include or gossip the transactions that are due."""
         self._responses.on_timer(now.mono_ms)
-        while self._lane_queue and now.mono_ms >= self._lane_retry_ms:
-            self._promote(self._lane_queue.popitem(last=False)[0], now)
+        while self.lane_queue and now.mono_ms >= self._lane_retry_ms:
+            self._promote(self.lane_queue.popitem(last=False)[0], now)
         due = self._pop_due(self._by_time, now.mono_ms)
         keys = dict.fromkeys(key for entry in due for key in entry.nonce_keys)
         for key in keys:
             self._promote(key, now)
         if self._add_to_lane is None:
-            self._gossip(due, now)
+            self._publish_due(due, now)
             self._release_ignored(due)
             for key in keys:
-                self._evict(self._queues.find_far_ahead(key))
+                self._evict(self.queues.find_far_ahead(key))
             self._enforce_gapped_quota()
 
     def _release_ignored(self, entries: Iterable[MempoolEntry]) -> None:
         """Free the capacity of transactions that validators do not order, which could close a window forever (O6)."""
-        cutoff_ms = self._executed_ms - MAX_BACKLOG_GOSSIP_DELAYS * self._parameters.gossip_delay_ms
         for entry in entries:
-            if entry.ready_ms <= cutoff_ms:
+            if self.gossip.is_ignored(entry):
                 entry.leave_backlog()
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
-        lane_opens_ms = self._lane_retry_ms if self._lane_queue else None
+        lane_opens_ms = self._lane_retry_ms if self.lane_queue else None
         return get_earliest(self._responses.get_timer(), self._by_time.next_due, lane_opens_ms)
 
     # Internals
@@ -516,7 +500,7 @@ class Mempool:
         rejection = (
             self._check(entry, queues)
             or check_replacement(entry, queues)
-            or check_delegations(entry, queues, self._nonce_keys, self.evm_index, self._accounts.is_delegated)
+            or check_delegations(entry, queues, self._nonce_keys, self.evm_index, self.accounts.is_delegated)
             or self._make_room(entry, queues)
         )
         if rejection is None:
@@ -532,7 +516,7 @@ class Mempool:
         queues = {}
         for key in entry.nonce_keys:
             if (queue := self._nonce_keys.get(key)) is None:
-                expected = self._accounts.get_sequence(*key)
+                expected = self.accounts.get_sequence(*key)
                 queue = SequenceQueue(expected, expected, expected, expected)
             queues[key] = queue
         return queues
@@ -546,12 +530,12 @@ class Mempool:
         self.by_bytes[entry.signed.item_bytes] = entry.signed
         self.dropped.discard(entry.id)
         self.evm_index.add(entry.signed)
-        self._queues.add(entry, queues, now.mono_ms)
+        self.queues.add(entry, queues, now.mono_ms)
         for conflict in replaced:
             self._drop(conflict, DropReason.REPLACED, entry.id)
         self._schedule(entry)
         for nonce in entry.nonces:
-            self._reservations.update(nonce, entry.signed)
+            self.reservations.update(nonce, entry.signed)
         for key in reversed(entry.nonce_keys):
             self._promote(key, now)
 
@@ -559,17 +543,8 @@ class Mempool:
         """Cancel the rank delay and gossip backoff of a known transaction that a client has submitted again."""
         entry.include_ms = min(entry.include_ms, now.mono_ms)
         entry.rank_delay_ms = 0
-        entry.is_submitted = True
         self._promote(entry.nonces[0][0], now)
-        if self._add_to_lane is None and entry.gossip_ms is not None:
-            entry.is_gossiped = False
-            entry.gossip_ms = min(entry.gossip_ms, now.mono_ms + self._parameters.gossip_delay_ms)
-            self._add_timer(self._by_time, entry.gossip_ms, entry)
-        elif self._is_gossip_enabled and entry.is_gossiped:
-            # This validator now owes the client its ordering, even if no block ever includes its lane (O7).
-            entry.is_gossiped = False
-            entry.gossip_ms = now.mono_ms + self._parameters.gossip_delay_ms
-            self._resubmitted.add(entry.id)
+        self.gossip.on_resubmitted(entry, now)
 
     def _check(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
         """Return why the bundle cannot be queued or would be inadmissible after its predecessors, or None (A3)."""
@@ -580,27 +555,28 @@ class Mempool:
                 is_stale = True
                 reserved = {}
                 break
-            reserved[key[0]] = self._reservations.compute_pending_fees(key, first)
-        if not is_stale and (rejection := self._queues.check_limits(entry, queues)):
+            reserved[key[0]] = self.reservations.compute_pending_fees(key, first)
+        if not is_stale and (rejection := self.queues.check_limits(entry, queues)):
             return rejection
-        return entry.signed.check(self._accounts, queues[entry.nonces[0][0]].next_sequence, reserved)
+        return entry.signed.check(self.accounts, queues[entry.nonces[0][0]].next_sequence, reserved)
 
     def _make_room(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue]) -> Rejection | None:
         """Evict parked transactions until a new one fits, or return a rejection (O8)."""
-        while follows_gap(entry, queues) and self._queues.unpaid.is_exceeded(entry):
-            if (gapped := self._queues.unpaid.find_evictable(entry)) is None:
+        while follows_gap(entry, queues) and self.queues.unpaid.is_exceeded(entry):
+            if (gapped := self.queues.unpaid.find_evictable(entry)) is None:
                 detail = "follows a gap, and too many transactions wait behind gaps; send the earlier ones first"
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
             self._evict([gapped])
-        while self._queues.is_full_for(entry):
-            if not has_predecessors(entry, queues) or not (parked := self._queues.find_evictable(entry.nonces[0][0])):
+        while self.queues.is_full_for(entry):
+            parked = self.queues.find_evictable(entry.nonces[0][0]) if has_predecessors(entry, queues) else None
+            if parked is None:
                 return Rejection(Reason.QUEUE_FULL, "item", "the mempool is full; retry later")
             self._evict([parked])
         return None
 
     def _enforce_gapped_quota(self) -> None:
         """Evict the excess after a gap has opened in front of transactions that were admitted without one (O8)."""
-        while (gapped := self._queues.unpaid.find_evictable()) is not None:
+        while (gapped := self.queues.unpaid.find_evictable()) is not None:
             self._evict([gapped])
 
     def _is_pending(self, nonce: Nonce) -> bool:
@@ -611,11 +587,10 @@ class Mempool:
         delay_ms = 0
         if is_gossiped and self._own_index is not None:
             rank = compute_nonce_key_rank(signed.nonces[0][0], self._own_index, self._committee_size, self.unreachable)
-            delay_ms = rank * self._parameters.rank_delay_ms
-        gossip_ms = None
-        if self._is_gossip_enabled and (not is_gossiped or self._add_to_lane is None):
-            is_urgent = self._own_index is None and not is_gossiped
-            gossip_ms = now.mono_ms + (0 if is_urgent else self._parameters.gossip_delay_ms)
+            delay_ms = rank * self.parameters.rank_delay_ms
+        gossip_ms = self.gossip.choose_first_time(
+            now, is_gossiped=is_gossiped, is_validator=self._own_index is not None
+        )
         needs_verdict = isinstance(signed, SignedBundle) and signed.bundle.decide_within > 0
         return MempoolEntry(
             signed=signed,
@@ -624,9 +599,9 @@ class Mempool:
             is_gossiped=is_gossiped,
             include_ms=now.mono_ms + delay_ms,
             gossip_ms=gossip_ms,
-            pacer=self._pacer if signed.demands else None,
-            decryption_pacer=self._decryption_pacer if signed.is_encrypted else None,
-            slot_pacer=self._slot_pacer if needs_verdict else None,
+            pacer=self.gas_pacer if signed.demands else None,
+            decryption_pacer=self.decryption_pacer if signed.is_encrypted else None,
+            slot_pacer=self.slot_pacer if needs_verdict else None,
             rank_delay_ms=delay_ms,
         )
 
@@ -634,12 +609,11 @@ class Mempool:
         """Set timers for the entry's validity window, rank delay and gossip."""
         if (last_ms := entry.signed.expiry_ms) is not None:
             self._add_timer(self._by_timestamp, last_ms, entry)
-        if entry.valid_from > self._accounts.height + 1:
+        if entry.valid_from > self.accounts.height + 1:
             self._add_timer(self._by_height, entry.valid_from - 1, entry)
         if entry.include_ms > entry.admitted_ms:
             self._add_timer(self._by_time, entry.include_ms, entry)
-        if entry.gossip_ms is not None and self._add_to_lane is None:
-            self._add_timer(self._by_time, entry.gossip_ms, entry)
+        self.gossip.start_timer(entry)
 
     def _add_timer(self, timers: TimerQueue, at: int, entry: MempoolEntry) -> None:
         timers.add(at, entry.id, self._entries)
@@ -650,19 +624,18 @@ class Mempool:
 
     def _promote(self, key: QueueKey, now: Instant) -> None:
         """Pass a nonce key's transactions to the lane in sequence order, until one is missing or has to wait (A6)."""
-        for entry in self._queues.filled:
-            if self._add_to_lane is None and entry.gossip_ms is not None and not entry.is_gossiped:
-                entry.gossip_ms = now.mono_ms
-                self._add_timer(self._by_time, entry.gossip_ms, entry)
-        self._queues.filled.clear()
+        for entry in self.queues.filled:
+            self.gossip.on_gap_filled(entry, now)
+        self.queues.filled.clear()
         keys = [key]
         while keys:
-            if (key := keys.pop()) in self._nonce_keys:
-                keys += self._queues.unpark(key, now.mono_ms)
+            key = keys.pop()
+            if key in self._nonce_keys:
+                keys += self.queues.unpark(key, now.mono_ms)
                 keys += self._add_ready_to_lane(key, now)
 
     def _add_ready_to_lane(self, key: QueueKey, now: Instant) -> list[QueueKey]:
-        """Return the other nonce keys of the transactions that were added, whose successors may now follow."""
+        """Pass a nonce key's ready transactions to the lane, and return their other keys, which may now advance."""
         queue = self._nonce_keys[key]
         others: list[QueueKey] = []
         while queue.first_held < queue.first_unready:
@@ -680,26 +653,26 @@ class Mempool:
             # Every validator unparks it after the same block, so the ranks must take their turns from there (O7).
             entry.include_ms = entry.ready_ms + entry.rank_delay_ms
             self._add_timer(self._by_time, entry.include_ms, entry)
-        is_open = self._accounts.height + 1 >= entry.valid_from
+        is_open = self.accounts.height + 1 >= entry.valid_from
         if self._add_to_lane is None or now.mono_ms < entry.include_ms or not is_open:
             return False
         for other, first in entry.nonce_keys.items():
             if self._nonce_keys[other].first_held < first:
                 return False
         if now.mono_ms < self._lane_retry_ms:
-            self._lane_queue[key] = None
+            self.lane_queue[key] = None
             return False
         if not self._add_to_lane(entry.id, entry.signed.item_bytes, now):
             self._lane_retry_ms = now.mono_ms + LANE_RETRY_MS
-            self._lane_queue[key] = None
-            self._lane_queue.move_to_end(key, last=False)
+            self.lane_queue[key] = None
+            self.lane_queue.move_to_end(key, last=False)
             return False
         entry.stage = EntryStage.IN_LANE
         if entry.is_gossiped:
             self.counters.gossip_included += 1
         return True
 
-    def _gossip(self, entries: list[MempoolEntry], now: Instant) -> None:
+    def _publish_due(self, entries: list[MempoolEntry], now: Instant) -> None:
         """Gossip those of the transactions that are due, and double their intervals.
 
         A node without a lane does not learn that a transaction was ordered and rejected, so it rechecks admission here.
@@ -710,12 +683,8 @@ class Mempool:
                 continue
             if self._add_to_lane is None and self._drop_inadmissible(entry):
                 continue
-            if not (entry.is_gossiped or entry.is_gapped):  # Peers would charge this node for a gapped one (O8).
+            if self.gossip.on_due(entry, now):
                 items.append(entry.signed.item_bytes)
-                self.gossip_log.add(entry.id, GossipRecord("published", now.wall_ms))
-            entry.gossip_ms = now.mono_ms + max(now.mono_ms - entry.admitted_ms, self._parameters.gossip_delay_ms)
-            if self._add_to_lane is None:
-                self._add_timer(self._by_time, entry.gossip_ms, entry)
         if items:
             self.counters.gossip_published += len(items)
             self.output.gossip.append(PublishItems(tuple(items)))
@@ -739,14 +708,14 @@ class Mempool:
 
     def _drop(self, entry: MempoolEntry, reason: DropReason, replaced_by: Digest | None = None) -> None:
         """Remove an unexecuted transaction, and record why for clients that wait for it."""
-        self.dropped.add(entry.id, DroppedTx(reason, self._accounts.height, replaced_by))
+        self.dropped.add(entry.id, DroppedTx(reason, self.accounts.height, replaced_by))
         self._remove(entry)
 
     def _remove(self, entry: MempoolEntry) -> None:
         del self.by_bytes[entry.signed.item_bytes]
-        self._resubmitted.discard(entry.id)
+        self.gossip.resubmitted.discard(entry.id)
         self.evm_index.remove(entry.signed)
-        for nonce, newest in self._queues.remove(entry):
-            self._reservations.update(nonce, None if newest is None else newest.signed)
+        for nonce, newest in self.queues.remove(entry):
+            self.reservations.update(nonce, None if newest is None else newest.signed)
             if nonce[0] not in self._nonce_keys:
-                self._lane_queue.pop(nonce[0], None)
+                self.lane_queue.pop(nonce[0], None)

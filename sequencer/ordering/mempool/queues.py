@@ -1,8 +1,13 @@
 """The mempool's transactions, queued by sequence number (nonce) and limited by decoded size (A6, O6, O8).
 
-A nonce key is one series of sequence numbers. Its *ready* transactions have all their predecessors and count towards an
-admission window. The rest are *parked*, either because they wait for capacity or because they are gapped. A transaction
-that uses nonces of several nonce keys is in all their queues, and advances only when it can do so in each of them.
+Four cursors divide the queue of a nonce key. Suppose that 4 has executed, 5 is in the lane, 6 waits for its turn in the
+backlog, 7 waits for gas, and 9 has arrived before 8:
+
+    sequence number     5               6            7               8              9
+    cursor              next_sequence   first_held   first_unready   first_gapped
+
+The transactions below `first_unready` are *ready*. A transaction that uses nonces of several nonce keys is in all their
+queues, and advances only when it can do so in each of them.
 """
 
 from __future__ import annotations
@@ -13,9 +18,9 @@ from dataclasses import dataclass, field
 from itertools import count, takewhile
 from typing import Any
 
+from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry, Readiness
 from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.slot_pacing import SlotPacer
-from sequencer.ordering.mempool.tables import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.unpaid import UnpaidQuotas
 from sequencer.ordering.mempool.window import AdmissionWindow, PayerTotals
 from sequencer.protocol.items.evm_bundle import BudgetId
@@ -130,20 +135,20 @@ class TransactionQueues:
         """Nonce keys whose next parked transaction waits only for the admission window, in service order."""
         self.awaiting_decryption: dict[QueueKey, None] = {}
         """Queues whose next parked transaction is or follows an encrypted bundle and must wait, in service order."""
-        self._parked: OrderedDict[QueueKey, None] = OrderedDict()
+        self.parked: OrderedDict[QueueKey, None] = OrderedDict()
         """Nonce keys that may have parked transactions, oldest first. No other nonce key has any."""
         self.unpaid = UnpaidQuotas()
         self.filled: list[MempoolEntry] = []
         """The transactions that have stopped being gapped. The caller empties this list."""
-        self._bytes = PayerTotals()
-        self._entries_by_budget: Counter[BudgetId] = Counter()
-        self._bytes_by_budget: Counter[BudgetId] = Counter()
+        self.sizes = PayerTotals()
+        self.entries_by_budget: Counter[BudgetId] = Counter()
+        self.bytes_by_budget: Counter[BudgetId] = Counter()
 
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
         return {
             "mempool_entries": (len(self.entries), MAX_ENTRIES),
-            "mempool_bytes": (self._bytes.total, MAX_BYTES),
+            "mempool_bytes": (self.sizes.total, MAX_BYTES),
             **self.unpaid.get_bounds(),
         }
 
@@ -172,7 +177,7 @@ class TransactionQueues:
                 return Rejection(Reason.QUEUE_FULL, "item.body.sequence", detail)
             if entry.nonce_keys[key] > queue.first_unready:
                 limit = MAX_BYTES_TO_PARK
-        if self._bytes.by_payer.get(entry.payer, 0) + entry.size > limit:
+        if self.sizes.by_payer.get(entry.payer, 0) + entry.size > limit:
             awaited = queues[entry.nonces[0][0]].first_unready
             detail = f"has reached {limit >> 20} MiB of pending transactions; wait, then send number {awaited}"
             return Rejection(Reason.QUEUE_FULL, "item.body.payer", detail)
@@ -209,28 +214,29 @@ class TransactionQueues:
         return 1 / 2
 
     def _has_reserve(self, budget: BudgetId) -> bool:
-        used = max(self._entries_by_budget[budget] / MAX_ENTRIES, self._bytes_by_budget[budget] / MAX_BYTES)
+        used = max(self.entries_by_budget[budget] / MAX_ENTRIES, self.bytes_by_budget[budget] / MAX_BYTES)
         return used < RESERVED_SHARE
 
     def _count(self, entry: MempoolEntry, sign: int) -> None:
         """Record that an entry has been added (`sign` is 1) or removed (-1)."""
-        self._bytes.add(entry.payer, sign * entry.size)
+        self.sizes.add(entry.payer, sign * entry.size)
         if entry.is_gapped or entry.is_duplicate:
             self.unpaid.count(entry, sign)
             return
         if entry.slot_pacer is not None and entry.window is self._client_window:
             entry.slot_pacer.add_submitted(entry.bundle, sign)
-        for budget in {demand.budget for demand in entry.signed.demands} if entry.pacer is not None else ():
-            self._entries_by_budget[budget] += sign
-            self._bytes_by_budget[budget] += sign * entry.size
+        if entry.pacer is not None:
+            for budget in entry.budgets:
+                self.entries_by_budget[budget] += sign
+                self.bytes_by_budget[budget] += sign * entry.size
 
     def is_full_for(self, entry: MempoolEntry) -> bool:
         """Return whether a new entry exceeds a limit of the whole mempool."""
-        return len(self.entries) >= MAX_ENTRIES or self._bytes.total + entry.size > MAX_BYTES
+        return len(self.entries) >= MAX_ENTRIES or self.sizes.total + entry.size > MAX_BYTES
 
     def _exceeds_share(self, entry: MempoolEntry, share: float) -> bool:
         """Return whether a new entry and the transactions that will pay exceed this share of one of those limits."""
-        size = self._bytes.total - self.unpaid.size + entry.size
+        size = self.sizes.total - self.unpaid.size + entry.size
         return len(self.entries) - self.unpaid.entries >= share * MAX_ENTRIES or size > share * MAX_BYTES
 
     def add(self, entry: MempoolEntry, queues: Mapping[QueueKey, SequenceQueue], now_ms: int) -> None:
@@ -275,7 +281,7 @@ class TransactionQueues:
         for key in entry.nonce_keys:
             if not self.nonce_keys[key].slots:
                 del self.nonce_keys[key]
-                self._parked.pop(key, None)
+                self.parked.pop(key, None)
                 self._stop_waiting(key)
         return remaining
 
@@ -290,7 +296,8 @@ class TransactionQueues:
     def _set_gapped(self, entry: MempoolEntry, is_gapped: bool) -> None:
         if entry.is_gapped != is_gapped:
             self._count(entry, -1)
-            entry.is_gapped = is_gapped
+            entry.leave_backlog()
+            entry.readiness = Readiness.GAPPED if is_gapped else Readiness.PARKED
             self._count(entry, 1)
             if not is_gapped:
                 self.filled.append(entry)
@@ -312,7 +319,8 @@ class TransactionQueues:
         """Unmark the transactions that now have all their predecessors, starting with those of these nonce keys."""
         keys = list(nonce_keys)
         while keys:
-            queue = self.nonce_keys[key := keys.pop()]
+            key = keys.pop()
+            queue = self.nonce_keys[key]
             while slot := queue.slots.get(queue.first_gapped):
                 if slot[-1].is_gapped and follows_gap(slot[-1], self.nonce_keys):
                     break
@@ -346,11 +354,17 @@ class TransactionQueues:
         while gaps:
             key, first = gaps.pop()
             queue = self.nonce_keys[key]
-            self._parked[key] = None
+            self.parked[key] = None
             parked = range(max(first, queue.next_sequence), queue.first_unready)
             if parked:
                 queue.first_unready = parked.start
                 queue.first_held = min(queue.first_held, parked.start)
+                for entry in queue.slots.get(
+                    parked.stop, ()
+                ):  # A requeued one can be in the backlog at the old cursor.
+                    if entry.stage is EntryStage.HELD and entry.is_in_backlog:
+                        entry.leave_backlog()
+                        gaps += entry.nonce_keys.items()
             for sequence in parked:
                 for entry in queue.slots.get(sequence, ()):
                     if entry.stage is EntryStage.HELD:
@@ -431,16 +445,12 @@ class TransactionQueues:
         if self._waits_for_capacity(key):
             return []
         missing = queue.first_missing
-        held = (
-            (number, other) for number, slot in queue.slots.items() for other in slot if other.stage is EntryStage.HELD
-        )
-        return list(
-            {
-                candidate.id: candidate
-                for number, candidate in held
-                if number > missing + _get_max_successors(candidate)
-            }.values()
-        )
+        far_ahead = {}
+        for sequence, slot in queue.slots.items():
+            for entry in slot:
+                if entry.stage is EntryStage.HELD and sequence > missing + _get_max_successors(entry):
+                    far_ahead[entry.id] = entry
+        return list(far_ahead.values())
 
     def find_aged(self, now_ms: int) -> list[MempoolEntry]:
         """Return the transactions that have reached `MAX_AGE_MS` and are not on their way into a block.
@@ -460,14 +470,15 @@ class TransactionQueues:
 
     def find_evictable(self, spared: QueueKey) -> MempoolEntry | None:
         """Return the last transaction of the oldest nonce key with a gap, trying the nonce key `spared` last."""
-        if spared in self._parked:
-            self._parked.move_to_end(spared)
-        while self._parked:
-            key = next(iter(self._parked))
+        if spared in self.parked:
+            self.parked.move_to_end(spared)
+        while self.parked:
+            key = next(iter(self.parked))
             queue = self.nonce_keys[key]
-            entry = queue.slots[last := max(queue.slots)][-1]
+            last = max(queue.slots)
+            entry = queue.slots[last][-1]
             is_evictable = entry.stage is EntryStage.HELD and not entry.was_accepted
             if is_evictable and last >= queue.first_unready + (not entry.is_paced):
                 return entry
-            del self._parked[key]
+            del self.parked[key]
         return None

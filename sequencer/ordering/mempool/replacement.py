@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from sequencer.ordering.mempool.entry import MempoolEntry
 from sequencer.ordering.mempool.queues import SequenceQueue
-from sequencer.ordering.mempool.tables import MempoolEntry
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.outcome import Reason, Rejection

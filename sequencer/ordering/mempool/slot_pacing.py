@@ -3,6 +3,8 @@
 A bundle that waits for a verdict occupies a *slot* on each of its rollups, and a block rejects a bundle for which no
 slot is free. A node therefore orders only as many bundles as there are free slots. It holds a few more, and tells any
 further client to retry, so that overload delays the acceptance of a bundle instead of losing it afterwards.
+
+For example, if slots are scarce and 10 are free, each of four validators puts at most 3 bundles into its backlog.
 """
 
 from __future__ import annotations
@@ -38,33 +40,33 @@ class SlotPacer:
         self.state = state
         self.waiting: dict[QueueKey, Bundle] = {}
         """The nonce keys whose next bundle waits for a slot, in service order."""
-        self._backlog: Counter[RollupId] = Counter()
-        self._submitted: Counter[Rollups] = Counter()
+        self.backlog: Counter[RollupId] = Counter()
+        self.submitted: Counter[Rollups] = Counter()
         """The clients' bundles that are not gapped. Those that wait for one slow rollup must not shut out others."""
 
     def add_backlog(self, bundle: Bundle, sign: int) -> None:
         """Record that a bundle has entered the backlog (`sign` is 1) or left it (-1)."""
         for rollup in bundle.rollups:
-            self._backlog[rollup] += sign
+            self.backlog[rollup] += sign
 
     def add_submitted(self, bundle: Bundle, sign: int) -> None:
         """Record that a client's bundle has entered the mempool (`sign` is 1) or left it (-1)."""
-        self._submitted[bundle.rollups] += sign
-        if not self._submitted[bundle.rollups]:
-            del self._submitted[bundle.rollups]
+        self.submitted[bundle.rollups] += sign
+        if not self.submitted[bundle.rollups]:
+            del self.submitted[bundle.rollups]
 
     def admits(self, bundle: Bundle) -> bool:
         """Return whether the bundle may enter the backlog."""
-        return all(self._backlog[rollup] < self._get_share(bundle, rollup) for rollup in bundle.rollups)
+        return all(self.backlog[rollup] < self._get_share(bundle, rollup) for rollup in bundle.rollups)
 
     def is_busy(self, bundle: Bundle) -> bool:
         """Return whether the bundle's rollups are close enough to overload that a client may just have been refused."""
-        has_queue = self._submitted[bundle.rollups] >= MAX_HELD_BUNDLES
+        has_queue = self.submitted[bundle.rollups] >= MAX_HELD_BUNDLES
         return has_queue or any(map(self.state.are_slots_scarce, bundle.rollups))
 
     def is_overloaded(self, bundle: Bundle) -> bool:
         """Return whether a client must wait before this node takes the bundle."""
-        excess = self._submitted[bundle.rollups] - MAX_HELD_BUNDLES
+        excess = self.submitted[bundle.rollups] - MAX_HELD_BUNDLES
         if excess < 0 or self.admits(bundle):
             return False  # Bundles that wait for something else, such as a lower price, must not shut this one out.
         return any(excess >= self._get_share(bundle, rollup) for rollup in bundle.rollups)

@@ -7,7 +7,7 @@ the mempool, and the limits of other transactions do not count them.
 
 from __future__ import annotations
 
-from sequencer.ordering.mempool.tables import EntryStage, MempoolEntry
+from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.primitives import Address, Digest, TableBounds
 
@@ -21,25 +21,25 @@ class UnpaidQuotas:
     """Counts gapped and duplicate transactions. One that is both counts as gapped."""
 
     def __init__(self) -> None:
-        self._gapped: dict[Address, dict[Digest, MempoolEntry]] = {}
-        self._gapped_entries = PayerTotals()
-        self._gapped_bytes = PayerTotals()
+        self.gapped: dict[Address, dict[Digest, MempoolEntry]] = {}
+        self.gapped_entries = PayerTotals()
+        self.gapped_bytes = PayerTotals()
         self._duplicate_entries = self._duplicate_bytes = 0
 
     @property
     def entries(self) -> int:
-        return self._gapped_entries.total + self._duplicate_entries
+        return self.gapped_entries.total + self._duplicate_entries
 
     @property
     def size(self) -> int:
         """The decoded size of all these transactions, in bytes."""
-        return self._gapped_bytes.total + self._duplicate_bytes
+        return self.gapped_bytes.total + self._duplicate_bytes
 
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
         return {
-            "gapped_entries": (self._gapped_entries.total, MAX_GAPPED_ENTRIES),
-            "gapped_bytes": (self._gapped_bytes.total, MAX_GAPPED_BYTES),
+            "gapped_entries": (self.gapped_entries.total, MAX_GAPPED_ENTRIES),
+            "gapped_bytes": (self.gapped_bytes.total, MAX_GAPPED_BYTES),
         }
 
     def count(self, entry: MempoolEntry, sign: int) -> None:
@@ -48,15 +48,15 @@ class UnpaidQuotas:
             self._duplicate_entries += sign
             self._duplicate_bytes += sign * entry.size
             return
-        self._gapped_entries.add(entry.payer, sign)
-        self._gapped_bytes.add(entry.payer, sign * entry.size)
-        entries = self._gapped.setdefault(entry.payer, {})
+        self.gapped_entries.add(entry.payer, sign)
+        self.gapped_bytes.add(entry.payer, sign * entry.size)
+        entries = self.gapped.setdefault(entry.payer, {})
         if sign > 0:
             entries[entry.id] = entry
         else:
             del entries[entry.id]
         if not entries:
-            del self._gapped[entry.payer]
+            del self.gapped[entry.payer]
 
     def has_room_for_duplicate(self, entry: MempoolEntry) -> bool:
         """Return whether another duplicate fits. They are never evicted, because they enter the lane."""
@@ -79,14 +79,14 @@ class UnpaidQuotas:
         payer = max(usage, key=usage.__getitem__)
         if new is not None and usage.get(new.payer, 0) + added >= usage[payer]:
             return None
-        held = (entry for entry in self._gapped[payer].values() if entry.stage is EntryStage.HELD)
+        held = (entry for entry in self.gapped[payer].values() if entry.stage is EntryStage.HELD)
         return max(held, key=lambda entry: entry.nonces[0][1], default=None)
 
     def _find_scarce(self, new: MempoolEntry | None) -> tuple[PayerTotals, int] | None:
         """Return the usage of a limit that is exceeded, and what `new` adds to it."""
         for usage, added, limit in (
-            (self._gapped_entries, int(new is not None), MAX_GAPPED_ENTRIES),
-            (self._gapped_bytes, 0 if new is None else new.size, MAX_GAPPED_BYTES),
+            (self.gapped_entries, int(new is not None), MAX_GAPPED_ENTRIES),
+            (self.gapped_bytes, 0 if new is None else new.size, MAX_GAPPED_BYTES),
         ):
             if usage.total + added > limit:
                 return usage, added

@@ -5,6 +5,9 @@ this node has executed it and holds a commitment certificate, which shows that a
 grows while that latency is close to the network's base latency, and shrinks when transactions queue, whichever resource
 they queue for. Sizes are in units of weight, which covers count and bytes.
 
+For example, a base latency of 200 ms gives a target of 700 ms. If transactions take 1,400 ms under a limit of 400, the
+ideal limit is 200. The window moves halfway there and adds the square root of 400, so its new limit is 320.
+
 One payer may fill an idle window. Payers below an equal share may then overdraw it by half, which holds back the
 larger ones until the shares have evened out.
 """
@@ -98,6 +101,10 @@ class AdmissionWindow:
         """The time in which about a quarter of the backlog executes."""
         return min(max(self._latency_ms // 4, MIN_RETRY_MS), MAX_RETRY_MS)
 
+    def count_uncertified(self) -> int:
+        """Return the weight of the executed transactions whose blocks still lack a certificate."""
+        return sum(weight for share in self._uncertified for _, weight in share.charges)
+
     def admits(self, payer: Address, item: bytes = b"") -> bool:
         """Return whether another item of this payer fits. Its encoding shows whether it is an upload."""
         used = self._usage.total
@@ -111,7 +118,8 @@ class AdmissionWindow:
 
     def try_reserve(self, payer: Address, weight: int, item: bytes = b"") -> bool:
         """Reserve capacity for checking an item if it fits. Call `release` after the checks."""
-        if is_admitted := self.admits(payer, item):
+        is_admitted = self.admits(payer, item)
+        if is_admitted:
             self.checking += weight
             self._usage.add(payer, weight)
         self._round_peak = max(self._round_peak, self._usage.total)

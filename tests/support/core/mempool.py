@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from typing import Concatenate, ParamSpec
 
+from sequencer.ordering.mempool.invariants import check_mempool
 from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.protocol.host.effects import RespondToSubmission, SubmissionResult
@@ -95,6 +97,33 @@ class FakeAccounts:
         return None
 
 
+_P = ParamSpec("_P")
+
+
+def _checked(method: Callable[Concatenate[Mempool, _P], None]) -> Callable[Concatenate[CheckedMempool, _P], None]:
+    def run(mempool: CheckedMempool, /, *arguments: _P.args, **keywords: _P.kwargs) -> None:
+        method(mempool, *arguments, **keywords)
+        mempool.unchecked_events += 1
+        if mempool.size <= 64 or mempool.unchecked_events * 4 >= mempool.size:  # A large one takes long to check.
+            mempool.unchecked_events = 0
+            check_mempool(mempool)
+
+    return run
+
+
+class CheckedMempool(Mempool):
+    """A mempool that checks its invariants after its events."""
+
+    unchecked_events = 0
+    on_submitted = _checked(Mempool.on_submitted)
+    on_gossiped = _checked(Mempool.on_gossiped)
+    on_batched = _checked(Mempool.on_batched)
+    on_executed = _checked(Mempool.on_executed)
+    on_certified = _checked(Mempool.on_certified)
+    on_timer = _checked(Mempool.on_timer)
+    restore = _checked(Mempool.restore)
+
+
 class MempoolHarness:
     """One node's mempool. `in_lane` lists the ids that it has passed to its lane."""
 
@@ -109,7 +138,7 @@ class MempoolHarness:
         self.in_lane: list[Digest] = []
         self.has_capacity = True
         lane = self._add_to_lane if has_lane else None
-        self.mempool = Mempool(parameters, 4, index, self.accounts, lane, is_gossip)
+        self.mempool = CheckedMempool(parameters, 4, index, self.accounts, lane, is_gossip)
         self.now_ms = 0
         self._requests = 0
 

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.primitives import TableBounds
 from sequencer.testing.simulation.checkers.history import RunHistory
 
@@ -29,6 +30,10 @@ class BoundsChecker:
         for node in nodes:
             if node.replica is not None and node.is_running:
                 self.check_tables(node.index, node.replica.get_bounds(node.get_instant()))
+                try:
+                    node.replica.check_mempool()  # Its bounds mean nothing if it miscounts its entries.
+                except InvariantViolation as error:
+                    self._history.report("I11", node.replica.engine.height, node.index, str(error), "")
 
     def check_tables(self, node: int, bounds: TableBounds) -> None:
         """Check one replica's tables, given as a map from name to (size, bound)."""

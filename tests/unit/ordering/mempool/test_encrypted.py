@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.queues import TransactionQueues
 from sequencer.ordering.mempool.tables import DropReason
 from sequencer.protocol.items.bundle import BundleHeader
@@ -21,6 +20,7 @@ from tests.support.core.committee import at
 from tests.support.core.encryption import SEED, DecryptingHarness, add_encryption_keys
 from tests.support.core.evm import MAX_ITEM_GAS
 from tests.support.core.execution import ALICE, BOB, CAROL, verify_token
+from tests.support.core.mempool import CheckedMempool
 
 
 class Node(DecryptingHarness):
@@ -29,7 +29,7 @@ class Node(DecryptingHarness):
     def __init__(self) -> None:
         super().__init__(add_encryption_keys(evm.make_evm_genesis()))
         self.lane: list[Digest] = []
-        self.mempool = Mempool(self.genesis.parameters, 4, 0, self.engine, self._add_to_lane, False)
+        self.mempool = CheckedMempool(self.genesis.parameters, 4, 0, self.engine, self._add_to_lane, False)
 
     def _add_to_lane(self, item_id: Digest, item: bytes, now: Instant) -> bool:
         self.lane.append(item_id)
@@ -125,6 +125,6 @@ def test_O11_block_does_not_revisit_every_waiting_nonce_key(monkeypatch: pytest.
     del node.lane[1:]
     node.execute_lane()
     assert (len(node.lane), len(visits)) == (1, 1)
-    node.mempool._decryption_pacer.rebind(4, 60)  # The next block frees the gas, but leaves no place.
+    node.mempool.decryption_pacer.rebind(4, 60)  # The next block frees the gas, but leaves no place.
     node.execute_lane()
     assert (len(node.lane), len(visits)) == (0, 1)

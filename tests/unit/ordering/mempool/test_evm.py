@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
-from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.queues import MAX_AGE_MS, MAX_EVM_SUCCESSORS
 from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.ordering.mempool.tables import DropReason
@@ -34,6 +33,7 @@ from tests.support.core.evm import (
     encode_plain,
     make_evm_genesis,
 )
+from tests.support.core.mempool import CheckedMempool
 from tests.support.seeds import with_seeds
 
 
@@ -44,7 +44,7 @@ class Node(EvmHarness):
         super().__init__(make_evm_genesis(**parameters))
         self.lane: list[bytes] = []
         self.now_ms = 0
-        self.mempool = Mempool(self.genesis.parameters, 4, 0, self.engine, self._add_to_lane, False)
+        self.mempool = CheckedMempool(self.genesis.parameters, 4, 0, self.engine, self._add_to_lane, False)
 
     def _add_to_lane(self, item_id: Digest, item: bytes, now: Instant) -> bool:
         self.lane.append(item)
