@@ -21,8 +21,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, TypeAlias
 
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
-from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.chain.kinds import EVM_VM
@@ -50,14 +50,14 @@ from sequencer.vm.interface import BlockContext
 Json: TypeAlias = dict[str, Any]
 ROLLUP = Rollup(1, "mainnet", EVM_VM, RollupKind.EMBEDDED, (), chain_id=1)
 CONFIG = ExecutionConfig(
-    {},
-    {},
-    {},
-    Parameters(),
-    0,
-    0,
-    StakingRules(1, 1, has_l1=False),
-    {ROLLUP.id: MAX_STATE_QUOTA},
+    is_external={},
+    names={},
+    vm_factories={},
+    parameters=Parameters(),
+    grace_ticks=0,
+    blocking_ticks=0,
+    staking=StakingRules(1, 1, has_l1=False),
+    state_quotas={ROLLUP.id: MAX_STATE_QUOTA},
     evm_rollups=(ROLLUP.id,),
     evm_chains={ROLLUP.chain_id: ROLLUP.id},
 )

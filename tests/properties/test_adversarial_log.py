@@ -223,12 +223,9 @@ def assert_in_time(chain: ExternalHarness) -> None:
 
 def assert_nothing_is_left(chain: ExternalHarness) -> None:
     """Assert that the pending table and all its indexes are empty."""
-    table = chain.engine._table
-    assert (table.items, dict(table._due), dict(table._dependents), chain.get(0, "held")) == ({}, {}, {}, None)
-    for backlog in table.rollups.values():
-        keys = len(backlog.index._writers) + len(backlog.index._readers)
-        counts = (backlog.item_count, backlog.joint_count, keys, len(backlog.undecided))
-        assert counts == (0, 0, 0, 0)
+    assert not chain.engine.pending
+    assert chain.get(0, "held") is None
+    chain.engine.check_pending_table()
 
 
 def assert_all_or_nothing(chain: ExternalHarness, generator: AdversarialLog) -> None:

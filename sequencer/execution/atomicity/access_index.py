@@ -11,7 +11,8 @@ committed or aborted.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from operator import attrgetter
 from typing import TypeAlias
 
@@ -87,10 +88,12 @@ class AccessIndex:
 
     def _clear_key(self, key: str) -> None:
         """Remove a key's writer and readers. Later items depend on them transitively through the new writer."""
-        readers = self._readers.pop(key, {})
+        users = self._readers.pop(key, {})
         counts = self._key_counts
         writer = self._writers.pop(key, None)
-        for participant in readers if writer is None else (writer, *readers):
+        if writer is not None:
+            users[writer] = None
+        for participant in users:
             remaining = counts[participant] - 1
             if remaining:
                 counts[participant] = remaining
@@ -107,6 +110,31 @@ class AccessIndex:
             elif self._writers.get(key) is participant:
                 del self._writers[key]
         self._key_counts.pop(participant, None)
+
+    def describes(self, participants: Sequence[Participant]) -> bool:
+        """Return whether the index is correct for exactly these unresolved items, which are in log order."""
+        barrier = None
+        writers: dict[str, Participant] = {}
+        readers: dict[str, _OrderedSet] = {}
+        key_counts: Counter[Participant] = Counter()
+        for participant in reversed(participants):
+            if participant.access is None:
+                barrier = participant
+                break
+            for key, mode in participant.access.items():
+                if key in writers:
+                    continue
+                key_counts[participant] += 1
+                if mode is AccessMode.WRITE:
+                    writers[key] = participant
+                else:
+                    readers.setdefault(key, {})[participant] = None
+        return (
+            self._barrier is barrier
+            and self._writers == writers
+            and self._readers == readers
+            and self._key_counts == key_counts
+        )
 
     def _remove_reader(self, key: str, participant: Participant) -> None:
         readers = self._readers.get(key)

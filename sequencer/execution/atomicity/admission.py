@@ -1,4 +1,4 @@
-"""Check a bundle against the state at its position in the log (A3).
+"""Check a native bundle against the state at its position in the log (A3).
 
 A *rejected* bundle has no effect and pays nothing, so it can be sent again (A4). A bundle that passes is admitted and
 pays its fee, even if it then aborts without running. No function here writes to the state.
@@ -29,8 +29,9 @@ def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, quote: Quote) 
     height = block.context.height
     if origin is Origin.FORCED:
         # A bundle that is valid only at this impossible height cannot be ordered in any other way (B8).
-        height = FORCED_ONLY_HEIGHT if bundle.valid_from == FORCED_ONLY_HEIGHT else height
-        return system_state.check_payer(system, bundle, height, block.context.time_ms, 0)
+        if bundle.valid_from == FORCED_ONLY_HEIGHT:
+            height = FORCED_ONLY_HEIGHT
+        return system_state.check_payer(system, bundle, height, block.context.time_ms, fee=0)
     rejection = system_state.check_payer(
         system=system,
         bundle=bundle,
@@ -51,20 +52,16 @@ def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> Bun
 
     This also notes in the item what waiting would cost.
     """
-    for rollup in bundle.rollups if bundle.decide_within else ():
-        if rollup in block.config.dormant_rollups and rollup in block.external:
-            # Users leave with encrypted, forced or mixed bundles, whose total is limited even without rent.
-            if item.origin is Origin.BATCH and not item.is_mixed:
-                return BundleOutcome(Status.ABORT, f"DORMANT:{block.config.names[rollup]}")
-        elif system_state.get_suspension(block.system, rollup):
-            return BundleOutcome(Status.ABORT, f"SUSPENDED:{block.config.names[rollup]}")
+    if bundle.decide_within and (abort := _find_unavailable_rollup(block, item, bundle)):
+        return abort
     if not item.would_wait:
         return None
     if bundle.no_wait and item.is_contended:
         return CONTENDED
     if any(participant.access is None and not participant.is_external for participant in item.participants.values()):
         return CONTENDED  # With unknown keys, it would block a whole rollup.
-    slots, item.deposit = quote_waiting(block, item, bundle)
+    slots, deposit = quote_waiting(block, item, bundle)
+    item.deposit = deposit
     item.slot_fee = slots.fee
     if slots.refusal:
         return UNDERPRICED
@@ -74,11 +71,22 @@ def find_early_abort(block: OpenBlock, item: PendingItem, bundle: Bundle) -> Bun
     return None
 
 
+def _find_unavailable_rollup(block: OpenBlock, item: PendingItem, bundle: Bundle) -> BundleOutcome | None:
+    """Return an abort that names the first dormant or suspended rollup that the bundle may not use, if any."""
+    for rollup in bundle.rollups:
+        if rollup in block.config.dormant_rollups and rollup in block.external:
+            # Users leave with encrypted, forced or mixed bundles, whose total is limited even without rent.
+            if item.origin is Origin.BATCH and not item.is_mixed:
+                return BundleOutcome(Status.ABORT, f"DORMANT:{block.config.names[rollup]}")
+        elif system_state.get_suspension(block.system, rollup):
+            return BundleOutcome(Status.ABORT, f"SUSPENDED:{block.config.names[rollup]}")
+    return None
+
+
 def check_gas(block: OpenBlock, bundle: Bundle) -> Rejection | None:
     """Require that each budget has the gas that the bundle declares (A34)."""
-    if any(
-        block.meters.get_spare_gas(demand) <= 0 for demand in list_gas_demands(bundle, block.config.security.settings)
-    ):
+    demands = list_gas_demands(bundle, block.config.security.settings)
+    if any(block.meters.get_spare_gas(demand) <= 0 for demand in demands):
         return Rejection(Reason.GAS_FULL, "item", "a gas budget that the bundle needs is spent; retry later")
     return None
 
@@ -92,10 +100,10 @@ def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_e
     is_prepaid = item.origin is Origin.DECRYPTED and bundle.declared_gas  # Its encrypted bundle had this gas (H8).
     if not is_prepaid and (rejection := check_gas(block, bundle)):
         return rejection
-    for rollup in sorted({*bundle.rollups, *(destination for _, destination in bundle.sends)}):
-        if rollup in (contexts := block.supervisor.contexts) and (
-            rejection := segments.check_room(contexts[rollup], bundle)
-        ):
+    secured = block.supervisor.contexts
+    destinations = {destination for _, destination in bundle.sends}
+    for rollup in sorted(destinations.union(bundle.rollups)):
+        if rollup in secured and (rejection := segments.check_room(secured[rollup], bundle)):
             return rejection
     if aborts_early:
         return None
@@ -112,4 +120,5 @@ def can_deliver(block: OpenBlock, transfer: Transfer) -> bool:
         waiting = table.rollups[transfer.destination].delivery_count
         if not segments.has_room_for_release(contexts[transfer.destination], waiting):
             return False
-    return table.check_capacity(table.make_item(transfer, block.context, 0, block.tick)) is None
+    delivery = table.make_item(transfer, block.context, 0, block.tick)
+    return table.check_capacity(delivery) is None

@@ -1,14 +1,15 @@
 """The deadline clock, whose *ticks* measure how long an item has waited (A55).
 
 A tick takes `idle_ms` of block time and at least one block, so fast blocks do not use up a deadline. Time that a block
-does not count, because the block is late or has the lagging flag, stays in the *backlog*, and the next blocks count it.
-A faulty leader therefore cannot hide time in its own block. The backlog holds only a few ticks, so that neither a halt
+does not count, because the block is late or has the lagging flag, is carried over, and the next blocks count it.
+A faulty leader therefore cannot hide time in its own block. Only a few ticks carry over, so that neither a halt
 nor a long lag of execution uses up a deadline.
 
 For example, a tick takes 500 ms and a leader proposes after 1,200 ms. Its block counts one tick. If two more blocks
 follow at intervals of 50 ms, they count 1 and 0.6 ticks, and the clock has caught up.
 
-The system state holds the backlog, and by how much the clock trails the height. Neither grows while no item waits.
+The system state holds the uncounted time, and by how much the clock trails the height. Neither grows while no item
+waits.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ def advance_clock(system: Journal, header: BlockHeader, *, parent_ms: int, tick_
     # mutant: uncounted_time_discarded
     uncounted = min(elapsed + system.get_amount(CLOCK_BACKLOG_KEY), catch_up_ticks * PARTS_PER_TICK)
     counted = 0 if header.is_lagging else min(uncounted, PARTS_PER_TICK)
-    set_backlog(system, uncounted - counted)
+    set_uncounted_time(system, uncounted - counted)
     if counted < PARTS_PER_TICK:
         system.add(CLOCK_DELAY_KEY, PARTS_PER_TICK - max(counted, PARTS_PER_TICK // MAX_BLOCKS_PER_TICK))
 
 
-def set_backlog(system: Journal, parts: int) -> None:
+def set_uncounted_time(system: Journal, parts: int) -> None:
     """Record the thousandths of a tick that later blocks have to count."""
     # Most blocks leave it at zero, and even a write of the same value would cost hashes.
     if parts != system.get_amount(CLOCK_BACKLOG_KEY):

@@ -1,7 +1,11 @@
 """Admit, run and decide Ethereum transactions on embedded EVM rollups (A31, A32, A48).
 
-Nothing ever waits on these rollups. An item of kind 7 runs at its position, and a mixed bundle at its decision. Both
+Nothing ever waits on these rollups. An EVM bundle runs at its position, and a mixed bundle at its decision. Both
 run in slices. Their writes are tentative until the last slice, and no journal may be flushed before then.
+
+For example, a bundle has three legs. The first spends 50,000 gas and succeeds, the second reverts after 30,000, and the
+third, a plain transfer of ether, never runs. All writes are undone. Each leg then uses its nonce and gets a failed
+receipt, and the senders pay for 50,000 gas, 30,000 gas and the third transaction's intrinsic gas.
 """
 
 from __future__ import annotations
@@ -13,16 +17,11 @@ from typing import NamedTuple, TypeVar
 
 from msgspec import structs
 
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.origin import Origin
-from sequencer.execution.atomicity.outcome import (
-    COMMIT,
-    STATE_FULL,
-    BundleOutcome,
-    ExecutionConfig,
-    find_immediate_outcome,
-)
+from sequencer.execution.atomicity.outcome import COMMIT, STATE_FULL, BundleOutcome, find_immediate_outcome
 from sequencer.execution.atomicity.state_quota import (
     Growth,
     find_full_namespace,
@@ -88,9 +87,10 @@ class EvmRunner:
         self.block = block
         self.system = system
         self.meters = Meters(config.meters, system, block.time_ms)
-        self.vms = evms = LazyMap(config.evm_rollups, partial(_open_evm, vms, self.meters))
+        evms = LazyMap(config.evm_rollups, partial(_open_evm, vms, self.meters))
+        self.vms = evms
         self._chains = LazyMap(config.evm_chains, lambda chain_id: evms[config.evm_chains[chain_id]])
-        self._steps = count()
+        self._input_numbers = count()
         self._linked: set[EvmVM] = set()
         self.is_suspended = False
         """Whether the block has a test control that excludes Ethereum transactions (A44)."""
@@ -133,19 +133,28 @@ class EvmRunner:
             return Rejection(Reason.EXPIRED, "item.body.valid_until", problem[1])
         if self.config.is_development and (rejection := self._check_size(bundle, origin)):
             return rejection
+        if rejection := self._check_senders(bundle, reserved, origin):
+            return rejection
+        if bundle.is_plain and (failure := self._check_conditions(bundle)):
+            detail = f"conditional rejected: expected {failure.expected}, found {failure.actual}"
+            return Rejection(Reason.CONDITION_FAILED, f"item.body.{failure.path}", detail)
+        return None
+
+    def _check_senders(
+        self, bundle: EvmBundle, reserved: Mapping[bytes, int] | None, origin: Origin
+    ) -> Rejection | None:
+        """Return a rejection unless each leg's sender has the right nonce, is no contract and can afford its legs."""
         costs: dict[bytes, int] = {}
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
             path = f"item.transactions[{index}]"
             payer, _ = bundle.nonces[index][0]
-            if origin is not Origin.FORCED and any(
-                address == FORCED_ONLY_ADDRESS for address, _ in transaction.access_list
-            ):
+            is_forced_only = any(address == FORCED_ONLY_ADDRESS for address, _ in transaction.access_list)
+            if is_forced_only and origin is not Origin.FORCED:
                 return Rejection(Reason.BAD_BINDING, path, "transaction is marked as forced; send it through the L1")
             account = read_account(self.vms[rollup].state, transaction.sender)
             if payer not in costs:  # The stateless checks cover the nonces of a sender's later legs.
-                if problem := admission.check_nonce(
-                    transaction.nonce, account.nonce, may_be_ahead=reserved is not None
-                ):
+                problem = admission.check_nonce(transaction.nonce, account.nonce, may_be_ahead=reserved is not None)
+                if problem:
                     reason = Reason.SEQUENCE_USED if transaction.nonce < account.nonce else Reason.SEQUENCE_GAP
                     return Rejection(reason, path, problem[1])
                 problem = admission.check_eoa(is_contract(self.vms[rollup].state, account))
@@ -155,9 +164,6 @@ class EvmRunner:
             costs[payer] += bundle.get_max_cost(transaction)
             if problem := admission.check_funds(transaction.sender, account.balance, costs[payer]):
                 return Rejection(Reason.UNFUNDED, path, problem[1])
-        if bundle.is_plain and (failure := self._check_conditions(bundle)):
-            detail = f"conditional rejected: expected {failure.expected}, found {failure.actual}"
-            return Rejection(Reason.CONDITION_FAILED, f"item.body.{failure.path}", detail)
         return None
 
     def _check_size(self, bundle: EvmBundle, origin: Origin) -> Rejection | None:
@@ -203,7 +209,7 @@ class EvmRunner:
 
     def deposit(self, rollup: RollupId, address: bytes, wei: int) -> int:
         """Credit ether from the L1, and return the state's growth (B5)."""
-        self.vms[rollup].inputs.steps.append(next(self._steps))
+        self.vms[rollup].inputs.steps.append(next(self._input_numbers))
         return self.vms[rollup].deposit(address, wei)
 
     def apply(self, bundle: EvmBundle, origin: Origin = Origin.BATCH) -> Sliced[EvmResult]:
@@ -218,7 +224,9 @@ class EvmRunner:
             (self.vms[rollup], transaction)
             for rollup, transaction in zip(bundle.rollups, bundle.transactions, strict=True)
         ]
-        failure = self._check_conditions(bundle) or (yield from run_legs(legs, self.evm_block, executions, find_chain))
+        failure = self._check_conditions(bundle)
+        if failure is None:
+            failure = yield from run_legs(legs, self.evm_block, executions, find_chain)
         growth = _measure_growth(savepoints)
         has_room = origin is Origin.FORCED or self._has_room(growth)
         if failure or has_room:
@@ -234,27 +242,33 @@ class EvmRunner:
             # mutant: evm_abort_reverts_one_rollup
             for vm, savepoint in savepoints.items():
                 vm.journal.revert(savepoint)
-            for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
-                self.vms[rollup].charge(transaction, spent[index])
-                self.vms[rollup].inputs.aborted[transaction.hash] = index < len(executions)
+            for index, (vm, transaction) in enumerate(legs):
+                vm.charge(transaction, spent[index])
+                vm.inputs.aborted[transaction.hash] = index < len(executions)
             charged = spent
             growth = _measure_growth(savepoints)
         record_growth(self.system, growth)
-        if origin is Origin.DECRYPTED:  # It has paid the system's price, so it must not raise any other (H8).
-            # Counting deletions would let the target of any rollup be spent on another state.
-            self.meters.add(
-                SYSTEM_NAMESPACE, Resource.STATE, sum(max(0, increase.total) for increase in growth.values())
-            )
-        else:
-            self.meters.add_growth(growth, origin)
-            for rollup, gas in zip(bundle.rollups, spent, strict=True):
-                self.meters.add(rollup, Resource.GAS, gas, origin)
+        self._meter(bundle, origin, growth, spent)
         receipts = []
         for index, (vm, transaction) in enumerate(legs):
             execution = executions[index] if index < len(executions) else None
             receipt = make_receipt(bundle.id, transaction, execution, outcome is COMMIT, charged[index])
-            receipts.append((yield from self._include(vm, receipt, execution)))
+            included = yield from self._include(vm, receipt, execution)
+            receipts.append(included)
         return EvmResult(outcome, failure, tuple(executions), tuple(receipts))
+
+    def _meter(
+        self, bundle: EvmBundle, origin: Origin, growth: Mapping[RollupId, Growth], spent: Sequence[int]
+    ) -> None:
+        """Count a bundle's new state, and the gas that each leg has spent, towards the prices of those resources."""
+        if origin is Origin.DECRYPTED:  # It has paid the system's price, so it must not raise any other (H8).
+            # Counting deletions would let the target of any rollup be spent on another state.
+            added_bytes = sum(max(0, increase.total) for increase in growth.values())
+            self.meters.add(SYSTEM_NAMESPACE, Resource.STATE, added_bytes)
+        else:
+            self.meters.add_growth(growth, origin)
+            for rollup, gas in zip(bundle.rollups, spent, strict=True):
+                self.meters.add(rollup, Resource.GAS, gas, origin)
 
     def apply_mixed(self, bundle: Bundle, decide: Callable[[LegFailure | None, bool], bool]) -> Sliced[None]:
         """Run the legs that a mixed bundle has on embedded EVM rollups, and keep them if the bundle commits (A48).
@@ -270,7 +284,8 @@ class EvmRunner:
             detail = "the block has a test control"
             failure = LegFailure(legs[0].rollup, "BUSY", f"legs[{legs[0].position}]", "success", detail)
         find_chain = partial(self._join, savepoints)
-        failure = failure or (yield from run_wrapper(wrapper, self.vms, self.evm_block, executions, find_chain))
+        if failure is None:
+            failure = yield from run_wrapper(wrapper, self.vms, self.evm_block, executions, find_chain)
         growth = _measure_growth(savepoints)
         # mutant: mixed_abort_keeps_evm_legs
         if not decide(failure, self._has_room(growth)):
@@ -289,13 +304,14 @@ class EvmRunner:
         """Append a leg to its block, and return it with the links to its system transactions."""
         if execution and execution.remote_logs and receipt.is_success:
             receipt = yield from self._include_system_transactions(vm.rollup.chain_id, receipt, execution)
-        vm.inputs.steps.append(next(self._steps))
+        vm.inputs.steps.append(next(self._input_numbers))
         yield from vm.include(receipt)
         return receipt
 
     def _join(self, savepoints: dict[EvmVM, int], chain_id: int) -> tuple[EvmVM, Environment] | None:
         """Return a chain that a leg is about to call, after adding it to those that an abort reverts."""
-        if (vm := self._chains.get(chain_id)) is None:
+        vm = self._chains.get(chain_id)
+        if vm is None:
             return None
         # mutant: evm_abort_keeps_remote_writes
         savepoints.setdefault(vm, vm.journal.savepoint())
@@ -339,12 +355,18 @@ class EvmRunner:
             vm = self._chains[condition.chain_id]
             actual = self._read_condition(vm, condition)
             value = int.from_bytes(condition.value)
-            if condition.kind in (EvmConditionKind.MIN_BLOCK_NUMBER, EvmConditionKind.MIN_TIMESTAMP):
-                holds = actual >= value
-            elif condition.kind in (EvmConditionKind.MAX_BLOCK_NUMBER, EvmConditionKind.MAX_TIMESTAMP):
-                holds = actual <= value
-            else:
-                holds = actual == value
+            match condition.kind:
+                case EvmConditionKind.MIN_BLOCK_NUMBER | EvmConditionKind.MIN_TIMESTAMP:
+                    holds = actual >= value
+                case EvmConditionKind.MAX_BLOCK_NUMBER | EvmConditionKind.MAX_TIMESTAMP:
+                    holds = actual <= value
+                case (
+                    EvmConditionKind.STORAGE
+                    | EvmConditionKind.BALANCE
+                    | EvmConditionKind.NONCE
+                    | EvmConditionKind.CODE_HASH
+                ):
+                    holds = actual == value
             if not holds:
                 expected = f"{condition.kind.name.lower().replace('_', ' ')} {value:#x}"
                 return LegFailure(vm.rollup.id, "CONDITION", f"conditions[{index}]", expected, f"{actual:#x}")

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from sequencer.execution.atomicity.audit import Auditor
-from sequencer.execution.atomicity.outcome import ExecutionConfig
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.runner import TentativeRun
 from sequencer.execution.atomicity.system.system_state import make_changed_key

@@ -7,8 +7,9 @@
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.open_block import OpenBlock
-from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig
+from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
 from sequencer.execution.transfers import reserves
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from functools import partial
+from typing import TypeVar
 
 from sequencer.execution.atomicity import clock
 from sequencer.execution.atomicity.audit import Auditor
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
 from sequencer.execution.atomicity.development.controller import Controller
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.external import open_external_rollups
-from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner
 from sequencer.execution.atomicity.system.operations import SystemOperations
@@ -19,7 +19,6 @@ from sequencer.execution.security.supervisor import Supervisor
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.deadlines import compute_catch_up_ticks
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Status
@@ -28,7 +27,9 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import Sliced
-from sequencer.vm.interface import VM, BlockContext, LegFailure
+from sequencer.vm.interface import VM, BlockContext
+
+_T = TypeVar("_T")
 
 
 class OpenBlock:
@@ -51,7 +52,8 @@ class OpenBlock:
         self.config = config
         self.context = context
         self.parent_states = parent_states
-        self.system = system = Journal(parent_states[SYSTEM_NAMESPACE])
+        system = Journal(parent_states[SYSTEM_NAMESPACE])
+        self.system = system
         self.tick = self._read_tick()
         """The time on the deadline clock (A55)."""
         self.vms = vms
@@ -63,22 +65,26 @@ class OpenBlock:
         logs = {rollup: auditor.steps for rollup, auditor in auditors.items()}
         self.supervisor = Supervisor(config.security, context, system, config.vm_factories, logs)
         self.evm = EvmRunner(config, context, system, vms)
-        self.has_forks = bool(genesis.pins)
+        self.has_forked_rollups = bool(genesis.pins)
         self.meters = self.evm.meters
         self.controller = Controller(genesis, self.evm, parent_states, items) if genesis.is_development else None
         self.system_operations = SystemOperations(system, config, self.supervisor, self.controller)
         self.runner = BundleRunner(vms)
         self.external = open_external_rollups(config, context.height, system, vms, auditors, self.supervisor)
 
-    def run_last_legs(self, bundle: Bundle, decide: Callable[[LegFailure | None, bool], bool]) -> Sliced[None]:
-        """Run the legs that wait until every other verdict of their bundle is YES (A48)."""
-        start = partial(self.evm.apply_mixed, bundle, decide)
-        return self.evm.run_loading(start) if self.has_forks else start()
+    def run_evm(self, start: Callable[[], Sliced[_T]]) -> Sliced[_T]:
+        """Run the computation that `start` returns on the embedded EVM rollups.
+
+        If a forked rollup lacks a value, the computation is undone and started again once the node has loaded it (A56).
+        """
+        if self.has_forked_rollups:
+            return self.evm.run_loading(start)
+        return start()
 
     def advance_clock(self, header: BlockHeader, parent_ms: int) -> None:
         """Count the time since the parent's timestamp. Without this call, the block takes a whole tick."""
         if not self.table.items:
-            clock.set_backlog(self.system, 0)
+            clock.set_uncounted_time(self.system, 0)
             return
         clock.advance_clock(
             self.system,

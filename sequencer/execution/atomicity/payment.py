@@ -1,4 +1,6 @@
-"""What a bundle pays. All but its step fees (W15) is burned, and a forced bundle pays nothing (B8).
+"""Compute and charge the fees of a native bundle. An EVM bundle pays gas instead, in `evm_bundles`.
+
+A native bundle pays at up to three moments:
 
 1. At admission, it pays for its size and work and for what it reserves, whatever its outcome (A17).
 2. If it waits, it pays for its slots, and for its keys once it is slow (A25).
@@ -6,6 +8,12 @@
 
 Each part has a lowest fee, and a *surcharge* for every resource whose price is raised (A54). While a bundle waits, a
 *deposit* for its keys and its state is withheld, so its payer cannot abort it by spending.
+
+For example, a swap at the lowest prices holds four keys on an embedded rollup while it waits five ticks for executors.
+The first three ticks are free, so its keys cost 4 * 2 * `fee_base`. If it then aborts, it has paid that and the fee for
+admission, and the rest of its deposit returns to the payer.
+
+All fees are burned, except those for the steps of secured rollups (W15). A forced bundle pays nothing (B8).
 """
 
 from __future__ import annotations
@@ -14,12 +22,12 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.open_block import OpenBlock
 from sequencer.execution.atomicity.origin import Origin
-from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
-from sequencer.execution.atomicity.pending_table import count_slots
+from sequencer.execution.atomicity.pending_limits import count_slots
 from sequencer.execution.atomicity.state_quota import Growth, sum_growth
 from sequencer.execution.atomicity.system import system_state
 from sequencer.execution.security import rewards
@@ -42,9 +50,9 @@ class Quote(Struct, gc=False):
     """A fee in fee units."""
 
     fee: int = 0
-    """No price counts as higher than the bundle's `max_price`."""
+    """The amount, with every price capped at the bundle's `max_price`."""
     refusal: Rejection | None = None
-    """Names a price that is higher."""
+    """The rejection of the bundle if a price exceeds its `max_price`."""
     usage: Sequence[Usage] = ()
 
 
@@ -109,14 +117,17 @@ def hold_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
 
 def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
     """Return the deposit of a bundle that has waited, and charge it for its keys."""
-    ticks = min(max(block.tick - item.tick - FREE_TICKS, 0), block.config.blocking_ticks)
+    slow_ticks = max(block.tick - item.tick - FREE_TICKS, 0)
+    ticks = min(slow_ticks, block.config.blocking_ticks)
     key_fee = min(_quote_keys(block, item, bundle, ticks).fee, item.deposit)
     # mutant: no_refund
     system_state.hold(block.system, bundle.payer, -item.deposit)
     system_state.burn(block.system, bundle.payer, key_fee)
-    item.fee = item.fee + key_fee
+    item.fee += key_fee
     item.deposit = 0
-    for holder in item.participants.values() if key_fee and ticks else ():
+    if not key_fee or not ticks:
+        return
+    for holder in item.participants.values():
         if holder.waits_elsewhere and holder.dependents:
             block.meters.add_duration(holder.rollup, Resource.KEYS, 1, ticks * block.config.parameters.idle_ms)
 
@@ -166,8 +177,10 @@ def _add_surcharges(meters: Meters, config: ExecutionConfig, bundle: Bundle, fee
     limit = bundle.max_price * MIN_PRICE
     refusal = None
     for use in usage:
-        meter = use.namespace, use.resource
-        if meters.has(*meter) and (price := meters.get_price(*meter)) > MIN_PRICE:
+        if not meters.has(use.namespace, use.resource):
+            continue
+        price = meters.get_price(use.namespace, use.resource)
+        if price > MIN_PRICE:
             fee += fees.compute_surcharge(use, min(price, limit), config.parameters)
             # mutant: price_limit_caps_fee
             if price > limit:

@@ -200,7 +200,8 @@ class PendingItem:
     )
 
     def __init__(self, body: Bundle | Transfer, context: BlockContext, index: int, tick: int) -> None:
-        self.bundle = bundle = body if isinstance(body, Bundle) else None
+        bundle = body if isinstance(body, Bundle) else None
+        self.bundle = bundle
         self.transfer = body if isinstance(body, Transfer) else None
         self.id = body.id
         self.context = context
@@ -294,18 +295,20 @@ class PendingItem:
 
     def make_record(self) -> PendingRecord:
         """Return an immutable record of the current state."""
+        height, index = self.position
         return PendingRecord(
-            self.bundle,
-            self.transfer,
-            *self.position,
-            self.context.time_ms,
-            self.tick,
-            self.deadline,
-            self.status,
-            self.origin is Origin.FORCED,
-            self.fee,
-            self.deposit,
-            tuple([participant.make_record() for participant in self.participants.values()]),
+            bundle=self.bundle,
+            transfer=self.transfer,
+            height=height,
+            index=index,
+            time_ms=self.context.time_ms,
+            tick=self.tick,
+            deadline=self.deadline,
+            status=self.status,
+            is_forced=self.origin is Origin.FORCED,
+            fee=self.fee,
+            deposit=self.deposit,
+            participants=tuple([participant.make_record() for participant in self.participants.values()]),
         )
 
 

@@ -1,184 +1,75 @@
-"""The coordinator's table of unresolved items, and the limits on its size (A3, A8, A9).
+"""The table of the bundles and deliveries that have to wait (A8, A9).
 
 An item can wait for an external rollup's verdict, for a dep (an item that it explicitly requires) or for its ancestors
-(earlier items with conflicting keys). It stays in the table until it is resolved, which means that it and all its
-ancestors are decided. Items only wait for earlier items, so they cannot deadlock.
+(earlier items with conflicting keys). Items only wait for earlier items, so they cannot deadlock. `pending_limits`
+bounds their number. This is the life of an item:
 
-A new item passes through `make_item` and `check_capacity`, and then, if it has to wait, `defer`. That also
-shortens the deadlines of the bundles that block it, which bounds the wait (A25).
+    make_item --> new --defer--> undecided --on_decided--------------------------> resolved, and removed
+                   |                 |                                                ^
+                   v                 | on_decided, while an ancestor is unresolved    | its last ancestor
+          rejected or decided        v                                                | is resolved
+          at once, never added    aborted, but still holding its keys ----------------+
+
+For example, the bundles A, B and C write the same key on the embedded rollup `alpha`, in that order. A also has a leg
+on the external rollup `gamma`, and B has one on the external rollup `delta`.
+
+1. A waits for the verdict of `gamma`. B has the ancestor A, and C has the ancestor B.
+2. `delta` says NO, so B aborts. B stays in the table, because it is the only link that keeps C behind A.
+3. `gamma` says YES, so A commits. `on_decided` resolves A and then B, and returns C, which the coordinator now runs.
+
+On `alpha`, A *waits elsewhere*: it holds keys there because of something that `alpha` cannot influence. Such a bundle
+may delay another for only `blocking_ticks`, the *blocking limit*, so B's arrival shortens A's deadline (A25). C needs
+no executors and has no deadline of its own. It inherits B's *horizon*, which bounds the deadlines of B and its
+ancestors.
+
+These invariants hold between any two calls of the coordinator, and `PendingTable.check_invariants` verifies them:
+
+1. `items` is in log order, and each item has an unresolved participant. None has committed.
+2. A participant is resolved exactly if its item is decided and all its ancestors are resolved.
+3. A participant has the outcome of each resolved ancestor, counts the others, and is among their `dependents`.
+4. Each rollup's counters, undecided items and index of keys describe exactly its unresolved participants.
+5. Each undecided item, and no other, is listed under its deadline and under each of its undecided deps.
+6. The stored records are those of the items, except for the ids that are marked as changed.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import Counter, defaultdict
-from collections.abc import Container, Iterable, Mapping
-from enum import StrEnum
+from collections.abc import Container, Iterable, Mapping, Sequence
 from operator import attrgetter
 
 from pyrsistent import pmap
 from pyrsistent.typing import PMap
 
-from sequencer.execution.atomicity.access_index import AccessIndex
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.origin import Origin
-from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem, compute_access
+from sequencer.execution.atomicity.pending_limits import (
+    EDGES_PER_SLOT,
+    EXCESS_BYTES_PER_SLOT,
+    PARTNER_SHARE,
+    WORK_PER_SLOT,
+    RollupLoad,
+    count_slots,
+)
 from sequencer.execution.atomicity.pending_record import ParticipantRecord, PendingRecord
-from sequencer.execution.transfers.queues import MAX_IN_FLIGHT
 from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.lazy_map import LazyMap
-from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.interface import BlockContext
-
-EDGES_PER_SLOT = 16
-"""A rollup's budget of dependency edges, as a multiple of `max_pending_items_per_rollup`."""
-WORK_PER_SLOT = 16
-"""A rollup's budget of work, as a multiple of `max_pending_items_per_rollup`. Items up to this weight are exempt."""
-EXCESS_BYTES_PER_SLOT = 2_048
-"""A rollup's budget of bytes in data entries, as a multiple of `max_pending_items_per_rollup`."""
-DELIVERY_DIVISOR = 4
-"""This part of `max_pending_items_per_rollup` is open to deliveries even if bundles fill the rollup (A19)."""
-PARTNER_SHARE = 3
-"""The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
 
 MAX_METERED_MS = 1_000
 """The most time that one block counts for occupied slots, so that a stalled network does not raise their price."""
 _POSITION = attrgetter("position")
 
 
-class PendingLimit(StrEnum):
-    """The six limits on a rollup's unresolved items, in the order in which they are checked (A3)."""
-
-    ITEMS = "items"
-    JOINT_BUNDLES = "joint_bundles"
-    """Bounds the bundles that touch an external rollup and at least one other rollup."""
-    PARTNER_SHARE = "partner_share"
-    """Prevents the joint bundles shared with one unresponsive external rollup, the partner, from taking all slots."""
-    WORK = "work"
-    """Bounds the execution that a single certificate can release."""
-    DEPENDENCY_EDGES = "dependency_edges"
-    """Bounds the size of the pending records, which list each item's direct ancestors."""
-    EXCESS_BYTES = "excess_bytes"
-    """Bounds the memory that large waiting bundles occupy."""
-
-
-def count_slots(
-    parameters: Parameters,
-    *,
-    items: int,
-    joint_bundles: int,
-    work: int,
-    excess_bytes: int,
-    edges: int = 0,
-    sends: int = 0,
-    is_embedded_evm: bool = False,
-) -> int:
-    """Return the largest part of a limit that some items take, as a part of `max_pending_items_per_rollup` (A54).
-
-    Every limit that waiting items can exhaust must appear here. Otherwise they could do so at the lowest price.
-    """
-    capacity = parameters.max_pending_items_per_rollup
-    return max(
-        items,
-        joint_bundles * capacity // parameters.max_joint_bundles_per_rollup,
-        work // WORK_PER_SLOT,
-        excess_bytes // EXCESS_BYTES_PER_SLOT,
-        edges // EDGES_PER_SLOT,
-        sends * capacity // MAX_IN_FLIGHT,
-        work * GAS_PER_WORK * capacity // parameters.evm_gas_burst if is_embedded_evm else 0,
-    )
-
-
-class RollupBacklog:
-    """The unresolved items of one rollup, with one counter per `PendingLimit`."""
-
-    def __init__(self, is_external: bool) -> None:
-        self.is_external = is_external
-        self.index = AccessIndex()
-        self.undecided: dict[Digest, PendingItem] = {}
-        """In log order."""
-        self.item_count = 0
-        """Includes aborted items that still have an unresolved ancestor."""
-        self.delivery_count = 0
-        self.joint_count = 0
-        self.joint_count_by_partner: Counter[RollupId | None] = Counter()
-        self.edge_count = 0
-        self.work = 0
-        self.excess_bytes = 0
-        self.send_count = 0
-
-    def add(self, participant: Participant) -> None:
-        self.index.add(participant)
-        self.item_count += 1
-        self.delivery_count += participant.item.transfer is not None
-        self.joint_count += participant.item.is_joint
-        self.joint_count_by_partner[participant.find_partner()] += participant.item.is_joint
-        self.edge_count += len(participant.ancestors)
-        self.work += participant.item.work
-        self.excess_bytes += participant.item.excess_bytes
-        self.send_count += participant.send_count
-        if participant.item.status is Status.PENDING:
-            self.undecided[participant.item.id] = participant.item
-
-    def remove(self, participant: Participant) -> None:
-        self.index.remove(participant)
-        self.item_count -= 1
-        self.delivery_count -= participant.item.transfer is not None
-        self.joint_count -= participant.item.is_joint
-        self.joint_count_by_partner[participant.find_partner()] -= participant.item.is_joint
-        self.edge_count -= len(participant.ancestors)
-        self.work -= participant.item.work
-        self.excess_bytes -= participant.item.excess_bytes
-        self.send_count -= participant.send_count
-
-    def is_congested(self, participant: Participant, parameters: Parameters) -> bool:
-        """Return whether capacity is too scarce to let a new item keep its whole deadline (A25)."""
-        item = participant.item
-        # Such a bundle can wait for a dead rollup while it uses up the partner share of live ones (A3).
-        evades_share = item.get_pending_dep() is not None or participant.find_partner() == MULTIPLE_PARTNERS
-        if item.is_joint and evades_share and 4 * self.joint_count >= parameters.max_joint_bundles_per_rollup:
-            return True
-        slots = max(
-            self.item_count,
-            self.work // WORK_PER_SLOT,
-            self.edge_count // EDGES_PER_SLOT,
-            self.excess_bytes // EXCESS_BYTES_PER_SLOT,
-        )
-        # mutant: congestion_ignored
-        return 2 * slots >= parameters.max_pending_items_per_rollup
-
-    def find_exceeded_limit(self, participant: Participant, parameters: Parameters) -> PendingLimit | None:
-        """Return the first limit that excludes a new item. This uses only counters, so a rejection is cheap."""
-        max_items = parameters.max_pending_items_per_rollup
-        if participant.item.transfer is not None and self.delivery_count < max_items // DELIVERY_DIVISOR:
-            return None
-        if self.item_count >= max_items:
-            return PendingLimit.ITEMS
-        if participant.item.is_joint:
-            free_slots = parameters.max_joint_bundles_per_rollup - self.joint_count
-            if free_slots <= 0:
-                return PendingLimit.JOINT_BUNDLES
-            partner = participant.find_partner()
-            if partner is not None and self.joint_count_by_partner[partner] >= PARTNER_SHARE * free_slots:
-                return PendingLimit.PARTNER_SHARE
-        if participant.item.work > WORK_PER_SLOT and self.work >= WORK_PER_SLOT * max_items:
-            return PendingLimit.WORK
-        if participant.runs_last and self.work * GAS_PER_WORK >= parameters.evm_gas_burst:
-            return PendingLimit.WORK
-        if participant.unresolved_ancestors and self.edge_count >= EDGES_PER_SLOT * max_items:
-            return PendingLimit.DEPENDENCY_EDGES
-        if participant.item.excess_bytes and self.excess_bytes >= EXCESS_BYTES_PER_SLOT * max_items:
-            return PendingLimit.EXCESS_BYTES
-        return None
-
-
-_EMPTY_BACKLOG = RollupBacklog(is_external=False)
+_NO_LOAD = RollupLoad(is_external=False)
 
 
 class PendingTable:
@@ -194,7 +85,7 @@ class PendingTable:
         }
         self.items: dict[Digest, PendingItem] = {}
         """In log order. An aborted item stays while it has unresolved ancestors, to keep the graph connected."""
-        self.rollups = LazyMap(config.is_external, lambda rollup: RollupBacklog(config.is_external[rollup]))
+        self.rollups = LazyMap(config.is_external, lambda rollup: RollupLoad(config.is_external[rollup]))
         self._due: defaultdict[int, list[PendingItem]] = defaultdict(list)
         """Undecided items by deadline, in log order. One that inherited its deadline is decided before it is due."""
         self._dependents: defaultdict[Digest, dict[Digest, PendingItem]] = defaultdict(dict)
@@ -202,6 +93,7 @@ class PendingTable:
         self._records: PMap[Digest, PendingRecord] = pmap()
         """Persistent, so that a block pays only for the records that it changes, while queries read the old ones."""
         self._changes: set[Digest] = set()
+        """The ids whose records are outdated."""
 
     def get_undecided(self, item_id: Digest) -> PendingItem | None:
         """Return the item if it is in the table and undecided."""
@@ -212,27 +104,31 @@ class PendingTable:
 
     def get_resolved_heights(self) -> dict[RollupId, Height]:
         """Return the height before the oldest undecided item of each rollup that has one (A11)."""
-        backlogs = {
-            rollup: queue.undecided.values() for rollup, queue in self.rollups.created.items() if queue.undecided
-        }
-        return {rollup: next(iter(items)).context.height - 1 for rollup, items in backlogs.items()}
+        heights = {}
+        for rollup, load in self.rollups.created.items():
+            if load.undecided:
+                oldest = next(iter(load.undecided.values()))
+                heights[rollup] = oldest.context.height - 1
+        return heights
 
-    def drop_empty_backlogs(self) -> None:
+    def drop_idle_rollups(self) -> None:
         """Forget the rollups without items, so that later blocks do not visit them."""
-        self.rollups.created = {rollup: queue for rollup, queue in self.rollups.created.items() if queue.item_count}
+        self.rollups.created = {rollup: load for rollup, load in self.rollups.created.items() if load.item_count}
 
     def meter_slots(self, meters: Meters) -> None:
         """Count the slots that were occupied since the previous block, on the rollups that are a quarter full (A54)."""
+        if not self.items:
+            return
         capacity = self._config.parameters.max_pending_items_per_rollup
-        for rollup, backlog in self.rollups.created.items() if self.items else ():
+        for rollup, load in self.rollups.created.items():
             slots = count_slots(
                 self._config.parameters,
-                items=backlog.item_count,
-                joint_bundles=backlog.joint_count,
-                work=backlog.work,
-                excess_bytes=backlog.excess_bytes,
-                edges=backlog.edge_count,
-                sends=backlog.send_count,
+                items=load.item_count,
+                joint_bundles=load.joint_count,
+                work=load.work,
+                excess_bytes=load.excess_bytes,
+                edges=load.edge_count,
+                sends=load.send_count,
                 is_embedded_evm=rollup in self._config.evm_rollups,
             )
             if 4 * slots >= capacity:
@@ -243,13 +139,15 @@ class PendingTable:
 
         A bundle pays the prices of its admission. With a long deadline, it could go on raising them without paying.
         """
+        if not self.items:
+            return
         limit = tick + self._config.blocking_ticks
-        for rollup, backlog in self.rollups.created.items() if self.items else ():
-            if not backlog.undecided:
+        for rollup, load in self.rollups.created.items():
+            if not load.undecided:
                 continue
             # mutant: long_wait_keeps_lowest_price
             if max(meters.get_price(rollup, Resource.SLOTS), meters.get_price(rollup, Resource.KEYS)) > MIN_PRICE:
-                for item in backlog.undecided.values():
+                for item in load.undecided.values():
                     if item.deadline > limit and item.bundle is not None and item.participants[rollup].waits_elsewhere:
                         self._shorten_deadline(item, limit)
 
@@ -257,7 +155,10 @@ class PendingTable:
         """Return the records by id, which later changes do not affect. It is the same object until an item changes."""
         for item_id in self._changes:
             item = self.items.get(item_id)
-            self._records = self._records.set(item_id, item.make_record()) if item else self._records.discard(item_id)
+            if item is None:
+                self._records = self._records.discard(item_id)
+            else:
+                self._records = self._records.set(item_id, item.make_record())
         self._changes.clear()
         return self._records
 
@@ -267,14 +168,16 @@ class PendingTable:
             return True
         if bundle.decide_within or bundle.deps or bundle.declared_gas or bundle.sends:
             return False
-        has_backlog = self.items and any(self.rollups[rollup].item_count for rollup in bundle.rollups)
-        return not has_backlog and bundle.legs[0].rollup not in self._secured
+        has_waiting_items = self.items and any(self.rollups[rollup].item_count for rollup in bundle.rollups)
+        return not has_waiting_items and bundle.legs[0].rollup not in self._secured
 
     def make_item(self, body: Bundle | Transfer, context: BlockContext, index: int, tick: int) -> PendingItem:
         """Build the state of a bundle or a delivery without adding it to the table."""
         item = PendingItem(body, context, index, tick)
-        for rollup in body.rollups if isinstance(body, Bundle) else (body.destination,):
-            participant = item.participants[rollup] = self.make_participant(item, rollup)
+        rollups = body.rollups if isinstance(body, Bundle) else (body.destination,)
+        for rollup in rollups:
+            participant = self.make_participant(item, rollup)
+            item.participants[rollup] = participant
             # mutant: ancestors_untracked.2
             participant.unresolved_ancestors = int(self.rollups[rollup].index.has_conflict(participant.access))
         return item
@@ -370,36 +273,36 @@ class PendingTable:
         """
         parameters = self._config.parameters
         max_items = parameters.max_pending_items_per_rollup
-        backlog = self.rollups.created.get(rollup, _EMPTY_BACKLOG)
+        load = self.rollups.created.get(rollup, _NO_LOAD)
         # Each pair has what is left of one limit, and how much of it one such bundle takes.
-        limits = [(max_items - backlog.item_count, 1), (EDGES_PER_SLOT * max_items - backlog.edge_count, 1)]
+        limits = [(max_items - load.item_count, 1), (EDGES_PER_SLOT * max_items - load.edge_count, 1)]
         if len(bundle.rollups) > 1:
-            free_slots = parameters.max_joint_bundles_per_rollup - backlog.joint_count
+            free_slots = parameters.max_joint_bundles_per_rollup - load.joint_count
             limits.append((free_slots, 1))
             partners = [other for other in bundle.rollups if other != rollup and self._config.is_external.get(other)]
             if partners:
-                taken = backlog.joint_count_by_partner[partners[0] if len(partners) == 1 else MULTIPLE_PARTNERS]
+                taken = load.joint_count_by_partner[partners[0] if len(partners) == 1 else MULTIPLE_PARTNERS]
                 limits.append((PARTNER_SHARE * free_slots - taken, PARTNER_SHARE + 1))
         if bundle.work > WORK_PER_SLOT:
-            limits.append((WORK_PER_SLOT * max_items - backlog.work, bundle.work))
+            limits.append((WORK_PER_SLOT * max_items - load.work, bundle.work))
         if rollup in self._config.evm_rollups:
-            limits.append((parameters.evm_gas_burst - backlog.work * GAS_PER_WORK, bundle.work * GAS_PER_WORK))
+            limits.append((parameters.evm_gas_burst - load.work * GAS_PER_WORK, bundle.work * GAS_PER_WORK))
         if bundle.excess_bytes:
-            limits.append((EXCESS_BYTES_PER_SLOT * max_items - backlog.excess_bytes, bundle.excess_bytes))
+            limits.append((EXCESS_BYTES_PER_SLOT * max_items - load.excess_bytes, bundle.excess_bytes))
         return max(0, min(-(-left // usage) for left, usage in limits))
 
     def is_quarter_full(self, rollup: RollupId) -> bool:
         """Return whether the rollup's items take at least a quarter of one of its limits."""
         parameters = self._config.parameters
-        backlog = self.rollups.created.get(rollup, _EMPTY_BACKLOG)
-        if rollup in self._config.evm_rollups and 4 * backlog.work * GAS_PER_WORK >= parameters.evm_gas_burst:
+        load = self.rollups.created.get(rollup, _NO_LOAD)
+        if rollup in self._config.evm_rollups and 4 * load.work * GAS_PER_WORK >= parameters.evm_gas_burst:
             return True
         slots = count_slots(
             parameters,
-            items=backlog.item_count,
-            joint_bundles=backlog.joint_count,
-            work=backlog.work,
-            excess_bytes=backlog.excess_bytes,
+            items=load.item_count,
+            joint_bundles=load.joint_count,
+            work=load.work,
+            excess_bytes=load.excess_bytes,
         )
         return 4 * slots >= parameters.max_pending_items_per_rollup
 
@@ -463,7 +366,8 @@ class PendingTable:
         while ready:
             participant = ready.pop()
             self.rollups[participant.rollup].remove(participant)
-            participant.is_resolved, outcome = True, participant.make_outcome()
+            participant.is_resolved = True
+            outcome = participant.make_outcome()
             if all(other.is_resolved for other in participant.item.participants.values()):
                 del self.items[participant.item.id]
             for dependent in participant.dependents:
@@ -475,6 +379,92 @@ class PendingTable:
                         ready.append(dependent)
             participant.dependents = []
         return freed
+
+    def check_invariants(self) -> None:
+        """Recompute every index, counter and waiting list from the items, and compare them with the stored ones.
+
+        Only tests and the simulator call this, because it reads the whole table. It changes nothing.
+
+        Raises:
+            AssertionError: An invariant in the module's docstring does not hold. The message names the structure.
+        """
+        items = list(self.items.values())
+        _expect("the order of the items", items, sorted(items, key=_POSITION))
+        unresolved = _check_graph(items)
+        for rollup in sorted(unresolved.keys() | self.rollups.created.keys()):
+            _check_load(rollup, self.rollups.created.get(rollup, _NO_LOAD), unresolved.get(rollup, []))
+
+        due = defaultdict(list)
+        dependents = defaultdict(list)
+        for item in items:
+            if item.status is not Status.PENDING:
+                continue
+            due[item.deadline].append(item)
+            for dep, status in item.deps.items():
+                is_undecided = self.get_undecided(dep) is not None
+                _expect("whether a dep is pending", status is Status.PENDING, is_undecided)
+                if is_undecided:
+                    dependents[dep].append(item.id)
+        _expect("the items by deadline", self._due, due)
+        _expect("the items by dep", {dep: list(waiting) for dep, waiting in self._dependents.items()}, dependents)
+
+        stored = {item_id: record for item_id, record in self._records.items() if item_id not in self._changes}
+        _expect("the records", stored, {item.id: item.make_record() for item in items if item.id not in self._changes})
+
+
+def _check_graph(items: Iterable[PendingItem]) -> Mapping[RollupId, Sequence[Participant]]:
+    """Check the links between ancestors and dependents, and return each rollup's unresolved participants in order."""
+    unresolved: defaultdict[RollupId, dict[Digest, Participant]] = defaultdict(dict)
+    dependents: dict[Participant, list[Participant]] = {}
+    for item in items:
+        for rollup, participant in item.participants.items():
+            earlier = unresolved[rollup]
+            awaited = [ancestor for ancestor in participant.ancestors if ancestor in earlier]
+            unknown = [ancestor for ancestor, outcome in participant.ancestors.items() if outcome is None]
+            _expect("the ancestors without an outcome", unknown, awaited)
+            _expect("unresolved_ancestors", participant.unresolved_ancestors, len(awaited))
+            _expect("unlinked_ancestors", participant.unlinked_ancestors, [])
+            _expect("is_resolved", participant.is_resolved, item.status is not Status.PENDING and not awaited)
+            dependents[participant] = []
+            for ancestor in awaited:
+                dependents[earlier[ancestor]].append(participant)
+            if not participant.is_resolved:
+                earlier[item.id] = participant
+        is_resolved = all(participant.is_resolved for participant in item.participants.values())
+        if is_resolved or item.status is Status.COMMIT:
+            raise AssertionError(f"the pending table still holds the finished item {item.id.hex()}")
+    for participant, expected in dependents.items():
+        _expect("dependents", participant.dependents, expected)
+    return {rollup: list(participants.values()) for rollup, participants in unresolved.items()}
+
+
+def _check_load(rollup: RollupId, load: RollupLoad, participants: Sequence[Participant]) -> None:
+    """Check a rollup's counters and indexes against its unresolved participants, which are in log order."""
+    items = [participant.item for participant in participants]
+    partners = [participant.find_partner() for participant in participants if participant.item.is_joint]
+    totals = {
+        "item_count": len(items),
+        "delivery_count": sum(item.transfer is not None for item in items),
+        "joint_count": len(partners),
+        "joint_count_by_partner": Counter(partners),
+        "edge_count": sum(len(participant.ancestors) for participant in participants),
+        "work": sum(item.work for item in items),
+        "excess_bytes": sum(item.excess_bytes for item in items),
+        "send_count": sum(participant.send_count for participant in participants),
+    }
+    for name, total in totals.items():
+        _expect(f"{name} of rollup {rollup}", getattr(load, name), total)
+    undecided = [item.id for item in items if item.status is Status.PENDING]
+    _expect(f"the undecided items of rollup {rollup}", list(load.undecided), undecided)
+    if not load.index.describes(participants):
+        raise AssertionError(f"the pending table's index of keys on rollup {rollup} does not match its items")
+
+
+def _expect(name: str, stored: object, recomputed: object) -> None:
+    if stored != recomputed:
+        raise AssertionError(
+            f"the pending table has {stored!r:.200} for {name}, but its items give {recomputed!r:.200}"
+        )
 
 
 def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> PendingTable:
@@ -499,7 +489,8 @@ def restore_table(config: ExecutionConfig, records: Iterable[PendingRecord]) -> 
 
 def _restore_participant(table: PendingTable, item: PendingItem, stored: ParticipantRecord) -> None:
     rollup = stored.rollup
-    participant = item.participants[rollup] = table.make_participant(item, rollup)
+    participant = table.make_participant(item, rollup)
+    item.participants[rollup] = participant
     participant.horizon = stored.horizon
     participant.known_tick = stored.known_tick
     participant.certificates = {attestation.assumption: attestation for attestation in stored.certificates}

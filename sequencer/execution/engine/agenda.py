@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from sequencer.execution.atomicity.outcome import ExecutionConfig
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.protocol.chain.directory import ROLLUP_PREFIX, SEAT_PREFIX
 from sequencer.protocol.items.assets import TRANSFER_PREFIX
 from sequencer.protocol.primitives import Address, RollupId

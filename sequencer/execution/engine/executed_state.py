@@ -12,10 +12,10 @@ from itertools import islice
 
 from sequencer.execution.atomicity.audit import Auditor, AuditRecord
 from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY, count_delay
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.decisions import MAX_REPORTED_WAITS, DecidedHeight, DecidedItem, OutcomeWindow
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.meters import Meters
-from sequencer.execution.atomicity.outcome import ExecutionConfig
 from sequencer.execution.atomicity.payment import quote_admission
 from sequencer.execution.atomicity.pending_record import PendingRecord
 from sequencer.execution.atomicity.state_quota import check_prepaid_room

@@ -13,7 +13,7 @@ from functools import partial
 
 import pytest
 
-from sequencer.execution.atomicity.pending_table import PendingLimit
+from sequencer.execution.atomicity.pending_limits import PendingLimit
 from sequencer.protocol.items.bundle import Leg, Operation, OutputReference
 from sequencer.protocol.items.outcome import Reason, Status
 from tests.support.core.execution import ALPHA, BOB, GAMMA, make_child, make_leg, transfer

@@ -6,8 +6,9 @@ first and then decides it at its position, like any other bundle that has nothin
 
 from __future__ import annotations
 
+from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.development.controller import Controller
-from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome, ExecutionConfig
+from sequencer.execution.atomicity.outcome import COMMIT, BundleOutcome
 from sequencer.execution.atomicity.runner import TentativeRun
 from sequencer.execution.atomicity.state_quota import Growth, is_system_exit
 from sequencer.execution.atomicity.system.stake_operations import make_stake_operations

@@ -1,0 +1,70 @@
+"""The settings that execution reads, derived from the genesis and the current directory of rollups."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+
+from sequencer.execution.atomicity.meters import MeterRules
+from sequencer.execution.security.supervisor import NO_SECURED_ROLLUPS, SecurityConfig
+from sequencer.execution.staking.unbonding import StakingRules
+from sequencer.protocol.items.outcome import Reason, Rejection
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Height, RollupId
+from sequencer.vm.builtin.context import OperationTable
+from sequencer.vm.interface import VMFactory
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExecutionConfig:
+    """The network-wide settings that execution needs."""
+
+    is_external: Mapping[RollupId, bool]
+    """For every rollup in order of id, whether dedicated executors run it instead of the validators."""
+    names: Mapping[RollupId, str]
+    vm_factories: Mapping[RollupId, VMFactory]
+    parameters: Parameters
+    grace_ticks: int
+    """The number of ticks that executors must have had to respond before a timeout suspends their rollup (A13)."""
+    blocking_ticks: int
+    """The number of ticks for which a pending bundle may delay another item (A25)."""
+    staking: StakingRules
+    state_quotas: Mapping[RollupId, int]
+    """The size in bytes at which the system state and each embedded rollup stop growing (A28)."""
+    evm_rollups: Collection[RollupId] = ()
+    """The embedded EVM rollups."""
+    plugin_rollups: Collection[RollupId] = ()
+    """The rollups whose VMs are not built in."""
+    destinations: Mapping[RollupId, Height] = field(default_factory=dict)
+    """The first height of each rollup that can receive transfers, in order of id (A19, A53)."""
+    is_development: bool = False
+    """Whether the EVM rollups follow the rules of a development network (A43)."""
+    meters: Mapping[RollupId, MeterRules] = field(default_factory=dict)
+    directory_operations: OperationTable = field(default_factory=dict)
+    """The system operations that register rollups and set executors' keys (A51, A52)."""
+    geth_rollups: Collection[RollupId] = ()
+    """The rollups that an execution client runs (A38)."""
+    security: SecurityConfig = NO_SECURED_ROLLUPS
+    sends_at_commit: Collection[RollupId] = ()
+    """The rollups whose transfers leave when their bundle commits. Those of the others wait for finality (W7)."""
+    external_rollups: Collection[RollupId] = ()
+    dormant_rollups: Collection[RollupId] = ()
+    """The registered rollups whose rent has run out (A53)."""
+    evm_chains: Mapping[int, RollupId] = field(default_factory=dict)
+    """The embedded EVM rollups by chain id."""
+    end_block_rollups: Collection[RollupId] = ()
+    """The rollups whose VMs may write at the end of any block. Other VMs are opened only when a block uses them."""
+
+    def check_gas_budgets(self, rollups: Iterable[RollupId]) -> Rejection | None:
+        """Return a rejection if one of the rollups is an embedded EVM rollup that has lost its gas budget (A53)."""
+        if not self.dormant_rollups:
+            return None
+        for rollup in rollups:
+            if rollup in self.dormant_rollups and rollup in self.evm_rollups:
+                name = self.names[rollup]
+                detail = (
+                    f"rollup {name} is dormant, because its rent has run out; encrypt the transaction, "
+                    f"force it through the L1, or pay the rent with `sequencer rollup renew {name}`"
+                )
+                return Rejection(Reason.DORMANT, "item", detail)
+        return None

@@ -1,0 +1,158 @@
+"""Count the unresolved items of one rollup, and limit how many more may wait there (A3).
+
+A *slot* is the room for one ordinary item. A bundle is *joint* if it touches an external rollup and at least one other
+rollup. On each of its rollups, its *partner* is the other external rollup that it touches.
+
+For example, `alpha` admits 100 joint bundles, and the executors of `gamma` are down. Swaps between the two pile up on
+`alpha` with the partner `gamma`. The 76th is rejected, which leaves 25 slots for swaps with other partners.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from enum import StrEnum
+
+from sequencer.execution.atomicity.access_index import AccessIndex
+from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem
+from sequencer.execution.transfers.queues import MAX_IN_FLIGHT
+from sequencer.protocol.items.bundle import GAS_PER_WORK
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.parameters import Parameters
+from sequencer.protocol.primitives import Digest, RollupId
+
+EDGES_PER_SLOT = 16
+"""A rollup's budget of dependency edges, as a multiple of `max_pending_items_per_rollup`."""
+WORK_PER_SLOT = 16
+"""A rollup's budget of work, as a multiple of `max_pending_items_per_rollup`. Items up to this weight are exempt."""
+EXCESS_BYTES_PER_SLOT = 2_048
+"""A rollup's budget of bytes in data entries, as a multiple of `max_pending_items_per_rollup`."""
+DELIVERY_DIVISOR = 4
+"""This part of `max_pending_items_per_rollup` is open to deliveries even if bundles fill the rollup (A19)."""
+PARTNER_SHARE = 3
+"""The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
+
+
+class PendingLimit(StrEnum):
+    """The six limits on a rollup's unresolved items, in the order in which they are checked (A3)."""
+
+    ITEMS = "items"
+    JOINT_BUNDLES = "joint_bundles"
+    """Bounds the bundles that touch an external rollup and at least one other rollup."""
+    PARTNER_SHARE = "partner_share"
+    """Prevents the joint bundles shared with one unresponsive external rollup, the partner, from taking all slots."""
+    WORK = "work"
+    """Bounds the execution that a single certificate can release."""
+    DEPENDENCY_EDGES = "dependency_edges"
+    """Bounds the size of the pending records, which list each item's direct ancestors."""
+    EXCESS_BYTES = "excess_bytes"
+    """Bounds the memory that large waiting bundles occupy."""
+
+
+def count_slots(
+    parameters: Parameters,
+    *,
+    items: int,
+    joint_bundles: int,
+    work: int,
+    excess_bytes: int,
+    edges: int = 0,
+    sends: int = 0,
+    is_embedded_evm: bool = False,
+) -> int:
+    """Return the largest part of a limit that some items take, as a part of `max_pending_items_per_rollup` (A54).
+
+    Every limit that waiting items can exhaust must appear here. Otherwise they could do so at the lowest price.
+    """
+    capacity = parameters.max_pending_items_per_rollup
+    return max(
+        items,
+        joint_bundles * capacity // parameters.max_joint_bundles_per_rollup,
+        work // WORK_PER_SLOT,
+        excess_bytes // EXCESS_BYTES_PER_SLOT,
+        edges // EDGES_PER_SLOT,
+        sends * capacity // MAX_IN_FLIGHT,
+        work * GAS_PER_WORK * capacity // parameters.evm_gas_burst if is_embedded_evm else 0,
+    )
+
+
+class RollupLoad:
+    """The unresolved items of one rollup, with one counter per `PendingLimit`."""
+
+    def __init__(self, is_external: bool) -> None:
+        self.is_external = is_external
+        self.index = AccessIndex()
+        self.undecided: dict[Digest, PendingItem] = {}
+        """In log order."""
+        self.item_count = 0
+        """Includes aborted items that still have an unresolved ancestor."""
+        self.delivery_count = 0
+        self.joint_count = 0
+        self.joint_count_by_partner: Counter[RollupId | None] = Counter()
+        self.edge_count = 0
+        self.work = 0
+        self.excess_bytes = 0
+        self.send_count = 0
+
+    def add(self, participant: Participant) -> None:
+        self.index.add(participant)
+        self.item_count += 1
+        self.delivery_count += participant.item.transfer is not None
+        self.joint_count += participant.item.is_joint
+        self.joint_count_by_partner[participant.find_partner()] += participant.item.is_joint
+        self.edge_count += len(participant.ancestors)
+        self.work += participant.item.work
+        self.excess_bytes += participant.item.excess_bytes
+        self.send_count += participant.send_count
+        if participant.item.status is Status.PENDING:
+            self.undecided[participant.item.id] = participant.item
+
+    def remove(self, participant: Participant) -> None:
+        self.index.remove(participant)
+        self.item_count -= 1
+        self.delivery_count -= participant.item.transfer is not None
+        self.joint_count -= participant.item.is_joint
+        self.joint_count_by_partner[participant.find_partner()] -= participant.item.is_joint
+        self.edge_count -= len(participant.ancestors)
+        self.work -= participant.item.work
+        self.excess_bytes -= participant.item.excess_bytes
+        self.send_count -= participant.send_count
+
+    def is_congested(self, participant: Participant, parameters: Parameters) -> bool:
+        """Return whether capacity is too scarce to let a new item keep its whole deadline (A25)."""
+        item = participant.item
+        # Such a bundle can wait for a dead rollup while it uses up the partner share of live ones (A3).
+        evades_share = item.get_pending_dep() is not None or participant.find_partner() == MULTIPLE_PARTNERS
+        if item.is_joint and evades_share and 4 * self.joint_count >= parameters.max_joint_bundles_per_rollup:
+            return True
+        slots = max(
+            self.item_count,
+            self.work // WORK_PER_SLOT,
+            self.edge_count // EDGES_PER_SLOT,
+            self.excess_bytes // EXCESS_BYTES_PER_SLOT,
+        )
+        # mutant: congestion_ignored
+        return 2 * slots >= parameters.max_pending_items_per_rollup
+
+    def find_exceeded_limit(self, participant: Participant, parameters: Parameters) -> PendingLimit | None:
+        """Return the first limit that excludes a new item. This uses only counters, so a rejection is cheap."""
+        max_items = parameters.max_pending_items_per_rollup
+        if participant.item.transfer is not None and self.delivery_count < max_items // DELIVERY_DIVISOR:
+            return None
+        if self.item_count >= max_items:
+            return PendingLimit.ITEMS
+        if participant.item.is_joint:
+            free_slots = parameters.max_joint_bundles_per_rollup - self.joint_count
+            if free_slots <= 0:
+                return PendingLimit.JOINT_BUNDLES
+            partner = participant.find_partner()
+            if partner is not None and self.joint_count_by_partner[partner] >= PARTNER_SHARE * free_slots:
+                return PendingLimit.PARTNER_SHARE
+        if participant.item.work > WORK_PER_SLOT and self.work >= WORK_PER_SLOT * max_items:
+            return PendingLimit.WORK
+        if participant.runs_last and self.work * GAS_PER_WORK >= parameters.evm_gas_burst:
+            return PendingLimit.WORK
+        if participant.unresolved_ancestors and self.edge_count >= EDGES_PER_SLOT * max_items:
+            return PendingLimit.DEPENDENCY_EDGES
+        if participant.item.excess_bytes and self.excess_bytes >= EXCESS_BYTES_PER_SLOT * max_items:
+            return PendingLimit.EXCESS_BYTES
+        return None
