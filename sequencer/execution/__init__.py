@@ -4,6 +4,7 @@ Each subpackage imports only those listed before it.
 
 transfers      queues the transfers between rollups, and counts what each rollup holds
 staking        holds stakes and elects committees
+security       holds the executors of secured rollups to account
 atomicity      admits items and decides whether each bundle commits or aborts
 engine         executes whole blocks, computes commitments and serves queries and snapshots
 proofs         builds the proof files that `sequencer.protocol.light` verifies

@@ -87,7 +87,7 @@ class Committee:
         return self.is_quorum_power(self.get_power(signers))
 
     def is_quorum_power(self, power: int) -> bool:
-        """Return whether `power` is at least W - F (G1).
+        """Return whether `power` is more than two thirds of the total, which is W - F or more (G1).
 
         Any two quorums share an honest validator. The familiar 2F + 1 guarantees that only if W = 3F + 1.
         """
@@ -99,7 +99,7 @@ class Committee:
         return self.is_weak_quorum_power(self.get_power(signers))
 
     def is_weak_quorum_power(self, power: int) -> bool:
-        """Return whether `power` is above F (G1)."""
+        """Return whether `power` exceeds F, the most that faulty validators may have (G1)."""
         # mutant: weak_quorum_of_one
         return power >= self.fault_power + 1
 

@@ -1,6 +1,6 @@
 """The exception hierarchy, organized by the party at fault.
 
-A rejected client transaction is not an exception. It is an ordinary result, `types.outcome.Rejection`.
+A rejected client transaction is not an exception. It is an ordinary result, `items.outcome.Rejection`.
 """
 
 

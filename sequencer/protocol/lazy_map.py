@@ -10,7 +10,7 @@ _Value = TypeVar("_Value")
 
 
 class LazyMap(Mapping[_Key, _Value]):
-    """Has the given keys, and calls `create` at most once for each."""
+    """A mapping with fixed keys, which calls `create` for a key's value on first access and then keeps it."""
 
     def __init__(self, keys: Collection[_Key], create: Callable[[_Key], _Value]) -> None:
         self._keys = keys

@@ -65,11 +65,14 @@ class PriceRule(NamedTuple):
     max_exponent: int
 
     def limit_excess(self, excess: int) -> int:
-        """Return the nearest excess from zero to that of the highest price."""
+        """Clamp an excess between zero and the value at which the price reaches its maximum."""
         return max(0, min(excess, self.tolerance + self.max_exponent * self.adjustment))
 
     def compute_price(self, excess: int) -> int:
-        """Return `MIN_PRICE` or more. Any excess is cheap to price, which matters if a challenger chose it (W9)."""
+        """Return the price at this excess, in billionths of the lowest fee.
+
+        Any excess is cheap to price, which matters if a challenger chose it (W9).
+        """
         if excess <= self.tolerance:
             return MIN_PRICE
         return _multiply_by_exp(self.limit_excess(excess) - self.tolerance, self.adjustment)

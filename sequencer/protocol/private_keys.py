@@ -9,7 +9,10 @@ from sequencer.protocol.crypto.signatures import Signer
 
 @dataclass(frozen=True, slots=True)
 class PrivateKeys:
-    """A node is a member of a committee that contains the public key of `signer`."""
+    """A validator's secret keys for consensus, L1 checkpoints and decryption.
+
+    A node is a member of each committee that contains the public key of `signer`.
+    """
 
     signer: Signer
     """The consensus key."""

@@ -39,7 +39,7 @@ class ValidatorShares(WireStruct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ShareAllocation:
-    """The shares of one committee."""
+    """The assignment of decryption shares to the members of one committee."""
 
     recipients: Recipients
     indices: tuple[range, ...]
@@ -48,7 +48,7 @@ class ShareAllocation:
 
 @lru_cache(maxsize=4)
 def allocate_shares(committee: Committee) -> ShareAllocation | None:
-    """Return the allocation, or None if a validator of the genesis lacks a valid encryption key."""
+    """Divide the decryption shares among a committee by power. Return None if a member lacks a valid encryption key."""
     validators = committee.validators
     if not all(is_valid_point(validator.encryption_key) for validator in validators):
         return None

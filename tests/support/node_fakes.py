@@ -196,5 +196,11 @@ def make_send(number: int) -> Send:
 
 
 def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
-    rules = ItemRules(bytes(32), bytes(32), frozenset({1}), {}, 6)
+    rules = ItemRules(
+        network_id=bytes(32),
+        genesis_hash=bytes(32),
+        embedded_rollups=frozenset({1}),
+        executor_sets={},
+        min_decide_within=6,
+    )
     return Driver(core, store, sink, lambda: rules, verify_ed25519_batch, CollectorRegistry(), nullcontext)

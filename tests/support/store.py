@@ -86,13 +86,13 @@ def make_executed(block: FinalizedBlock, *results: ItemResult) -> ExecutedBlock:
         OutcomeLeaf(r.item_id, r.status, r.reason, r.fee) for r in results if r.status in (Status.COMMIT, Status.ABORT)
     )
     return ExecutedBlock(
-        header,
-        commitment,
-        True,
-        results,
-        outcomes,
-        (NamespaceList(1, (b"leaf", b"")),),
-        (ExecutionEntry(0, header.height, make_digest(1), make_digest(2)),),
+        header=header,
+        commitment=commitment,
+        is_signed_height=True,
+        results=results,
+        outcomes=outcomes,
+        namespaces=(NamespaceList(1, (b"leaf", b"")),),
+        exec_entries=(ExecutionEntry(0, header.height, make_digest(1), make_digest(2)),),
     )
 
 

@@ -24,7 +24,10 @@ from sequencer.protocol.items.transfer import Transfer
 
 
 def check_payer(block: OpenBlock, bundle: Bundle, origin: Origin, quote: Quote) -> Rejection | None:
-    """Require the payer's next sequence number, a valid height, the fee, and room for the state that the fee covers."""
+    """Return a rejection if the bundle has the wrong sequence number, is not valid now, or cannot pay its fee.
+
+    The state must also have room for the bytes that the fee prepays.
+    """
     system = block.system
     height = block.context.height
     if origin is Origin.FORCED:
@@ -84,7 +87,7 @@ def _find_unavailable_rollup(block: OpenBlock, item: PendingItem, bundle: Bundle
 
 
 def check_gas(block: OpenBlock, bundle: Bundle) -> Rejection | None:
-    """Require that each budget has the gas that the bundle declares (A34)."""
+    """Return a rejection if a gas budget lacks the gas that the bundle declares (A34)."""
     demands = list_gas_demands(bundle, block.config.security.settings)
     if any(block.meters.get_spare_gas(demand) <= 0 for demand in demands):
         return Rejection(Reason.GAS_FULL, "item", "a gas budget that the bundle needs is spent; retry later")
@@ -92,7 +95,11 @@ def check_gas(block: OpenBlock, bundle: Bundle) -> Rejection | None:
 
 
 def check_capacity(block: OpenBlock, item: PendingItem, bundle: Bundle, aborts_early: bool) -> Rejection | None:
-    """Require gas (A36, W4) and room for a step (W6), and for a bundle that runs, room to wait and to send (A19)."""
+    """Return a rejection if the bundle's rollups lack the capacity for it. A forced bundle is exempt.
+
+    It needs gas (A36, W4), and room for a step on each secured rollup (W6). Unless it aborts without running, it also
+    needs room in the pending table and in the queues of its transfers (A19).
+    """
     if item.origin is Origin.FORCED:
         return None
     if rejection := block.config.check_gas_budgets(bundle.rollups):

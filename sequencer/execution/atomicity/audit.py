@@ -96,12 +96,14 @@ class Auditor:
 
     def on_executed(self, height: Height, entry: ExecutionEntry) -> None:
         """Remember the roots that this node computed at a height."""
-        roots = (entry.state_root, entry.receipt_root)
-        self._roots[height] = RootAttestation(entry.namespace, height, entry.resolved_height, *roots).digest
+        attestation = RootAttestation(
+            entry.namespace, height, entry.resolved_height, entry.state_root, entry.receipt_root
+        )
+        self._roots[height] = attestation.digest
         self._roots.pop(height - AUDITED_HEIGHTS, None)
 
     def on_certificate(self, certificate: ExecutorCertificate, has_geth: bool = False) -> None:
-        """Check admitted roots, or keep an admitted verdict until its bundle is decided.
+        """Compare certified roots with this node's own, or keep a certified verdict until its bundle is decided.
 
         If the rollup has an execution client, the receipt root is a block hash that the engine does not know (A38).
         """

@@ -25,7 +25,7 @@ PARTS_PER_TICK = 1_000
 
 
 def advance_clock(system: Journal, header: BlockHeader, *, parent_ms: int, tick_ms: int, catch_up_ticks: int) -> None:
-    """Count a block that begins while items wait. `parent_ms` is the timestamp of its parent."""
+    """Advance the deadline clock for a block that begins while items wait. `parent_ms` is its parent's timestamp."""
     elapsed = (header.time_ms - parent_ms) * PARTS_PER_TICK // tick_ms
     # mutant: uncounted_time_discarded
     uncounted = min(elapsed + system.get_amount(CLOCK_BACKLOG_KEY), catch_up_ticks * PARTS_PER_TICK)
@@ -43,5 +43,5 @@ def set_uncounted_time(system: Journal, parts: int) -> None:
 
 
 def count_delay(value: StateValue | None) -> int:
-    """Return the height minus the tick, given the value of `CLOCK_DELAY_KEY`."""
+    """Return by how many ticks the deadline clock trails the height, given the value of `CLOCK_DELAY_KEY`."""
     return int(value or 0) // PARTS_PER_TICK

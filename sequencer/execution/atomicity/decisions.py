@@ -143,7 +143,10 @@ class DecidedHeight(NamedTuple):
 
 
 class OutcomeWindow:
-    """The outcomes of the latest `DEPENDENCY_HEIGHTS` and `DEPENDENCY_MS`, up to about `DEPENDENCY_OUTCOMES`."""
+    """The recent outcomes, which new bundles can name as deps.
+
+    It covers the latest `DEPENDENCY_HEIGHTS` and `DEPENDENCY_MS`, up to about `DEPENDENCY_OUTCOMES` outcomes.
+    """
 
     def __init__(self) -> None:
         self._heights: deque[DecidedHeight] = deque()
@@ -180,7 +183,7 @@ def is_complete_window(heights: Sequence[DecidedHeight]) -> bool:
 
 
 def _is_full(heights: Sequence[DecidedHeight], start: int, outcome_count: int) -> bool:
-    """Return whether the heights from the index `start` on, which have so many outcomes, need no earlier one."""
+    """Return whether `heights[start:]`, which hold `outcome_count` outcomes, fill the window by themselves."""
     count = len(heights) - start
     if count >= MAX_DEPENDENCY_HEIGHTS or outcome_count >= DEPENDENCY_OUTCOMES:
         return True

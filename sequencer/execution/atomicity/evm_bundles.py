@@ -78,7 +78,7 @@ def _open_evm(vms: Mapping[RollupId, VM], meters: Meters, rollup: RollupId) -> E
 
 
 class EvmRunner:
-    """Applies bundles to the VMs and the system state of one block, which may be a scratch block."""
+    """Checks and runs Ethereum transactions on the embedded EVM rollups of one real or simulated block."""
 
     def __init__(
         self, config: ExecutionConfig, block: BlockContext, system: Journal, vms: Mapping[RollupId, VM]
@@ -120,7 +120,10 @@ class EvmRunner:
     def check(
         self, bundle: EvmBundle, reserved: Mapping[bytes, int] | None = None, origin: Origin = Origin.BATCH
     ) -> Rejection | None:
-        """Return why the bundle is inadmissible, apart from `check_capacity`. A rejection costs nothing (A31).
+        """Return a rejection if the bundle has expired or a sender's nonce or balance does not permit it (A31).
+
+        This also checks for dormant rollups, and the conditions of a plain transaction. `check_capacity` has the
+        remaining rules of admission.
 
         A mempool passes `reserved`, the wei that each sender needs for its earlier transactions. Nonces may then be
         ahead of the state.
@@ -167,7 +170,7 @@ class EvmRunner:
         return None
 
     def _check_size(self, bundle: EvmBundle, origin: Origin) -> Rejection | None:
-        """Apply the limits that are part of a development network's state (A43)."""
+        """Return a rejection if a leg exceeds a development network's adjustable limit on code size or gas (A43)."""
         for index, (rollup, transaction) in enumerate(zip(bundle.rollups, bundle.transactions, strict=True)):
             path = f"item.transactions[{index}]"
             vm = self.vms[rollup]
@@ -189,7 +192,7 @@ class EvmRunner:
         return None
 
     def check_capacity(self, bundle: EvmBundle, origin: Origin = Origin.BATCH) -> Rejection | None:
-        """Return why the bundle must wait for a lower base fee or for gas.
+        """Return a rejection if the bundle offers less than the base fee, or its rollups have no gas for it now.
 
         A forced item has paid for its gas on the L1, and a plaintext through its encrypted bundle (A31, A34).
         """
@@ -328,7 +331,10 @@ class EvmRunner:
     def _include_system_transactions(
         self, source: int, leg: IncludedTransaction, execution: Execution
     ) -> Sliced[IncludedTransaction]:
-        """Record a leg of the chain `source` on the other chains that it changed, and return it with links to those."""
+        """Add a system transaction to each other chain that a leg has changed, and return the leg with their hashes.
+
+        `source` is the id of the leg's own chain.
+        """
         sender = compute_alias(source, leg.sender)
         links = []
         for chain_id, logs in execution.remote_logs:

@@ -35,7 +35,10 @@ _VM = TypeVar("_VM", bound=VM)
 
 @dataclass
 class ExternalRollup(Generic[_VM]):
-    """A rollup in one block. Unless a subclass says otherwise, a majority of its executors is trusted (A9)."""
+    """Applies one block's decisions and certificates to an external rollup.
+
+    Unless a subclass says otherwise, a majority of the rollup's executors is trusted (A9).
+    """
 
     id: RollupId
     height: Height
@@ -46,7 +49,7 @@ class ExternalRollup(Generic[_VM]):
     """None if this node does not execute the rollup, or has frozen it after a false certificate (A12)."""
 
     def on_admitted(self, item: PendingItem, bundle: Bundle) -> None:
-        """Note a bundle that does not abort at its position."""
+        """Handle a newly admitted bundle that commits or starts to wait. By default, this does nothing."""
 
     def on_certificate(self, certificate: ExecutorCertificate) -> None:
         """Audit an admitted certificate."""
@@ -96,7 +99,10 @@ class ExternalRollup(Generic[_VM]):
 
 
 class GethRollup(ExternalRollup[GethVM]):
-    """Collects items for geth's blocks. Even a bundle that aborts after waiting opens a block (A38)."""
+    """An external rollup whose blocks geth builds from the items that this class collects.
+
+    Even a bundle that aborts after waiting opens a block (A38).
+    """
 
     def on_admitted(self, item: PendingItem, bundle: Bundle) -> None:
         self._mark_changed()
@@ -122,7 +128,10 @@ class GethRollup(ExternalRollup[GethVM]):
 
 
 class SecuredRollup(ExternalRollup[StepVM]):
-    """Makes each committed item a step. A false YES makes its step void, and freezes nothing (W2)."""
+    """An external rollup that records each committed item as a step, which is later asserted or proven.
+
+    A false YES makes its step void, and freezes nothing (W2).
+    """
 
     def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:
         super().on_decided(participant, outputs, has_waited)

@@ -57,7 +57,7 @@ def admit_range(system: Journal, certified: CertifiedRange, committee: Committee
 
 
 def _record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze) -> None:
-    """Record what the contract has reported about itself (B3)."""
+    """Record that the L1 contract has accepted a checkpoint or has frozen (B3)."""
     if isinstance(entry, Freeze):
         system.set(inbox.BRIDGE_FROZEN_KEY, 1)
     else:

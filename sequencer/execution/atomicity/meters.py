@@ -70,7 +70,7 @@ def _find_priced_quota(genesis: Genesis, rollup: Rollup) -> int:
 
 
 def reset_prices(genesis: Genesis, system: Journal) -> None:
-    """Lower each excess to its tolerance in an upgrade (U4).
+    """Reset every price to its lowest value, as an upgrade requires (U4).
 
     Under a smaller quota or limit, use at the lowest price would otherwise turn into a price that nobody has paid.
     """
@@ -88,7 +88,10 @@ def reset_state_price(system: Journal, rollup: RollupId) -> None:
 
 
 def forget_idle_meters(rules: Mapping[RollupId, MeterRules], system: Journal) -> None:
-    """Shrink `MeterRules.congested`. The rules then suit only this system state and those that follow from it."""
+    """Remove the namespaces that have no raised price from the cache `MeterRules.congested`.
+
+    The rules then suit only this system state and those that follow from it.
+    """
     for namespace, own in rules.items():
         own.congested.discard(namespace)
         for resource, rule in own.prices.items():
@@ -98,7 +101,7 @@ def forget_idle_meters(rules: Mapping[RollupId, MeterRules], system: Journal) ->
 
 
 class Meters:
-    """All meters at the time of one block."""
+    """Reads and updates the use, prices and gas budgets of all namespaces at the time of one block."""
 
     def __init__(self, rules: Mapping[RollupId, MeterRules], system: Journal, time_ms: int) -> None:
         self.rules = rules
@@ -106,7 +109,7 @@ class Meters:
         self._time_ms = time_ms
 
     def has(self, namespace: RollupId, resource: Resource) -> bool:
-        """Return whether such a meter exists. A send can name any destination."""
+        """Return whether the namespace has a meter for the resource. A `send` can name one that does not exist."""
         return namespace in self.rules and resource in self.rules[namespace].prices
 
     def get_price(self, namespace: RollupId, resource: Resource) -> int:
@@ -128,7 +131,10 @@ class Meters:
             yield from (price for price in prices if price[2] > MIN_PRICE)
 
     def get_gas_excess(self, namespace: RollupId) -> int:
-        """Return the excess at which gas is as dear as the states that it can grow, or 0 at the lowest price (A42)."""
+        """Return the excess from which a rollup's base fee follows, or 0 at the lowest price (A42).
+
+        It is raised until the price of gas matches that of each state that the rollup's transactions can grow.
+        """
         gas = self.rules[namespace].prices[Resource.GAS]
         excess = self._read(namespace, Resource.GAS)[1]
         for other in self.rules[namespace].writable & self.rules[namespace].congested:
@@ -142,12 +148,12 @@ class Meters:
         return self.rules[namespace].gas_burst - self._read(namespace, Resource.GAS)[2]
 
     def get_spare_gas(self, demand: GasDemand) -> int:
-        """Return the least gas that others must spend to exclude a demand. It is admitted while that is positive."""
+        """Return how much gas others must spend before the budget refuses a demand. Zero or less means it does now."""
         minimum = demand.compute_min_budget(self.rules[demand.budget].gas_burst)
         return self.get_available_gas(demand.budget) - minimum + 1
 
     def add(self, namespace: RollupId, resource: Resource, amount: int, origin: Origin = Origin.BATCH) -> None:
-        """Count a use. A forced item has paid the L1's price instead, so it spends gas but raises no price (B8)."""
+        """Add to the recorded use of a resource. A forced item spends gas but raises no price (B8)."""
         if resource is Resource.UPLOADS:
             amount = read_window_clock(self._system.get).count_upload(amount, self.get_price(namespace, resource))
         priced = 0 if origin is Origin.FORCED else amount
@@ -167,7 +173,10 @@ class Meters:
                 self.add(namespace, Resource.STATE, increase.total, origin)
 
     def add_duration(self, namespace: RollupId, resource: Resource, count: int, duration_ms: int) -> None:
-        """Count `count` units that were occupied until now, except for the time that is already counted."""
+        """Record that `count` units of a resource were occupied for the last `duration_ms`.
+
+        Time before the meter's previous use is left out, because it is already counted.
+        """
         self.add(namespace, resource, count * min(duration_ms, self._read(namespace, resource)[0]))
 
     def _read(self, namespace: RollupId, resource: Resource) -> tuple[int, int, int]:

@@ -47,7 +47,10 @@ class OpenBlock:
         auditors: Mapping[RollupId, Auditor],
         items: Iterable[CheckedItem],
     ) -> None:
-        """`vms` are those of the rollups that this node executes, and `items` those of the block's batches."""
+        """Open a block on top of its parent's states.
+
+        `vms` are the VMs of the rollups that this node executes, and `items` are the items of the block's batches.
+        """
         self._genesis = genesis
         self.config = config
         self.context = context
@@ -82,7 +85,7 @@ class OpenBlock:
         return start()
 
     def advance_clock(self, header: BlockHeader, parent_ms: int) -> None:
-        """Count the time since the parent's timestamp. Without this call, the block takes a whole tick."""
+        """Advance the deadline clock by the time since the parent block. Without this call, it gains a whole tick."""
         if not self.table.items:
             clock.set_uncounted_time(self.system, 0)
             return

@@ -89,7 +89,7 @@ def list_rollups_to_suspend(item: PendingItem, tick: int, config: ExecutionConfi
 
 
 def _list_missing_verdicts(item: PendingItem) -> list[Participant]:
-    """Leave out the embedded EVM rollups, which are never late because they are asked last."""
+    """Return the participants that have no verdict, except embedded EVM rollups, which are asked last."""
     return [
         participant
         for participant in item.participants.values()

@@ -47,7 +47,7 @@ FREE_KEYS = 8
 
 
 class Quote(Struct, gc=False):
-    """A fee in fee units."""
+    """A computed fee in fee units, with the resources that it pays for and any price that the payer refuses."""
 
     fee: int = 0
     """The amount, with every price capped at the bundle's `max_price`."""
@@ -70,7 +70,10 @@ def quote_admission(meters: Meters, config: ExecutionConfig, bundle: Bundle, ori
 
 
 def quote_growth(block: OpenBlock, bundle: Bundle, origin: Origin, growth: Mapping[RollupId, Growth]) -> Quote:
-    """Return the state fee. Deletions earn no refund, because anyone may delete a `kv/` key."""
+    """Return the fee for the bytes that a bundle adds to the state.
+
+    Deletions earn no refund, because anyone may delete a `kv/` key.
+    """
     usage = [
         Usage(namespace, Resource.STATE, increase.total) for namespace, increase in growth.items() if increase.total > 0
     ]
@@ -116,7 +119,7 @@ def hold_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
 
 
 def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
-    """Return the deposit of a bundle that has waited, and charge it for its keys."""
+    """Give the payer back the deposit of a bundle that has waited, minus the fee for the keys that it held."""
     slow_ticks = max(block.tick - item.tick - FREE_TICKS, 0)
     ticks = min(slow_ticks, block.config.blocking_ticks)
     key_fee = min(_quote_keys(block, item, bundle, ticks).fee, item.deposit)
@@ -140,7 +143,10 @@ def release_unused_bytes(meters: Meters, transfer: Transfer, growth: int) -> Non
 
 
 def _measure_slots(config: ExecutionConfig, participant: Participant, bundle: Bundle) -> Usage:
-    """Return a bundle's slots on one rollup, times the blocking limits for which it can keep them at a raised price."""
+    """Return the use of pending slots for which a waiting bundle pays on one rollup.
+
+    A bundle whose deadline cannot be shortened pays once for each period of `blocking_ticks` that it may wait.
+    """
     slots = count_slots(
         config.parameters,
         items=1,
@@ -158,6 +164,7 @@ def _measure_slots(config: ExecutionConfig, participant: Participant, bundle: Bu
 
 
 def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: int) -> Quote:
+    """Return the fee for holding the bundle's keys for `ticks` beyond the free ones (A25)."""
     config = block.config
     holders = [participant for participant in item.participants.values() if participant.waits_elsewhere]
     keys = sum(MAX_ACCESS_KEYS_PER_LEG if holder.access is None else len(holder.access) for holder in holders)
@@ -174,6 +181,7 @@ def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: int)
 
 
 def _add_surcharges(meters: Meters, config: ExecutionConfig, bundle: Bundle, fee: int, usage: Sequence[Usage]) -> Quote:
+    """Return a quote of `fee` plus a surcharge for each used resource whose price is raised (A54)."""
     limit = bundle.max_price * MIN_PRICE
     refusal = None
     for use in usage:

@@ -93,7 +93,7 @@ class Participant:
 
     @property
     def runs_operations(self) -> bool:
-        """Whether every node runs the legs here as soon as the ancestors are resolved."""
+        """Whether the rollup is embedded and has no EVM, so that its legs run once the ancestors are resolved."""
         return not self.is_external and not self.runs_last
 
     def record_verdict(self, evaluation: Evaluation) -> None:
@@ -149,7 +149,7 @@ class Participant:
         return sum(count for (source, _), count in bundle.sends.items() if source == self.rollup)
 
     def make_step(self) -> Step:
-        """Return the step that a committed item is on a secured rollup (W2)."""
+        """Return the committed item as a step of this secured rollup (W2)."""
         item = self.item
         if item.bundle is None:
             return Step(None, item.transfer)
@@ -290,7 +290,7 @@ class PendingItem:
         )
 
     def invalidate_record(self) -> None:
-        """Have the record rebuilt. Call this after changing any field that it contains."""
+        """Mark the item's `PendingRecord` as outdated. Call this after changing any field that the record contains."""
         self.changes.add(self.id)
 
     def make_record(self) -> PendingRecord:

@@ -59,7 +59,9 @@ def count_slots(
     sends: int = 0,
     is_embedded_evm: bool = False,
 ) -> int:
-    """Return the largest part of a limit that some items take, as a part of `max_pending_items_per_rollup` (A54).
+    """Return how many slots some waiting items occupy, judged by the limit of which they use most (A54).
+
+    For example, items that use half of the limit on work occupy at least half of `max_pending_items_per_rollup`.
 
     Every limit that waiting items can exhaust must appear here. Otherwise they could do so at the lowest price.
     """

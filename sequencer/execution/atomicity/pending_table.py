@@ -116,7 +116,7 @@ class PendingTable:
         self.rollups.created = {rollup: load for rollup, load in self.rollups.created.items() if load.item_count}
 
     def meter_slots(self, meters: Meters) -> None:
-        """Count the slots that were occupied since the previous block, on the rollups that are a quarter full (A54)."""
+        """Add the slots occupied since the previous block to the meter of each rollup that is a quarter full (A54)."""
         if not self.items:
             return
         capacity = self._config.parameters.max_pending_items_per_rollup
@@ -135,7 +135,7 @@ class PendingTable:
                 meters.add_duration(rollup, Resource.SLOTS, min(slots, capacity), MAX_METERED_MS)
 
     def shorten_priced_waits(self, meters: Meters, tick: int) -> None:
-        """Apply the blocking limit to the bundles on each rollup whose slots or keys have a raised price (A54).
+        """Shorten the deadlines of bundles that wait elsewhere on a rollup whose slots or keys are expensive (A54).
 
         A bundle pays the prices of its admission. With a long deadline, it could go on raising them without paying.
         """
@@ -267,7 +267,7 @@ class PendingTable:
         return None
 
     def count_free_slots(self, bundle: Bundle, rollup: RollupId) -> int:
-        """Return how many bundles like this one, which needs a verdict, the rollup's limits still admit (O12).
+        """Return how many more bundles like this one could wait for a verdict on the rollup (O12).
 
         This errs upwards if their dependency edges would run out, because those depend on their keys.
         """

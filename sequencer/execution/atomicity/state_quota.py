@@ -109,7 +109,9 @@ def record_growth(system: Journal, growth: Mapping[RollupId, Growth]) -> None:
 
 
 def is_system_exit(system: Journal, bundle: Bundle) -> bool:
-    """Return whether all growth of a system item that is about to run is an exit.
+    """Return whether a system item is one that users need to leave, so that a full state does not refuse it.
+
+    Call this before the item runs.
 
     Key records are never deleted, so `set_keys` is an exit only if it replaces a consensus key that has been elected.
     An account can therefore use it once per epoch in which it wins a seat. Likewise `set_executor` is an exit once per

@@ -43,7 +43,10 @@ def make_predecessor(export: VerifiedExport, *, is_recovery: bool) -> Predecesso
 
 
 def continue_genesis(draft: Genesis, export: VerifiedExport, *, is_recovery: bool = True) -> Genesis:
-    """Return the exported genesis with those choices of `draft` that a recovery, or else an upgrade, can change."""
+    """Return the genesis that continues an exported network, taking from `draft` the settings that may change.
+
+    Which settings those are depends on whether this is a recovery or an upgrade.
+    """
     old = export.genesis
     rollups = []
     drafts = {rollup.id: rollup for rollup in draft.rollups}

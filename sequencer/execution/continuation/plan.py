@@ -2,6 +2,10 @@
 
 `check_plan` reads no state, and `derive_genesis` accepts every state. No user can therefore make an upgrade fail after
 the operators have agreed on it.
+
+For example, a plan has `last_epoch=7` and `parameters={"fee_base": 500}`. Each node stops after the closing block of
+epoch 7 and exports its state. From the plan and that export, all derive the same genesis: the old one with the new fee,
+the closing block's time, and a record of that block. The validators that were elected for epoch 8 continue from it.
 """
 
 from __future__ import annotations
@@ -175,8 +179,10 @@ def _change_registration(plan: UpgradePlan, rules: RegistrationRules) -> Registr
         if plan.open_registration:
             raise _make_error("registration_accounts", "cannot be combined with open registration")
         rules = replace(rules, accounts=tuple(sorted(set(plan.registration_accounts))))
+    elif plan.open_registration:
+        rules = replace(rules, accounts=None)
     elif plan.open_registration is not None:
-        rules = replace(rules, accounts=None if plan.open_registration else rules.accounts or ())
+        rules = replace(rules, accounts=rules.accounts or ())
     if plan.registration_call_groups is not None:
         rules = replace(rules, call_groups=tuple(sorted(set(plan.registration_call_groups))))
     if plan.registration_gas_per_second is not None:

@@ -23,7 +23,7 @@ class Agenda:
     """The rollups to visit, for each kind of work."""
 
     def __init__(self, config: ExecutionConfig, rollups: Iterable[RollupId]) -> None:
-        """`rollups` also has the registered rollups that have not started."""
+        """Put every rollup on the agenda. `rollups` includes the registered ones that have not started."""
         self.destinations = set(config.destinations)
         """The rollups that may have queued transfers."""
         self.secured = set(config.security.rollups)
@@ -41,7 +41,7 @@ class Agenda:
         self.empty_block_times = {rollup: 0 for rollup in config.evm_rollups if rollup not in config.dormant_rollups}
 
     def note_writes(self, system: Journal) -> None:
-        """Add the rollups that the buffered writes concern. Call this before they are flushed."""
+        """Put each rollup whose system keys have buffered writes on the agenda. Call this before they are flushed."""
         for key in system.writes:
             if not key.startswith(_PREFIXES):
                 continue

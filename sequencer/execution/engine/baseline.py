@@ -21,7 +21,7 @@ BASELINE_KEY = "baseline"
 
 
 class BaselineState(NamedTuple):
-    """One state of a baseline."""
+    """A namespace's state, or the claim index, as the previous epoch left it."""
 
     namespace: RollupId
     size: int
@@ -47,19 +47,19 @@ def list_claim_sources(genesis: Genesis) -> list[RollupId]:
 
 
 def make_baseline(genesis: Genesis, states: Mapping[RollupId, StateTree], index: BaselineState) -> Baseline:
-    """Return the baseline for the next epoch."""
+    """Collect the states and the claim index with which the next closing block will compare its own."""
     read = states[SYSTEM_NAMESPACE].get
     namespaces = (SYSTEM_NAMESPACE, *list_claim_sources(genesis))
     return (*(BaselineState(key, read_weighted_size(read, key), states[key]) for key in namespaces), index)
 
 
 def compute_baseline_root(baseline: Baseline) -> Digest | None:
-    """Return the value of `BASELINE_KEY`."""
+    """Return the hash of a baseline, which the system state stores under `BASELINE_KEY`."""
     return hash_baseline([(namespace, size, state.root) for namespace, size, state in baseline])
 
 
 def hash_baseline(roots: Sequence[object]) -> Digest | None:
-    """Return that value, given the namespace, size and root of each state."""
+    """Return the hash of a baseline, given only the namespace, size and root of each of its states."""
     if not roots:
         return None
     return compute_root([encode(root) for root in roots])

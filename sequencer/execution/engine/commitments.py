@@ -6,6 +6,10 @@ A namespace is a rollup or the system (namespace 0). A commitment links to its p
     pending_root   the unresolved items, sorted by id
     outcome_root   the items decided at this height, sorted by id
     exec_root      each namespace's state and receipt roots; for an external rollup, the last certified ones
+
+For example, a block's only item is a swap between the embedded rollups 1 and 2, which commits. The batch root covers
+three lists: the swap's kind and id in namespace 0, and one leg in each of the namespaces 1 and 2. The outcome root has
+one leaf. If the swap had to wait, it would appear under the pending root, and under the outcome root of a later block.
 """
 
 from __future__ import annotations
@@ -24,9 +28,18 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.merkle import RootBuilder, compute_root
+from sequencer.protocol.items.accusation import Accusation
+from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.inbox import ListedEntry
-from sequencer.protocol.items.item import KINDS_WITH_LEGS, CheckedItem, SignedBundle, get_item_kind, peek_client_item_id
+from sequencer.protocol.items.item import (
+    KINDS_WITH_LEGS,
+    CertifiedRange,
+    CheckedItem,
+    SignedBundle,
+    get_item_kind,
+    peek_client_item_id,
+)
 from sequencer.protocol.items.leaves import (
     ExecutionEntry,
     encode_envelope_leaf,
@@ -35,7 +48,7 @@ from sequencer.protocol.items.leaves import (
     encode_pending_leaf,
     get_envelope_kind,
 )
-from sequencer.protocol.items.outcome import OutcomeLeaf, Status
+from sequencer.protocol.items.outcome import OutcomeLeaf, Rejection, Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock, NamespaceList
@@ -58,17 +71,22 @@ class BlockLeaves:
         """Append the leaves of an ordered item, even if it is inadmissible."""
         namespaces = self._namespaces
         namespaces[SYSTEM_NAMESPACE].append(encode_envelope_leaf(get_item_kind(checked), item_id))
-        if isinstance(checked, SignedBundle) and not checked.bundle.is_system:
-            legs = checked.bundle.legs
-            for index, leg in enumerate(legs):
-                namespaces[leg.rollup].append(encode_leg_leaf(item_id, index, len(legs), leg.digest))
-        elif isinstance(checked, EvmBundle):
-            for index, (rollup, transaction) in enumerate(zip(checked.rollups, checked.transactions, strict=True)):
-                namespaces[rollup].append(encode_leg_leaf(item_id, index, len(checked.rollups), transaction.hash))
-        elif isinstance(checked, Transfer):
-            namespaces[checked.destination].append(encode_leg_leaf(item_id, 0, 1, item_id))
-        elif isinstance(checked, ListedEntry) and checked.rollup is not None:
-            namespaces[checked.rollup].append(encode_leg_leaf(item_id, 0, 1, item_id))
+        match checked:
+            case SignedBundle():
+                if not checked.bundle.is_system:
+                    legs = checked.bundle.legs
+                    for index, leg in enumerate(legs):
+                        namespaces[leg.rollup].append(encode_leg_leaf(item_id, index, len(legs), leg.digest))
+            case EvmBundle():
+                for index, (rollup, transaction) in enumerate(zip(checked.rollups, checked.transactions, strict=True)):
+                    namespaces[rollup].append(encode_leg_leaf(item_id, index, len(checked.rollups), transaction.hash))
+            case Transfer():
+                namespaces[checked.destination].append(encode_leg_leaf(item_id, 0, 1, item_id))
+            case ListedEntry():
+                if checked.rollup is not None:
+                    namespaces[checked.rollup].append(encode_leg_leaf(item_id, 0, 1, item_id))
+            case ExecutorCertificate() | CertifiedRange() | Accusation() | Rejection():
+                pass  # These items have no legs.
 
     def flush(self, decided: Sequence[DecidedItem]) -> None:
         """Hash the new leaves and receipts. `decided` lists all of the block's decisions so far."""
@@ -81,8 +99,11 @@ class BlockLeaves:
             item_id = item.decision.item_id
             status = item.decision.status
             self._outcomes.append(OutcomeLeaf(item_id, status, item.decision.reason, item.decision.fee))
-            for index, leg in enumerate(item.bundle.legs if item.bundle is not None else ()):
-                receipts[leg.rollup].append(encode((item_id, index, status, sorted(item.get_outputs(index).items()))))
+            if item.bundle is None:
+                continue
+            for index, leg in enumerate(item.bundle.legs):
+                outputs = sorted(item.get_outputs(index).items())
+                receipts[leg.rollup].append(encode((item_id, index, status, outputs)))
         for rollup, leaves in receipts.items():
             self._receipts[rollup].extend(leaves)
 
@@ -124,7 +145,10 @@ class BlockLeaves:
 
 def compute_namespace_entries(namespaces: Iterable[NamespaceList]) -> tuple[bytes, ...]:
     """Recompute the leaves of `batch_root` from a block's namespace lists."""
-    return tuple(encode_namespace_entry(n.namespace, len(n.leaves), compute_root(n.leaves)) for n in namespaces)
+    return tuple(
+        encode_namespace_entry(listed.namespace, len(listed.leaves), compute_root(listed.leaves))
+        for listed in namespaces
+    )
 
 
 def compute_pending_root(pending: Iterable[PendingRecord | PendingLeaf]) -> Digest:
@@ -186,12 +210,13 @@ def _results_match_decisions(block: ExecutedBlock) -> bool:
     if len(envelopes) != len(block.results):
         return False
     decisions = {
-        decision_made.ordered_index: decision_made
-        for decision_made in block.decisions
-        if decision_made.ordered_height == block.header.height
+        decision.ordered_index: decision
+        for decision in block.decisions
+        if decision.ordered_height == block.header.height
     }
     for index, (result, envelope) in enumerate(zip(block.results, envelopes, strict=True)):
-        if (decision := decisions.get(index)) is None:
+        decision = decisions.get(index)
+        if decision is None:
             has_outcome = get_envelope_kind(envelope) in KINDS_WITH_LEGS
             is_valid = not has_outcome or result.status in (Status.PENDING, Status.INADMISSIBLE)
         else:
@@ -203,6 +228,7 @@ def _results_match_decisions(block: ExecutedBlock) -> bool:
 
 
 def make_commitment(
+    *,
     genesis: Genesis,
     header: BlockHeader,
     parent: Digest,

@@ -3,6 +3,10 @@
 Validators release shares only for the bundles that the finalized block has admitted. One that is censored, ordered too
 early or unfunded therefore stays secret. Every sufficient set of shares gives the same plaintexts, so nodes need not
 agree on which shares they use.
+
+For example, the batches of a block hold a payment and then an encrypted swap. The encrypted bundle is admitted and
+charged first, and execution pauses until enough shares have arrived. The block then has three items: the decrypted
+swap, the payment and the encrypted bundle. The last one commits if the swap was admitted, even if the swap aborted.
 """
 
 from __future__ import annotations
@@ -119,7 +123,7 @@ class _Admitted:
 
 
 class BlockDecryption:
-    """The first phase of a block that contains encrypted bundles."""
+    """Admits and decrypts the encrypted bundles of one block, before any of its items runs."""
 
     def __init__(self, genesis: Genesis, header: BlockHeader, committees: CommitteeSource, verifier: Verifier) -> None:
         self._genesis = genesis
@@ -139,7 +143,7 @@ class BlockDecryption:
         return self.round is not None and not self.round.is_complete
 
     def run(self, bundles: Sequence[Bundle], block: OpenBlock) -> Generator[int, None, None]:
-        """Process the block's encrypted bundles in order, yielding the work done after each step.
+        """Process the block's encrypted bundles in order, and yield the work done as it proceeds.
 
         Once `round` is set, the caller must complete it before it resumes the generator.
         """
@@ -148,7 +152,8 @@ class BlockDecryption:
         valid: list[tuple[_Admitted, Ciphertext]] = []
         for admitted in self._admissions:
             if isinstance(admitted, _Admitted):
-                if (ciphertext := self._verify(admitted)) is not None:
+                ciphertext = self._verify(admitted)
+                if ciphertext is not None:
                     valid.append((admitted, ciphertext))
                 yield admitted.bundle.work
         if self._allocation is None or not valid:
@@ -157,7 +162,9 @@ class BlockDecryption:
         self.round = DecryptionRound(self._allocation, [ciphertext for _, ciphertext in valid])
         yield 0
         for number, (admitted, _) in enumerate(valid):
-            if (padded := self.round.decrypt(number)) is not None and (item := unpad(padded)) is not None:
+            padded = self.round.decrypt(number)
+            item = None if padded is None else unpad(padded)
+            if item is not None:
                 self._add_plaintext(admitted, item)
             yield admitted.bundle.work
 
@@ -174,8 +181,12 @@ class BlockDecryption:
         return decisions.add(admitted.bundle.id, (self._header.height, len(results)), outcome, admitted.fee)
 
     def _admit(self, bundles: Sequence[Bundle], block: OpenBlock) -> Generator[int, None, None]:
-        """Consume sequence numbers, fees and gas, so that no revealed transaction lacks gas or is underpriced (H6)."""
-        room = capacity = get_block_capacity(self._allocation)
+        """Admit or reject each encrypted bundle, and charge the admitted ones (H6).
+
+        They take their gas now, so that no transaction lacks gas or is underpriced once it is revealed.
+        """
+        capacity = get_block_capacity(self._allocation)
+        room = capacity
         for bundle in bundles:
             quote = payment.quote_admission(block.meters, block.config, bundle)
             rejection = admission.check_payer(block, bundle, Origin.BATCH, quote)

@@ -1,4 +1,8 @@
-"""The work that follows the last item of an epoch's closing block (E1)."""
+"""The work that follows the last item of an epoch's closing block (E1).
+
+For example, the closing block of epoch 4 elects the committee of epoch 6, returns the stakes whose unbonding is over,
+and records the directory of epoch 5, with the rollups that start then.
+"""
 
 from __future__ import annotations
 
@@ -34,10 +38,10 @@ def end_epoch(
 
     `entries` has the certified roots.
     """
-    record_epoch_end(system, closing, elect(system, genesis, closing))
-    pay_out_unbonded(
-        system, BlockContext(closing.height, closing.time_ms), get_staking_rules(genesis), agenda.liabilities
-    )
+    elected = elect(system, genesis, closing)
+    record_epoch_end(system, closing, elected)
+    context = BlockContext(closing.height, closing.time_ms)
+    pay_out_unbonded(system, context, get_staking_rules(genesis), agenda.liabilities)
     genesis, started = record_directory(system, genesis, closing, entries, agenda.directory)
     for rollup in map(genesis.get_rollup, started):
         state = make_initial_state(genesis, rollup, dict(rollup.state))
@@ -59,7 +63,10 @@ def read_payable_epochs(genesis: Genesis, read: ReadState) -> range:
     anchored = int(read(ANCHORED_EPOCHS_KEY) or 0)
     if genesis.l1 is None:
         return range(0)
-    return range(max(anchored - 1, 0), anchored if read(BRIDGE_FROZEN_KEY) else U64_MAX)
+    first = max(anchored - 1, 0)
+    if read(BRIDGE_FROZEN_KEY):
+        return range(first, anchored)
+    return range(first, U64_MAX)
 
 
 def read_bridge_state(read: ReadState) -> BridgeState:

@@ -53,7 +53,10 @@ class EvmHistory:
     """The state after each of one rollup's latest blocks."""
 
     def __init__(self, state: StateTree, height: Height, is_restored: bool = False) -> None:
-        """Start from the state after a height. If it `is_restored`, an earlier height may have produced it."""
+        """Start the history with the rollup's state after `height`.
+
+        `is_restored` means that the state comes from a snapshot, so the height that sealed its latest block is unknown.
+        """
         self._newest = read_head(state).number
         self._restored = self._newest if is_restored else None
         self._runs = deque([_Run(self._newest, state, BlockInputs(), 0, array("Q", [height]))])

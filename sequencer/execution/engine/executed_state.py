@@ -116,11 +116,13 @@ class ExecutedState:
                 self.evm_histories[rollup] = EvmHistory(self.get_state(rollup), self.height, is_restored)
 
     def _advance(self, version: StateVersion, decided_height: DecidedHeight, decided: Sequence[DecidedItem]) -> None:
-        """Publish the next height."""
+        """Make the results of a newly finished block visible to queries."""
         for item in decided:
             self._explanations.add(item)
         self._history.append(version)
-        self._latest, self._system, self._admission_runner = version, Journal(version.system), None
+        self._latest = version
+        self._system = Journal(version.system)
+        self._admission_runner = None
         self._prices = None
         self._window.append(decided_height)
 
@@ -205,7 +207,7 @@ class ExecutedState:
         return self._config.security.make_context(rollup, Journal(self._latest.system), block)
 
     def get_step_log(self, rollup: RollupId) -> StepLog:
-        """Return the log of a secured rollup that this node executes. It runs ahead while a block is in progress."""
+        """Return the recent steps of a secured rollup that this node executes, including those of an open block."""
         return self._auditors[rollup].steps
 
     def find_final_state(self, rollup: RollupId) -> StateTree | None:
@@ -252,7 +254,7 @@ class ExecutedState:
         return () if history is None else tuple(reversed(history.heads))
 
     def get_head(self, rollup: RollupId) -> EvmBlock | None:
-        """Return the first of `list_heads`, if there is one."""
+        """Return the latest block of an external EVM rollup, or None if this node has none."""
         return next(iter(self.list_heads(rollup)), None)
 
     def find_evm_state(self, rollup: RollupId, height: Height) -> StateTree | None:
@@ -377,7 +379,10 @@ class ExecutedState:
         )
 
     def check_header(self, header: BundleHeader, size: int, pending_fees: int) -> Rejection | None:
-        """Like `check_admission` for the next block, but with the lowest fee of an item of `size` bytes (O8)."""
+        """Check an undecoded bundle's sequence number, validity window and funding for the next block (O8).
+
+        This assumes the lowest fee of an item of `size` bytes.
+        """
         expected = max(header.sequence, self.get_sequence(header.payer, header.nonce_key))
         fee = pending_fees + fees.compute_min_fee(header, size, self._config.parameters)
         return system_state.check_admission(
@@ -436,7 +441,7 @@ class ExecutedState:
         return self._prices
 
     def get_spare_gas(self, demand: GasDemand) -> int:
-        """Return the gas that a mempool may pass on before this demand (A34)."""
+        """Return how much gas other items must spend before the budget refuses this demand (A34)."""
         return self.meters.get_spare_gas(demand)
 
     def is_gas_scarce(self, budget: BudgetId) -> bool:

@@ -34,7 +34,7 @@ MIN_PROOF_HEIGHTS = 8
 """Retained regardless of their size, because proofs refer to the certified height, which trails execution."""
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class StateVersion:
     """The immutable result of executing one height."""
 
@@ -175,8 +175,15 @@ class VersionHistory:
         entry = version.get_committed_entry(namespace)
         tree = prove(self._find_state(version, entry), key)
         path = MerklePath.build(tuple(other.to_bytes() for other in version.entries), version.entries.index(entry))
-        roots = (entry.resolved_height, entry.receipt_root)
-        return KeyProof(namespace, key, tree.get_value(key), tree, *roots, path).to_bytes()
+        return KeyProof(
+            namespace=namespace,
+            key=key,
+            value=tree.get_value(key),
+            tree=tree,
+            resolved_height=entry.resolved_height,
+            receipt_root=entry.receipt_root,
+            entry_path=path,
+        ).to_bytes()
 
     def _find_state(self, version: StateVersion, entry: ExecutionEntry) -> StateTree:
         """Find the state with the entry's root. Certification lags, so an external rollup's may be older (A11)."""

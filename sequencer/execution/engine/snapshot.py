@@ -147,7 +147,7 @@ class EngineSnapshot:
     baseline: Baseline = ()
 
     def with_head(self, head: EvmBlock | None) -> EngineSnapshot:
-        """Return the snapshot with this latest block of an external EVM rollup, if one is given."""
+        """Return a copy that has `head`, if given, as the latest block of its external EVM rollup."""
         states = (
             replace(state, head=head) if head and head.rollup == state.rollup else state
             for state in self.external_states
@@ -272,7 +272,9 @@ def _find_omitted(
     if (system := namespaces[0].state) is None:
         yield SYSTEM_NAMESPACE, namespaces[0].entry.state_root
         system = storage.open(SYSTEM_NAMESPACE, namespaces[0].entry.state_root)
-    for rollup in read_amended_genesis(system.get, genesis).rollups if roots else ():
+    if not roots:
+        return
+    for rollup in read_amended_genesis(system.get, genesis).rollups:
         if rollup.id in roots and not rollup.is_external and _is_large(system, rollup.id, storage.max_inline_bytes):
             yield rollup.id, roots[rollup.id]
 
@@ -289,7 +291,7 @@ def extract_external_state(snapshot: bytes, rollup: RollupId, storage: StateStor
 
 
 def remove_external_states(snapshot: bytes) -> bytes:
-    """Return the canonical snapshot that an executor's own contains (R2).
+    """Return an executor's snapshot without its private state, which is the form that all nodes share (R2).
 
     The result is a prefix of `snapshot` followed by `NO_EXTERNAL_STATES`. Bytes that are no snapshot stay as they are.
     """
@@ -303,7 +305,10 @@ def remove_external_states(snapshot: bytes) -> bytes:
 
 
 def _is_commitment_of(commitment: Commitment, header: BlockHeader, genesis: Genesis) -> bool:
-    """A snapshot from before an upgrade has the genesis header, with the snapshot's own height (U4)."""
+    """Return whether a commitment belongs to the block with this header.
+
+    A snapshot from before an upgrade has the genesis header, with the snapshot's own height (U4).
+    """
     if genesis.predecessor is not None and header == replace(genesis.header, height=commitment.height):
         return commitment.height < genesis.header.height or commitment == genesis.predecessor.commitment
     expected = genesis.hash, header.height, header.digest

@@ -100,7 +100,10 @@ def _read_namespace_entry(stream: ValueStream) -> ExecutionEntry:
 
 
 def _is_baseline_of(stream: ValueStream, system_root: Digest) -> bool:
-    """An empty baseline needs no proof here. `read_snapshot` compares it with the system state."""
+    """Read the baseline of the claims from the stream, and return whether the system state commits to it.
+
+    An empty baseline needs no proof here, because `read_snapshot` compares it with the system state.
+    """
     stream.enter_array(2)
     untyped = stream.read(MAX_PROOF_BYTES)
     roots = []

@@ -29,7 +29,7 @@ def read_stored_size(read: ReadState, namespace: RollupId) -> int:
 
 
 def read_weighted_size(read: ReadState, namespace: RollupId) -> int:
-    """Return the size that is compared with the limit on the states that a snapshot contains."""
+    """Return the size of a namespace that decides whether snapshots contain its whole state or only its root."""
     size = read_stored_size(read, namespace)
     if size and read(make_dormant_key(namespace)):
         return size * DORMANT_WEIGHT

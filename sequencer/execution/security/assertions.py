@@ -94,7 +94,10 @@ def drop_assertions(context: RollupContext, false: Assertion) -> Sliced[None]:
 
 
 def hold(context: RollupContext, segment: int, position: int) -> None:
-    """Make an assertion wait for the challenge at this position of the queue, unless that has come too late."""
+    """Keep an assertion from becoming final until the challenge at this position of the queue is verified.
+
+    This does nothing once the challenge window has ended.
+    """
     record = read_assertion(context.system.get, context.rollup.id, segment)
     if record is not None and _is_in_window(context, record):
         record = replace(record, held_until=max(record.held_until, position + 1))

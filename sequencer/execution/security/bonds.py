@@ -22,7 +22,7 @@ from sequencer.protocol.state.journal import Journal
 
 
 def is_bonded(read: ReadState, account: Address, parameters: Parameters) -> bool:
-    """Return whether the account's signatures count."""
+    """Return whether the account has the stake for its signatures on a secured rollup to count."""
     return read_stake(read, account).bonded >= parameters.executor_bond
 
 
@@ -57,7 +57,7 @@ def record_signers(context: RollupContext, verdict: VerdictAttestation, seats: t
 
 
 def pop_signers(system: Journal, verdict: VerdictAttestation) -> int:
-    """Remove and return the bits that `record_signers` has stored, once the bundle is decided."""
+    """Remove and return the bitmap of the seats that certified a YES, once its bundle is decided."""
     signers = system.get_amount(key := _make_signers_key(verdict))
     system.set(key, None)
     return signers

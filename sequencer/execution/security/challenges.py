@@ -24,7 +24,10 @@ def find_target(context: RollupContext, challenge: Challenge) -> AssertionRecord
 
 
 def decide_challenge(context: RollupContext, challenge: Challenge, challenger: Address, vm: StepVM) -> Sliced[bool]:
-    """Return whether a challenge that has a target proves fraud. If so, slash the signers and drop the assertion."""
+    """Replay the challenged step, and return whether it proves fraud. If so, slash the signers and drop the assertion.
+
+    `find_target` must have found the assertion.
+    """
     assertion = challenge.assertion
     digests = challenge.step_digests
     index = challenge.index

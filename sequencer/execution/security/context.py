@@ -34,7 +34,7 @@ class RollupContext(NamedTuple):
 
     @property
     def window_time_ms(self) -> int:
-        """The time on the window clock."""
+        """The time on the clock that measures challenge windows, which stops while no challenge can get through."""
         return read_window_clock(self.system.get).get_time(self.block.time_ms)
 
     def set_progress(self, progress: Progress) -> None:

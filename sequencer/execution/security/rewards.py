@@ -17,13 +17,13 @@ REWARDS_PREFIX = "rewards/"
 
 
 def collect(system: Journal, rollup: RollupId, fee: int) -> None:
-    """Keep a part of the fee that a bundle has just paid, instead of burning it."""
+    """Add a part of a bundle's fee to the rewards of a secured rollup, instead of burning it."""
     system.add(BURNED_KEY, -fee)
     system.add(f"{REWARDS_PREFIX}{rollup}", fee)
 
 
 def pay(context: RollupContext, oldest: Segment, accounts: Sequence[Address]) -> None:
-    """Divide the share of the segment that becomes final among the accounts that have asserted or proven it."""
+    """Pay a newly final segment's share of the collected fees to the accounts that have asserted or proven it."""
     system = context.system
     progress = context.progress
     key = f"{REWARDS_PREFIX}{context.rollup.id}"

@@ -59,7 +59,7 @@ def has_room_for_release(context: RollupContext, waiting_deliveries: int) -> boo
 
 
 def add_step(context: RollupContext, step: Step, signers: int) -> int:
-    """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
+    """Append a step and the bitmap of its certifying seats to the open segment, and return that segment's number."""
     progress = context.progress
     height, time_ms = context.block
     segment = read_segment(context.system.get, context.rollup.id, progress.closed)
@@ -96,7 +96,7 @@ def _count_send(context: RollupContext, step: int, destination: int) -> None:
 
 
 def stop_counting_send(context: RollupContext, step: int) -> None:
-    """Remove the send of a step that has become final from the count of its pair, if it is in there."""
+    """Stop counting a final step's send among the transfers in flight between its two rollups, if it was counted."""
     key = _make_counted_key(context.rollup.id, step)
     if isinstance(destination := context.system.get(key), bytes):
         context.system.set(key, None)
@@ -132,5 +132,5 @@ def make_sender_key(rollup: RollupId, step: int) -> str:
 
 
 def encode_sender(bundle_id: Digest, destination: int) -> bytes:
-    """Return the value of that key."""
+    """Encode the bundle id and the destination of a `send`, which are stored under `make_sender_key`."""
     return bundle_id + destination.to_bytes(8)

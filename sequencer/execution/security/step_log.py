@@ -67,7 +67,10 @@ class StepLog:
         return Assertion(rollup, height, segment, steps[0].previous_root, tuple(step.result for step in steps))
 
     def on_asserted(self, assertion: Assertion) -> None:
-        """Check an admitted assertion. One that follows a false one is dropped with it, and so needs no check."""
+        """Compare an admitted assertion with this executor's own results.
+
+        An assertion that follows a false one is dropped with it, and so needs no check.
+        """
         if self.fraud is None:
             own = self.make_assertion(assertion.rollup, assertion.height, assertion.segment, len(assertion.results))
             if own is None or own.start_root != assertion.start_root:
@@ -81,7 +84,7 @@ class StepLog:
                 self.discard(assertion.segment + 1)
 
     def check_fraud_stands(self, read: ReadState) -> None:
-        """Forget `fraud` if it is final or dropped. That may have happened in a block that state sync has skipped."""
+        """Forget the false assertion in `fraud` if it is final or dropped, perhaps in a block that state sync skipped."""
         if self.fraud is not None:
             record = read_assertion(read, self.fraud.rollup, self.fraud.segment)
             if record is None or record.digest != self.fraud.digest:

@@ -14,7 +14,13 @@ from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.chain.kinds import Kind
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.items.attestation import Assertion, ExecutorCertificate, VerdictAttestation
+from sequencer.protocol.items.attestation import (
+    Assertion,
+    ExecutorCertificate,
+    HeartbeatAttestation,
+    RootAttestation,
+    VerdictAttestation,
+)
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.secured_bundle import read_part
@@ -54,7 +60,7 @@ NO_SECURED_ROLLUPS = SecurityConfig({}, Parameters(), (), {})
 
 
 class Supervisor:
-    """The secured rollups in the block that is being executed."""
+    """Applies one block's steps, assertions, challenges and proofs to the secured rollups."""
 
     def __init__(
         self,
@@ -64,7 +70,7 @@ class Supervisor:
         vm_factories: Mapping[RollupId, VMFactory],
         logs: Mapping[RollupId, StepLog],
     ) -> None:
-        """`logs` are those of the rollups that this node executes."""
+        """Prepare the secured rollups for a block. `logs` has the steps of the rollups that this node executes."""
         self.contexts = LazyMap(config.rollups, lambda rollup: config.make_context(rollup, system, block))
         self._uploads = Uploads(system, block, config.parameters.upload_deposit)
         self._vm_factories = vm_factories
@@ -73,7 +79,10 @@ class Supervisor:
         self._parameters = config.parameters
 
     def advance_window_clock(self, elapsed_ms: int, upload_price: int) -> None:
-        """Count the time since the parent block, at whose end uploads had this price. This precedes the items."""
+        """Advance the clock of the challenge windows, given the price of uploads after the parent block.
+
+        Call this before the block's items.
+        """
         previous = read_window_clock(self._system.get)
         clock = previous.advance(elapsed_ms, upload_price, self._parameters)
         if clock != previous:
@@ -86,17 +95,20 @@ class Supervisor:
         return assertions.check_assertion(context, assertion)
 
     def admit_certificate(self, certificate: ExecutorCertificate) -> Rejection | None:
-        """Hold the signers of an otherwise admissible certificate to account, or reject it if they lack the bond."""
+        """Make the signers of a secured rollup's certificate liable for it, or reject it if too few are bonded."""
         attestation = certificate.attestation
         seats = certificate.signers
         if (context := self.contexts.get(attestation.rollup)) is None:
             return None
         if rejection := bonds.check_signers(context, certificate):
             return rejection
-        if isinstance(attestation, VerdictAttestation):
-            bonds.record_signers(context, attestation, seats)
-        elif isinstance(attestation, Assertion):
-            self._admit_assertion(context, attestation, [context.rollup.seat_accounts[seat] for seat in seats])
+        match attestation:
+            case VerdictAttestation():
+                bonds.record_signers(context, attestation, seats)
+            case Assertion():
+                self._admit_assertion(context, attestation, [context.rollup.seat_accounts[seat] for seat in seats])
+            case HeartbeatAttestation() | RootAttestation():
+                pass
         return None
 
     def _admit_assertion(self, context: RollupContext, assertion: Assertion, accounts: list[Address]) -> None:
@@ -105,7 +117,7 @@ class Supervisor:
             self._logs[assertion.rollup].on_asserted(assertion)
 
     def add_step(self, rollup: RollupId, step: Step, signers: int) -> int:
-        """Append a step whose YES the seats with these bits have certified, and return the number of its segment."""
+        """Append a step and the bitmap of its certifying seats to a rollup, and return the number of its segment."""
         context = self.contexts[rollup]
         if context.rollup.has_validity_proofs:
             validity.record_payment(context, step, self._vm_factories[context.rollup.id])
@@ -123,26 +135,35 @@ class Supervisor:
             return reason
         content = self._decode(account)
         place = self._uploads.take_place(account)
-        if content is None:
-            self._uploads.settle(account, is_refunded=False)
-            return "UPLOAD_MALFORMED"
-        if isinstance(content, Announcement):
-            self._uploads.settle(account, is_refunded=True)
-            self._uploads.announce(content.digest)
-            return None
-        if isinstance(content, ValidityProof):
-            if validity.is_current(self.contexts, content):
-                self._uploads.enqueue(account, place)
+        match content:
+            case None:
+                self._uploads.settle(account, is_refunded=False)
+                return "UPLOAD_MALFORMED"
+            case Announcement():
+                self._uploads.settle(account, is_refunded=True)
+                self._uploads.announce(content.digest)
                 return None
-            self._uploads.settle(account, is_refunded=True)
-            return "UPLOAD_STALE"
-        context = self.contexts.get(content.assertion.rollup)
-        if context is not None and isinstance(content, Challenge) and challenges.find_target(context, content):
-            assertions.hold(context, content.assertion.segment, self._uploads.enqueue(account, place))
-            _count_challenges(context, 1)
-            return None
+            case AccountAssertion():
+                self._uploads.settle(account, is_refunded=True)
+                return self._apply_account_assertion(account, content)
+            case ValidityProof():
+                if validity.is_current(self.contexts, content):
+                    self._uploads.enqueue(account, place)
+                    return None
+            case Challenge():
+                context = self.contexts.get(content.assertion.rollup)
+                if context is not None and challenges.find_target(context, content):
+                    position = self._uploads.enqueue(account, place)
+                    assertions.hold(context, content.assertion.segment, position)
+                    _count_challenges(context, 1)
+                    return None
         self._uploads.settle(account, is_refunded=True)
-        if context is None or not isinstance(content, AccountAssertion) or self.check_assertion(content.assertion):
+        return "UPLOAD_STALE"
+
+    def _apply_account_assertion(self, account: Address, content: AccountAssertion) -> str | None:
+        """Admit an assertion that an account has uploaded, or return the reason for which its last part aborts."""
+        context = self.contexts.get(content.assertion.rollup)
+        if context is None or self.check_assertion(content.assertion):
             return "UPLOAD_STALE"
         if not assertions.may_assert(context, account):
             return "UPLOAD_NOT_ALLOWED"
@@ -180,14 +201,20 @@ class Supervisor:
         """Verify the first queued upload that no earlier one has made stale."""
         while (account := self._uploads.dequeue()) is not None:
             content = self._decode(account)
-            if isinstance(content, Challenge):
-                _count_challenges(context := self.contexts[content.assertion.rollup], -1)
-                if challenges.find_target(context, content) is not None:
-                    yield from self._verify_challenge(context, account, content)
-                    return
-            elif isinstance(content, ValidityProof) and validity.is_current(self.contexts, content):
-                self._uploads.settle(account, (yield from validity.decide_proof(self.contexts, content, account)))
-                return
+            match content:
+                case Challenge():
+                    context = self.contexts[content.assertion.rollup]
+                    _count_challenges(context, -1)
+                    if challenges.find_target(context, content) is not None:
+                        yield from self._verify_challenge(context, account, content)
+                        return
+                case ValidityProof():
+                    if validity.is_current(self.contexts, content):
+                        is_valid = yield from validity.decide_proof(self.contexts, content, account)
+                        self._uploads.settle(account, is_refunded=is_valid)
+                        return
+                case AccountAssertion() | Announcement() | None:
+                    pass  # These end with their last part, and are never queued.
             self._uploads.settle(account, is_refunded=True)
             yield None
 

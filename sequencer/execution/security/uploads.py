@@ -28,10 +28,12 @@ from sequencer.protocol.state.queue import StateQueue
 from sequencer.vm.evm.execution import Sliced
 from sequencer.vm.interface import BlockContext
 
-UPLOAD_HEIGHTS, UPLOAD_MS = 256, 300_000
-"""An upload that is incomplete once both have passed since its first part loses its deposit."""
-ANNOUNCEMENT_HEIGHTS, ANNOUNCEMENT_MS = 16, 10_000
-"""A reserved place lapses once both have passed, so all announcements together delay no upload for longer."""
+UPLOAD_HEIGHTS = 256
+UPLOAD_MS = 300_000
+"""An upload that is incomplete `UPLOAD_HEIGHTS` and this time after its first part loses its deposit."""
+ANNOUNCEMENT_HEIGHTS = 16
+ANNOUNCEMENT_MS = 10_000
+"""A reserved place lapses after `ANNOUNCEMENT_HEIGHTS` and this time, so announcements delay no upload for longer."""
 _DATED = Struct(">32sQQ")
 DEPOSITS_KEY = "upload_deposits"
 
@@ -88,7 +90,7 @@ class Uploads:
         return self._completed.head
 
     def announce(self, digest: Digest) -> None:
-        """Reserve the last place in the queue, unless the digest has one."""
+        """Reserve the last place in the queue for the upload with this digest, unless it already has a place."""
         if not self._system.get(key := _make_announcement_key(digest)):
             self._completed.push(_DATED.pack(digest, *self._now))
             self._system.set(key, self._completed.tail)
@@ -108,9 +110,13 @@ class Uploads:
         return place
 
     def dequeue(self) -> Address | None:
-        """Return the account of the first queued upload, which the caller must `settle`, unless it has to wait."""
+        """Remove the first upload from the queue and return its account, which the caller must then `settle`.
+
+        Return None if the queue is empty, or its first place is still reserved for an announced upload.
+        """
         while (entry := self._completed.peek()) is not None and len(entry) == _DATED.size:
-            if self._system.get(key := _make_announcement_key(entry[:32])) == self._completed.head + 1:
+            key = _make_announcement_key(entry[:32])
+            if self._system.get(key) == self._completed.head + 1:
                 if not self._has_age(entry, ANNOUNCEMENT_HEIGHTS, ANNOUNCEMENT_MS):
                     return None
                 self._system.set(key, None)

@@ -52,17 +52,20 @@ def record_payment(context: RollupContext, step: Step, make_vm: VMFactory) -> No
     record = read_validity(system.get, rollup)
     payment, result = _make_payment(record.steps, step, rollup, make_vm)
     chain = extend_step_chain(record.step_chain, payment)
-    keys = payment.payer.to_bytes(KEY_BYTES), payment.recipient.to_bytes(KEY_BYTES)
-    system.set(
-        make_payment_key(rollup, record.steps), encode(PaymentRecord(step.item_id, *keys, payment.amount, chain))
-    )
+    payer = payment.payer.to_bytes(KEY_BYTES)
+    recipient = payment.recipient.to_bytes(KEY_BYTES)
+    stored = PaymentRecord(step.item_id, payer, recipient, payment.amount, chain)
+    system.set(make_payment_key(rollup, record.steps), encode(stored))
     system.set(make_proven_key(rollup), encode(replace(record, step_chain=chain, steps=record.steps + 1)))
     if isinstance(result, Applied) and result.transfer is not None:
         _set_effect(context, record.steps, Applied(ZERO_DIGEST, result.transfer))  # No step has a root of its own.
 
 
 def _make_payment(number: int, step: Step, rollup: RollupId, make_vm: VMFactory) -> tuple[Payment, StepResult]:
-    """Run a step on a state in which its payer has enough, so that the circuit agrees with the executors' VM."""
+    """Return a step as a payment for the circuit, together with its result.
+
+    The step runs on a state in which its payer has enough, so that the circuit agrees with the executors' VM.
+    """
     payer, recipient, amount = find_movement(step, rollup)
     vm = make_vm(build_tree([] if payer is None else [(payer, AMOUNT_LIMIT - 1)]))
     assert isinstance(vm, StepVM)

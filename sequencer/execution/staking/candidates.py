@@ -41,7 +41,7 @@ def encode_candidates(stakes: Mapping[Address, int], stake_unit: int) -> dict[st
 
 
 def write_candidates(system: Journal, stakes: Mapping[Address, int], stake_unit: int) -> None:
-    """Replace the table."""
+    """Replace the table of candidates in the system state."""
     for key, page in encode_candidates(stakes, stake_unit).items():
         if page != (system.get(key) or b""):
             system.set(key, page)

@@ -45,7 +45,7 @@ def read_committee(read: ReadState, genesis: Genesis, epoch: Epoch) -> Committee
 
 
 class CommitteeCache:
-    """Decodes each committee once. A recorded committee never changes."""
+    """Reads committees from the system state and caches them, because a recorded committee never changes."""
 
     def __init__(self, genesis: Genesis, read: ReadState) -> None:
         self._read = lru_cache(maxsize=4)(partial(read_committee, read, genesis))

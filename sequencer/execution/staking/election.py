@@ -48,7 +48,7 @@ def scale_to_powers(counted: Mapping[Address, int], stake_unit: int) -> dict[Add
 
 
 class _Election:
-    """One election. Each private method is a step of the rule K1."""
+    """The election of one committee. Each private method is one stage of the rule K1."""
 
     def __init__(self, system: Journal, genesis: Genesis, ended: Committee, sitting: Committee) -> None:
         parameters = genesis.parameters

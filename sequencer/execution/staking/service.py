@@ -65,7 +65,7 @@ def count_leaders(committee: Committee, views: range) -> Counter[ValidatorIndex]
 
 
 def record_skipped_views(system: Journal, committee: Committee, header: BlockHeader) -> None:
-    """Charge the views between a block and its parent to their leaders."""
+    """Count each view between a block and its parent as missed by its leader."""
     leaders = count_leaders(committee, range(header.parent_view + 1, header.view))
     # If a correct leader is among them, the network was slow or split, which says nothing about any one validator.
     is_excused = committee.is_weak_quorum(leaders)
@@ -79,7 +79,7 @@ def record_skipped_views(system: Journal, committee: Committee, header: BlockHea
 
 
 def assess(service: Service, views_led: int) -> Service:
-    """Return the record of a member at the end of an epoch in which it led this many views."""
+    """Return a validator's record at the end of an epoch, updated with its proposals and whether it was offline."""
     blocks = views_led - service.skipped
     service = service._replace(proposed=service.proposed + blocks, skipped=0)
     if service.proposed or service.missed:

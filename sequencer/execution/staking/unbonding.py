@@ -47,7 +47,7 @@ class StakingRules(NamedTuple):
 
 
 def get_staking_rules(genesis: Genesis) -> StakingRules:
-    """Return a network's rules."""
+    """Return the staking settings of a genesis."""
     parameters = genesis.parameters
     secured = tuple(genesis.item_rules.securities)
     return StakingRules(
@@ -61,7 +61,7 @@ def get_staking_rules(genesis: Genesis) -> StakingRules:
 
 
 class Release(NamedTuple):
-    """An account that has left the queue."""
+    """An account whose unbonding is complete, so that its stake can be paid out."""
 
     account: Address
     amount: int

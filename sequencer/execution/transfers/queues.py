@@ -5,6 +5,9 @@ Each destination has a queue of its own, so a rollup without room delays no othe
     transfer/<destination>/...           the queue
     in_flight/<source>/<destination>     the number of queued transfers, of sends in pending bundles, and of sends
                                          to a validity rollup in steps that are not final
+
+For example, a bundle sends 5 gold from rollup 1 to rollup 2. When it commits, `push` takes the gold out of the reserve
+of rollup 1 and queues the transfer. If rollup 2 has room, the end of the same block pops the transfer and delivers it.
 """
 
 from __future__ import annotations
@@ -64,8 +67,8 @@ def check_sends(system: Journal, bundle: Bundle, would_wait: bool) -> Rejection 
 
 def count_pending_sends(system: Journal, bundle: Bundle, sign: int) -> None:
     """Count a bundle's sends as in flight when it starts to wait (1), and stop counting them at its decision (-1)."""
-    for pair, count in bundle.sends.items():
-        system.add(_make_count_key(*pair), sign * count)
+    for (source, destination), count in bundle.sends.items():
+        system.add(_make_count_key(source, destination), sign * count)
 
 
 def count_step_send(system: Journal, source: RollupId, destination: RollupId, sign: int) -> None:
@@ -74,8 +77,12 @@ def count_step_send(system: Journal, source: RollupId, destination: RollupId, si
 
 
 def find_congested_sources(system: Journal, bundle: Bundle) -> set[RollupId]:
-    """Return the rollups from which a waiting bundle sends to one that has half of its limit in flight (A25)."""
-    return {pair[0] for pair in bundle.sends if 2 * system.get_amount(_make_count_key(*pair)) > MAX_IN_FLIGHT}
+    """Return the source of each of a bundle's sends whose route has over half of its limit in flight (A25)."""
+    return {
+        source
+        for source, destination in bundle.sends
+        if 2 * system.get_amount(_make_count_key(source, destination)) > MAX_IN_FLIGHT
+    }
 
 
 def _get_queue(system: Journal, destination: RollupId) -> StateQueue:

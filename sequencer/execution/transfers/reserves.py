@@ -93,7 +93,7 @@ def record_arrival(system: Journal, transfer: Transfer) -> None:
 
 
 def record_withdrawal(system: Journal, payee: bytes, gwei: int) -> None:
-    """Let an L1 address withdraw ether that is in no reserve (B5, W7)."""
+    """Add to the ether that an L1 address may withdraw. The amount must not be in any rollup's reserve (B5, W7)."""
     savepoint = system.savepoint()
     system.add(make_withdrawn_key(payee), gwei)
     system.add(SYSTEM_SIZE_KEY, system.get_growth_since(savepoint))

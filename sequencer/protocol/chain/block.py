@@ -1,6 +1,6 @@
 """Block headers, proposals and finalized blocks.
 
-A header contains no transactions. It contains a cut, which names the newest included batch (the tip) of every
+A header contains no transactions. It contains a cut, which names the newest included batch (the lane tip) of every
 validator's lane. The block consists of the batches between its parent's cut and its own.
 """
 
@@ -30,7 +30,7 @@ FLAG_LAGGING = 8
 
 
 class BlockHeader(WireStruct, frozen=True, dict=True):
-    """The value that consensus agrees on."""
+    """A block's position, parent, time and cut of the lanes. This is the value that consensus agrees on."""
 
     epoch: Epoch
     view: View

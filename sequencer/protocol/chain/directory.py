@@ -81,7 +81,7 @@ _SEAT_KEYS = struct.Struct(">32s32sQ")
 
 
 class RollupRequest(WireStruct, HasKind, frozen=True):
-    """The argument of `register`, in its canonical encoding."""
+    """The settings of a new rollup. The system operation `register` takes their canonical encoding."""
 
     name: Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
     vm: Annotated[str, Meta(pattern=r"\A[A-Za-z0-9._-]{1,32}\Z")]
@@ -133,11 +133,11 @@ class RollupRequest(WireStruct, HasKind, frozen=True):
 
     @property
     def places(self) -> int:
-        """How many places the rollup rents. Seats cost nodes signature checks, and quotas disk space."""
+        """The units of validators' capacity that the rollup rents, which grow with its seats and its state quota."""
         return max(EVM_PLACES if self.is_embedded_evm else 1, len(self.seats), -(-self.state_quota // QUOTA_UNIT))
 
     def compute_rent(self, parameters: Parameters) -> int:
-        """Return the fee units that one term burns. A term lasts `unbonding_ms`."""
+        """Return the rollup's rent for one term, in fee units. A term lasts `unbonding_ms`."""
         return parameters.rollup_rent * self.places
 
 
@@ -148,7 +148,7 @@ def derive_chain_id(network: Digest, rollup: RollupId, payer: Address) -> int:
 
 
 class ExecutorKey(WireStruct, frozen=True):
-    """The argument of `set_executor`, in its canonical encoding. Build it with `make_executor_key`."""
+    """A new key for an executor's seat, as `set_executor` takes it. Build it with `make_executor_key`."""
 
     rollup: RollupId
     seat: Annotated[int, Meta(ge=0, lt=MAX_EXECUTORS)]
@@ -165,7 +165,7 @@ class ExecutorKey(WireStruct, frozen=True):
 
 
 def make_executor_key(network_id: Digest, account: Address, rollup: RollupId, seat: int, signer: Signer) -> ExecutorKey:
-    """Sign the proof of possession. The result holds no secret, and only `account` can submit it."""
+    """Return an `ExecutorKey` with a signed proof of possession. It holds no secret, and only `account` can submit it."""
     proof = signer.sign(_compute_possession_bytes(network_id, account, signer.public_key))
     return ExecutorKey(rollup, seat, signer.public_key, proof)
 
@@ -254,7 +254,7 @@ def make_paid_key(rollup: RollupId) -> str:
 
 
 def make_dormant_key(rollup: RollupId) -> str:
-    """Return the system key of what a dormant rollup keeps."""
+    """Return the system key of the state quota or the certified roots that a dormant rollup keeps."""
     return f"{ROLLUP_PREFIX}{rollup}/dormant"
 
 
@@ -269,7 +269,7 @@ def make_rollup_name_key(name: str) -> str:
 
 
 def hash_directory(encoded: bytes) -> Digest:
-    """Return the value of `DIRECTORY_KEY` for an encoded directory."""
+    """Return the hash of an encoded directory, which the system state stores under `DIRECTORY_KEY`."""
     return hash_tagged(Tag.DIRECTORY, encoded)
 
 
@@ -331,7 +331,7 @@ def list_entries(genesis: Genesis) -> Directory:
 
 
 def find_entry(genesis: Genesis, rollup: RollupId) -> DirectoryEntry | None:
-    """Return one entry of that directory, or None if the rollup is not in it."""
+    """Return a rollup's entry in the directory that a genesis reflects, or None if it has none."""
     if isinstance(genesis, AmendedGenesis):
         return genesis.entries.get(rollup)
     if rollup in genesis.item_rules.kinds:

@@ -101,9 +101,19 @@ class GenesisValidator(WireStruct, frozen=True):
         _check_public_key(self.public_key)
 
     def to_validator(self, index: ValidatorIndex) -> Validator:
-        """Return the member of the first committee."""
-        keys = (self.account or self.public_key, self.l1_address, self.encryption_key)
-        return Validator(self.name, self.public_key, self.power, index, *keys, self.votes, self.data, self.open)
+        """Return this validator as a member of the first committee."""
+        return Validator(
+            name=self.name,
+            public_key=self.public_key,
+            power=self.power,
+            id=index,
+            account=self.account or self.public_key,
+            l1_address=self.l1_address,
+            encryption_key=self.encryption_key,
+            votes=self.votes,
+            data=self.data,
+            open=self.open,
+        )
 
 
 class GenesisExecutor(WireStruct, frozen=True):
@@ -137,7 +147,7 @@ class ExecutorSet:
 
 
 class RollupKind(str, enum.Enum):
-    """The execution mode of a rollup."""
+    """Whether all nodes execute a rollup (embedded), or only its own executors (external)."""
 
     EMBEDDED = "embedded"
     """Every node executes the rollup."""
@@ -269,7 +279,7 @@ class Predecessor(WireStruct, frozen=True):
             raise DecodeError("commitment", "must close an epoch in an upgrade")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ItemRules:
     """The part of the genesis and of an epoch's directory that the stateless checks of items need."""
 
@@ -463,7 +473,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     @cached_property
     def pins(self) -> Mapping[RollupId, Pin]:
-        """The upstream block of each forked rollup (A56)."""
+        """For each forked rollup, the block of the other chain from which it starts (A56)."""
         values = {
             rollup.id: dict(rollup.state).get(PIN_KEY) for rollup in self.original.rollups if self.has_controls(rollup)
         }
@@ -472,7 +482,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     @property
     def pinned_time_ms(self) -> int | None:
-        """The time of the latest pin, at which the clock of the EVM rollups starts, or None without a fork (A56)."""
+        """The time of the newest block from which a rollup is forked, or None if none is. EVM clocks start there (A56)."""
         return max((1_000 * pin.timestamp for pin in self.pins.values()), default=None)
 
     @property
@@ -482,7 +492,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     @cached_property
     def founders(self) -> Committee:
-        """`validators` with their ids. They are the first committee, except after an upgrade."""
+        """The validators that this genesis lists, as a committee. They serve first, except after an upgrade."""
         first_id = self.predecessor.first_founder_id if self.predecessor else 0
         members = tuple(founder.to_validator(number) for number, founder in enumerate(self.validators, first_id))
         return make_committee(self.hash, self.first_epoch, members)

@@ -14,7 +14,10 @@ from sequencer.protocol.primitives import Digest, ValidatorIndex
 
 
 def compute_approval_digest(continuation: Genesis) -> Digest:
-    """Return the hash that an L1 key signs. Its five words cannot be mistaken for the ten of a checkpoint."""
+    """Return the hash that an L1 key signs to approve a handover of the contract.
+
+    Its five words cannot be mistaken for the ten of a checkpoint.
+    """
     l1 = continuation.l1
     assert l1 is not None
     words = (l1.chain_id.to_bytes(32), l1.contract.rjust(32, b"\0"), continuation.first_epoch.to_bytes(32))

@@ -34,7 +34,8 @@ MAX_EXECUTORS = 16
 MAX_CALL_GROUP = 255
 MAX_CHAIN_ID = 2**53 - 1
 """JavaScript tools represent chain ids as numbers."""
-MIN_GAS_PER_SECOND, MAX_GAS_PER_SECOND = 4_000_000, 50_000_000
+MIN_GAS_PER_SECOND = 4_000_000
+MAX_GAS_PER_SECOND = 50_000_000
 """The range of a rollup's own gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""
 
 
@@ -63,7 +64,7 @@ REFUSALS: dict[Feature, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """One row of the table. The fields are the features that users choose by, and the properties classify it."""
+    """A kind of rollup. The fields are the features that it supports, and the properties classify it."""
 
     name: str
     vms: tuple[str, ...]
@@ -82,82 +83,82 @@ class Kind:
 
     @property
     def is_data(self) -> bool:
-        """Whether its legs hold opaque entries, which nobody executes (A22)."""
+        """Whether the rollup's legs hold opaque entries, which nobody executes (A22)."""
         return DATA_VM in self.vms
 
     @property
     def is_ethereum(self) -> bool:
-        """Whether its legs hold signed Ethereum transactions, so that it has a chain id."""
+        """Whether the rollup's legs hold signed Ethereum transactions, so that it has a chain id."""
         return self.has_evm_state or self.is_geth
 
     @property
     def has_operations(self) -> bool:
-        """Whether its legs hold named operations."""
+        """Whether the rollup's legs hold named operations."""
         return not (self.is_data or self.is_ethereum)
 
     @property
     def has_evm_state(self) -> bool:
-        """Whether its state tree holds Ethereum accounts, on which this program runs transactions."""
+        """Whether the rollup's state tree holds Ethereum accounts, on which this program runs transactions."""
         return EVM_VM in self.vms
 
     @property
     def is_geth(self) -> bool:
-        """Whether its executors have another program build its blocks and keep its accounts (A37)."""
+        """Whether the rollup's executors have another program build its blocks and keep its accounts (A37)."""
         return GETH_VM in self.vms
 
     @property
     def is_external(self) -> bool:
-        """Whether only executors hold its state, so that other nodes wait for their verdicts and roots (A9)."""
+        """Whether only executors hold the rollup's state, so that other nodes wait for their verdicts and roots (A9)."""
         return self.security is not None
 
     @property
     def is_embedded_evm(self) -> bool:
-        """Whether every node runs its Ethereum transactions, so that they need no wrapper (A29)."""
+        """Whether every node runs the rollup's Ethereum transactions, so that they need no wrapper (A29)."""
         return self.is_ethereum and not self.is_external
 
     @property
     def is_external_ethereum(self) -> bool:
-        """Whether its executors accept Ethereum transactions and send them in wrappers (A36)."""
+        """Whether the rollup's executors accept Ethereum transactions and send them in wrappers (A36)."""
         return self.is_ethereum and self.is_external
 
     @property
     def has_vault(self) -> bool:
-        """Whether its L1 ether comes and goes through a contract on an embedded EVM rollup (A57)."""
+        """Whether the rollup's L1 ether comes and goes through a contract on an embedded EVM rollup (A57)."""
         return self.is_external_ethereum and not self.is_secured
 
     @property
     def takes_deposits(self) -> bool:
-        """Whether the inbox credits it directly, and its own withdrawals become claims (B5, B6)."""
+        """Whether the inbox credits the rollup directly, and its own withdrawals become claims (B5, B6)."""
         return self.bridge and not self.has_vault
 
     @property
     def is_optimistic(self) -> bool:
-        """Whether its executors assert results that anybody can challenge (W12)."""
+        """Whether the rollup's executors assert results that anybody can challenge (W12)."""
         return self.security is Security.OPTIMISTIC
 
     @property
     def has_validity_proofs(self) -> bool:
-        """Whether its steps are single payments, which become final with a proof (Z1)."""
+        """Whether the rollup's steps are single payments, which become final with a proof (Z1)."""
         return self.security is Security.VALIDITY
 
     @property
     def is_secured(self) -> bool:
-        """Whether validators record its steps, and value leaves it only once they are final (W1)."""
+        """Whether validators record the rollup's steps, and value leaves it only once they are final (W1)."""
         return self.is_optimistic or self.has_validity_proofs
 
     @property
     def has_gas_rate(self) -> bool:
-        """Whether it sets the gas that it admits per second (A36, W4)."""
+        """Whether the rollup sets the gas that it admits per second (A36, W4)."""
         return self.is_external_ethereum or self.is_secured
 
     @property
     def has_state_quota(self) -> bool:
-        """Whether validators hold state of it, which a quota limits (A28)."""
+        """Whether validators hold state of the rollup, which a quota limits (A28)."""
         return not (self.is_external or self.is_data)
 
     @property
     def has_account_claims(self) -> bool:
-        """Whether validators can read what each of its accounts holds, so that each has a claim of its own (S3)."""
+        """Whether validators can read the balances of the rollup's accounts, so that each has its own claim (S3)."""
         return self.has_state_quota and PLUGIN not in self.vms
 
     @property
@@ -170,7 +171,8 @@ class Kind:
 
     def check_gas_rate(self, rate: int) -> None:
         """Raise `DecodeError` unless a rollup of this kind can have this `gas_per_second`."""
-        if rate < MIN_GAS_PER_SECOND if self.has_gas_rate else rate:
+        is_valid = rate >= MIN_GAS_PER_SECOND if self.has_gas_rate else rate == 0
+        if not is_valid:
             detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum or secured rollup, and else 0"
             raise DecodeError("gas_per_second", detail)
 
@@ -182,7 +184,7 @@ class Kind:
 
 
 class HasKind:
-    """Lets the description of a rollup answer the questions of its `Kind`, which documents them."""
+    """A mixin that gives the description of a rollup the properties of its `Kind`, such as `is_external`."""
 
     __slots__ = ()
 

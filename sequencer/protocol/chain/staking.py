@@ -37,7 +37,7 @@ HOST_ROLES = (KeyRole.VOTES, KeyRole.DATA, KeyRole.OPEN)
 
 
 class Registration(WireStruct, frozen=True):
-    """The argument of `set_keys`, in its canonical encoding. Build it with `make_registration`.
+    """A validator's name, keys and hosts, as `set_keys` takes them. Build it with `make_registration`.
 
     A later registration of the same account can change the name and the address freely. It can change any other key
     only together with the consensus key, and the three host keys only all at once. A replaced key never returns.
@@ -86,9 +86,18 @@ class Registration(WireStruct, frozen=True):
     def to_validator(self, validator_id: ValidatorId, account: Address) -> Validator:
         """Return the committee member that this registration describes, with a power of 1."""
         votes, data, open_host = self.peer_ids
-        keys = (self.l1_address, self.encryption_key)
         return Validator(
-            self.name, self.public_key, 1, validator_id, account, *keys, votes, data, open_host, self.address
+            name=self.name,
+            public_key=self.public_key,
+            power=1,
+            id=validator_id,
+            account=account,
+            l1_address=self.l1_address,
+            encryption_key=self.encryption_key,
+            votes=votes,
+            data=data,
+            open=open_host,
+            address=self.address,
         )
 
 
@@ -110,7 +119,7 @@ def _map_messages(network_id: Digest, account: Address, keys: Sequence[bytes]) -
 def make_registration(
     network_id: Digest, account: Address, name: str, keys: PrivateKeys, hosts: Sequence[Signer], address: str = ""
 ) -> Registration:
-    """Sign the proofs of possession. The result holds no secret, and only `account` can submit it.
+    """Return a `Registration` with signed proofs of possession. It holds no secret, and only `account` can submit it.
 
     Args:
         network_id: The network.

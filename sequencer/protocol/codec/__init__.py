@@ -227,7 +227,7 @@ def split_chunks(elements: Sequence[_T]) -> tuple[tuple[_T, ...], ...]:
 
 
 def join_chunks(chunks: Sequence[Sequence[_T]]) -> tuple[_T, ...]:
-    """Reverse `split_chunks`."""
+    """Concatenate the chunks that `split_chunks` has made."""
     return tuple(element for chunk in chunks for element in chunk)
 
 
@@ -238,7 +238,10 @@ def _compile(schema: Any) -> tuple[msgspec.msgpack.Decoder[Any], Type, Check | N
 
 
 def _reject_truncated(data: bytes) -> None:
-    """Scan the input without building objects, since a three-byte array header can make a decoder allocate 512 KiB."""
+    """Raise an error if the input ends before its value does.
+
+    This builds no objects, because a three-byte array header can make a decoder allocate 512 KiB.
+    """
     if len(data) <= _MAX_SHALLOW_BYTES:
         try:
             _scan(data)

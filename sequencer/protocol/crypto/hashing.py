@@ -68,7 +68,7 @@ def hash_tagged(tag: Tag, *parts: bytes) -> bytes:
 
 
 def hash_prefixed_portably(prefix: bytes, data: bytes) -> bytes:
-    """Return the same result as `hash_prefixed` without the native extension."""
+    """Return the SHA-256 hash of a prefix followed by data, without the native extension."""
     return sha256(prefix + data).digest()
 
 

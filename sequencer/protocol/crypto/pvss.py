@@ -11,6 +11,9 @@ David, ASIACRYPT 2020) with a single secret. For a random polynomial p and the k
 The secret yields a ChaCha20-Poly1305 key. The sender's proof covers the label and the encrypted body, so nobody can
 move the shares into another ciphertext. It also ensures that every threshold of valid shares gives the same secret.
 
+For example, with a threshold of two and p(x) = 5 + 3x, the first two decryption shares are 8·G and 11·G. Together they
+give the secret 2·(8·G) - 11·G = 5·G, while either one alone fits every secret.
+
 The group operations come from libsecp256k1. This module has not been audited and does not run in constant time.
 """
 
@@ -66,7 +69,9 @@ def is_valid_point(data: bytes) -> bool:
 
 
 def encrypt(plaintext: bytes, label: bytes, recipients: Recipients, seed: bytes) -> bytes:
-    """Return recipients digest ‖ encrypted shares ‖ challenge ‖ response coefficients ‖ body.
+    """Encrypt a message so that a threshold of the recipients' shares can decrypt it.
+
+    The result is recipients digest ‖ encrypted shares ‖ challenge ‖ response coefficients ‖ body.
 
     Args:
         plaintext: The message. Its length is not hidden.
@@ -84,13 +89,18 @@ def encrypt(plaintext: bytes, label: bytes, recipients: Recipients, seed: bytes)
     scalars = [_hash_to_scalar(Tag.PVSS_NONCE, entropy, index.to_bytes(2)) for index in range(2 * count)]
     polynomial = scalars[:count]
     mask = scalars[count:]
-    body = _make_cipher(_multiply_generator(polynomial[0]), label).encrypt(_NONCE, plaintext, None)
+    secret = _multiply_generator(polynomial[0])
+    body = _make_cipher(secret, label).encrypt(_NONCE, plaintext, None)
     return deal(polynomial, mask, body, label, recipients)
 
 
 def deal(polynomial: Sequence[int], mask: Sequence[int], body: bytes, label: bytes, recipients: Recipients) -> bytes:
-    """Return the ciphertext for an encrypted body. `mask` is the proof's random polynomial. Constants come first."""
-    shares, commitments = (_serialize(_share(coefficients, recipients)) for coefficients in (polynomial, mask))
+    """Share a polynomial among the recipients, and return the ciphertext with its proof and the encrypted `body`.
+
+    `mask` is the proof's random polynomial. Both polynomials list their constant coefficient first.
+    """
+    shares = _serialize(_share(polynomial, recipients))
+    commitments = _serialize(_share(mask, recipients))
     challenge = _hash_to_scalar(Tag.PVSS_DEALING, label, recipients.digest, shares, commitments, body)
     response = [(challenge * secret + blind) % ORDER for secret, blind in zip(polynomial, mask, strict=True)]
     return recipients.digest + shares + b"".join(map(_encode_scalar, (challenge, *response))) + body
@@ -154,7 +164,10 @@ class Ciphertext:
         `shares` maps indices to valid shares. The result is the same for every set of at least the threshold.
         """
         indices = sorted(shares)[: self.recipients.threshold]
-        terms = [_multiply(PublicKey(shares[i][:POINT_BYTES]), _compute_lagrange_weight(i, indices)) for i in indices]
+        terms = []
+        for index in indices:
+            point = PublicKey(shares[index][:POINT_BYTES])
+            terms.append(_multiply(point, _compute_lagrange_weight(index, indices)))
         try:
             return _make_cipher(PublicKey.combine_keys(terms), self.label).decrypt(_NONCE, self.body, None)
         except (InvalidTag, ValueError):  # The sum is the point at infinity if the sender chose p(0) = 0.
@@ -187,7 +200,9 @@ def _evaluate(polynomial: Sequence[int], x: int) -> int:
 def _compute_lagrange_weight(index: int, indices: Sequence[int]) -> int:
     """Return the factor of share `index` in the interpolation of p(0) from the shares `indices`."""
     others = [other for other in indices if other != index]
-    return prod(other + 1 for other in others) * pow(prod(other - index for other in others), -1, ORDER)
+    numerator = prod(other + 1 for other in others)
+    denominator = prod(other - index for other in others)
+    return numerator * pow(denominator, -1, ORDER)
 
 
 def _make_cipher(secret: PublicKey, label: bytes) -> ChaCha20Poly1305:
@@ -195,7 +210,7 @@ def _make_cipher(secret: PublicKey, label: bytes) -> ChaCha20Poly1305:
 
 
 def _hash_to_scalar(tag: Tag, *parts: bytes) -> int:
-    """Reduce 512 bits, which makes the bias negligible."""
+    """Hash the parts to a scalar of the curve. Reducing 512 bits makes the bias negligible."""
     return int.from_bytes(sha512(tag + b"".join(parts)).digest()) % ORDER
 
 

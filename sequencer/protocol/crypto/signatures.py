@@ -1,6 +1,6 @@
 """Ed25519 signatures with libsodium's validation rules.
 
-Ed25519 libraries disagree on edge cases, and nodes that disagreed on a signature would fork. The protocol therefore
+Ed25519 libraries disagree on edge cases, and nodes that disagreed on a signature would diverge. The protocol therefore
 fixes libsodium's rules (G3). The points A and R must be canonical and not of small order, the scalar S must be reduced,
 and the cofactorless equation must hold. The simulator substitutes a faster scheme through `Signer` and `Verifier`.
 """
@@ -74,7 +74,7 @@ def verify_with_libsodium(public_key: bytes, message: bytes, signature: bytes) -
 
 
 def verify_batch_with_libsodium(cases: Sequence[SignedMessage]) -> list[bool]:
-    """Return the same result as `verify_ed25519_batch` without the native extension."""
+    """Return whether each of several Ed25519 signatures is valid, without the native extension."""
     return [verify_with_libsodium(*case) for case in cases]
 
 

@@ -14,7 +14,7 @@ DELEGATION_BYTES = 23
 
 
 class Authorization(NamedTuple):
-    """The first six fields are those of the encoding."""
+    """An account's signed consent to use a contract's code as its own (EIP-7702). `authority` is not encoded."""
 
     chain_id: int
     """Zero for every chain."""
@@ -35,7 +35,7 @@ class Authorization(NamedTuple):
         return self._replace(y_parity=signature[64] - V_OFFSET, r=r, s=s).recover()
 
     def recover(self) -> Authorization:
-        """Return the authorization with its `authority` set."""
+        """Recover the signer, and return a copy that has it as its `authority`."""
         if self.y_parity > 1:
             return self._replace(authority=None)
         signature = self.r.to_bytes(32) + self.s.to_bytes(32) + bytes((V_OFFSET + self.y_parity,))

@@ -36,7 +36,10 @@ class _Encoded(NamedTuple):
 
 @dataclass(slots=True)
 class BlockInputs:
-    """The node records these while it executes a block, so that it can replay the block. Only archives store them."""
+    """The data that a replay of an EVM block needs besides the block and its parent's state.
+
+    The node records it while it executes the block. Only archives store it.
+    """
 
     deposits: dict[int, list[tuple[bytes, int]]] = field(default_factory=dict)
     """The recipient and the wei of each L1 deposit, by the number of transactions that preceded it (B5)."""

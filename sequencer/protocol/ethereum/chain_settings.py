@@ -30,7 +30,7 @@ GasLimit: TypeAlias = Annotated[int, Meta(ge=MIN_GAS_LIMIT, le=2**63 - 1)]
 
 
 class ChainSettings(NamedTuple):
-    """The defaults are the rules of every other network."""
+    """An EVM rollup's coinbase, gas limit, base fee and code limit. Only a development network changes the defaults."""
 
     coinbase: EvmAddress = COINBASE
     gas_limit: GasLimit | None = None

@@ -20,12 +20,13 @@ class ConsoleOutput(NamedTuple):
 
 
 class ConsoleRecorder:
-    """Collects the output of one chain at one height. Once that has reached a limit, further calls are only counted."""
+    """Collects the `console.log` calls of one chain at one height. Beyond a limit, it only counts them."""
 
     def __init__(self) -> None:
         self.outputs: dict[bytes, ConsoleOutput] = {}
         """By transaction hash."""
-        self._calls = self._bytes = 0
+        self._calls = 0
+        self._bytes = 0
 
     def add(self, digest: bytes, output: ConsoleOutput) -> None:
         if digest in self.outputs:  # Its bundle has started again (A56).

@@ -8,7 +8,7 @@ from sequencer.protocol import native
 
 
 def compute_portable_keccak(data: bytes) -> bytes:
-    """Return the same result as `keccak` without the native extension, but more slowly."""
+    """Return the Keccak-256 hash without the native extension, which is slower."""
     from Crypto.Hash.keccak import Keccak_Hash  # The import is slow, and most installations never need it.
 
     return Keccak_Hash(data, 32, False).digest()

@@ -37,7 +37,7 @@ class Message(WireStruct, frozen=True):
 
     @staticmethod
     def from_log(log: Log) -> Message:
-        """Return the message of a log for which `read_sent` has a result. It may exceed the limits of its fields."""
+        """Decode the message in a `Sent` log of the mailbox. The result may exceed the limits of its fields."""
         data = log.data
         return Message(data[44:64], int.from_bytes(data[64:96]), data[108:128], data[128:160], _read_payload(data))
 

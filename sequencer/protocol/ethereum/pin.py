@@ -36,7 +36,7 @@ class Pin(NamedTuple):
         return self.chain_id, self.number, self.hash, self.timestamp
 
     def make_header(self, state_root: bytes, timestamp: int) -> Header:
-        """Return the header that represents this block in the fork's state.
+        """Return the header that represents this block in the state of the forked rollup.
 
         Chains encode their headers in different ways, so its hash is not the pin's, and no client may see it.
         """

@@ -19,7 +19,7 @@ SignedDigest: TypeAlias = tuple[bytes, bytes]
 
 
 def is_canonical(r: int, s: int) -> bool:
-    """Return whether both values are in range. EIP-2 forbids the upper half of s, which anyone could substitute."""
+    """Return whether a signature's r and s are in range. EIP-2 forbids the upper half of s, which is malleable."""
     return 0 < r < _CURVE_ORDER and 0 < s <= _CURVE_ORDER // 2
 
 
@@ -46,12 +46,12 @@ def recover_public_key(digest: bytes, signature: bytes) -> PublicKey | None:
 
 
 def recover_address(digest: bytes, signature: bytes) -> bytes | None:
-    """Like `recover_public_key`, but return the key's 20-byte address."""
+    """Return the 20-byte address that signed `digest`, or None if the signature is malformed or malleated."""
     return recover_addresses([(digest, signature)])[0]
 
 
 def recover_addresses(cases: Sequence[SignedDigest]) -> list[bytes | None]:
-    """Like `recover_address` for each case. The native extension releases the GIL once for all of them."""
+    """Return the signer's address, or None, for each signed digest. The native extension releases the GIL meanwhile."""
     if native.LOAD_ERROR:
         keys = [recover_public_key(*case) for case in cases]
         return [None if key is None else to_address(key) for key in keys]

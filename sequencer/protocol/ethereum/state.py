@@ -156,7 +156,10 @@ def read_head(state: State) -> Header:
 
 
 def read_head_hash(state: State) -> bytes:
-    """Return the hash of the latest block. At the pin of a fork, it differs from that of the stored header (A56)."""
+    """Return the hash of the latest block.
+
+    For the block from which a rollup is forked, this differs from the hash of the stored header (A56).
+    """
     return read_bytes(state, make_block_hash_key(read_head(state).number))
 
 

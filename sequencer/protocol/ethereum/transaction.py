@@ -37,7 +37,7 @@ AccessList: TypeAlias = tuple[tuple[bytes, tuple[bytes, ...]], ...]
 
 
 class Fork(str, enum.Enum):
-    """A version of Ethereum's rules."""
+    """A hard fork of Ethereum, which is a version of its rules."""
 
     CANCUN = "Cancun"
     """For rollups that an execution client runs, and for Ethereum's state tests."""
@@ -153,7 +153,7 @@ def read_signature(transaction: Transaction) -> SignedDigest:
 
 
 def set_sender(transaction: Transaction, recovered: bytes | None) -> Transaction:
-    """Return the transaction with the result of a recovery. Raise `InvalidTransactionError` if that has failed."""
+    """Return a copy of the transaction with a recovered sender. Raise `InvalidTransactionError` if that is None."""
     if recovered is None:
         raise InvalidTransactionError("invalid sender: the signature matches no public key")
     return structs.replace(transaction, sender=recovered)
@@ -169,7 +169,7 @@ def recover_authorities(transaction: Transaction) -> Transaction:
 
 
 def parse_transaction(raw: bytes, fork: Fork = Fork.OSAKA) -> Transaction:
-    """Like `decode_transaction`, but recover neither the sender nor the signers of authorizations."""
+    """Decode and check a transaction without recovering its sender or the signers of its authorizations."""
     try:
         transaction = _parse(raw, fork)
     except rlp.RlpError as error:
@@ -179,7 +179,7 @@ def parse_transaction(raw: bytes, fork: Fork = Fork.OSAKA) -> Transaction:
 
 
 def check_transaction(transaction: Transaction, fork: Fork = Fork.OSAKA) -> None:
-    """Raise `InvalidTransactionError` if the fields contradict each other or exceed a limit of the fork."""
+    """Raise `InvalidTransactionError` if the fields contradict each other or exceed a limit of the hard fork."""
     if transaction.max_priority_fee_per_gas > transaction.max_fee_per_gas:
         raise InvalidTransactionError("max priority fee per gas higher than max fee per gas")
     if transaction.nonce > MAX_NONCE:

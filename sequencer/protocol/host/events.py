@@ -161,7 +161,7 @@ class TimerFired:
 
 @dataclass(frozen=True, slots=True)
 class Continued:
-    """The response to `Continue`. The replica executes the next slice of its backlog."""
+    """The response to `Continue`. The replica executes the next slice of the finalized blocks."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -73,7 +73,7 @@ class GethReceipt(NamedTuple):
 
 
 class GethAccount(NamedTuple):
-    """What decides whether an account's transactions are valid."""
+    """The fields of an account in geth that decide whether its transactions are valid."""
 
     nonce: int
     balance: int
@@ -105,7 +105,7 @@ class GethAccounts:
 
 @dataclass(frozen=True, slots=True)
 class SimulatedBlock:
-    """One receipt per transaction."""
+    """The result of `SimulateBlock`, with one receipt per transaction."""
 
     receipts: tuple[GethReceipt, ...]
 

@@ -61,7 +61,7 @@ def split_have_number(number: int) -> tuple[ValidatorIndex, Position]:
     return number >> _POSITION_BITS, number & (1 << _POSITION_BITS) - 1
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RecoveredState:
     """The durable state from which a replica starts (R1)."""
 

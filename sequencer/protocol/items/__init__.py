@@ -4,6 +4,9 @@ An *item* is an entry of the log. Most items are *bundles*: signed lists of *leg
 that take effect together or not at all. A *verdict* is one rollup's YES or NO on a bundle, and the bundle's *outcome*
 is to commit or to abort. An item's *work* estimates its cost from its size, and is 1 for a simple transfer.
 
+A *native bundle* (`bundle`) has a payer and a sequence number. An *EVM bundle* (`evm_bundle`) consists only of signed
+Ethereum transactions for embedded rollups.
+
 Executors sign *attestations*, which report verdicts or state roots, or are *heartbeats* that only show that the
 executors are running. An *executor certificate* is an attestation with enough signatures to include a correct one. A
 *delivery* credits a transfer to its recipient. The *inbox* is the L1 contract's queue of deposits and

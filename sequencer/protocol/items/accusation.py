@@ -28,7 +28,7 @@ L1_CHECKPOINT_BYTES = 320
 
 
 class SignedHash(NamedTuple):
-    """One half of an equivocation."""
+    """One of the two conflicting signatures of an equivocation, with the digest that it covers."""
 
     digest: Digest
     signature: Signature
@@ -120,7 +120,7 @@ class Accusation(WireStruct, frozen=True):
 
 
 def make_consensus_offence(evidence: Equivocation, key: PublicKey) -> ConsensusOffence:
-    """Restate evidence, given the signer's consensus key in the committee of the evidence's epoch."""
+    """Convert an equivocation into an offence that names the signer by its consensus key in that epoch."""
     first, second = (SignedHash(digest.digest, digest.signature) for digest in evidence.signed_digests)
     return ConsensusOffence(key, evidence.kind.value, evidence.epoch, evidence.number, first, second)
 

@@ -37,7 +37,7 @@ _Balance: TypeAlias = defaultdict[tuple[str, OutputReference | None], int]
 
 
 def check_chain_and_window(bundle: Bundle | BundleHeader, network_id: Digest) -> Rejection | None:
-    """Run the stateless checks that need only the header."""
+    """Return a rejection if a bundle's header names another network or has an invalid window of validity."""
     if bundle.network_id != network_id:
         return Rejection(Reason.WRONG_CHAIN, "item.body.network_id", "belongs to another network")
     return None
@@ -94,7 +94,7 @@ def _check_leg_format(leg: Leg, rules: ItemRules) -> tuple[str, str] | None:
 
 
 def _check_system_item(bundle: Bundle) -> Rejection | None:
-    """Exclude everything that could make a system item wait, or write anything but its operation's keys (A27)."""
+    """Return a rejection unless a system item is a single operation of its payer that cannot wait (A27)."""
     leg = bundle.legs[0]
     has_only_windows = all(isinstance(condition, HeightWindow | TimeWindow) for condition in leg.conditions)
     for field, is_valid, requirement in (
@@ -112,7 +112,7 @@ def _check_system_item(bundle: Bundle) -> Rejection | None:
 
 
 def _check_encrypted_bundle(bundle: Bundle, max_gas: int) -> Rejection | None:
-    """Check the public fields. Execution verifies the ciphertexts after it has charged the fee (H4)."""
+    """Check an encrypted bundle's public fields. Execution verifies its ciphertexts after charging the fee (H4)."""
     leg = bundle.legs[0]
     gas = leg.operations[0].arguments[0] if len(leg.operations[0].arguments) == 1 else None
     for field, is_valid, requirement in (

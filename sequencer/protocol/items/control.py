@@ -117,7 +117,7 @@ class MineItems(WireStruct, frozen=True, tag=8, tag_field="kind"):
 
 
 class SetTimestampInterval(WireStruct, frozen=True, tag=9, tag_field="kind"):
-    """Make the clock advance by a fixed step for each block instead of running. None lets it run again."""
+    """Make the clock advance by a fixed interval for each block instead of running. None lets it run again."""
 
     seconds: _Seconds | None
 

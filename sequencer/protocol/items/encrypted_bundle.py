@@ -3,6 +3,10 @@
 An encrypted bundle is a system item with the operation `decrypt(gas)`. Its payer, sequence number and fee are public
 and work like those of any bundle. The entries of its leg are ciphertexts of another item, the plaintext, for up to two
 committees. The plaintext is bound to the encrypted bundle, so it is useless to anyone who reads it later.
+
+For example, Alice signs a swap of 300 bytes with her sequence number 7. `make_encrypted_bundle` pads it to 512 bytes,
+encrypts it, and returns a bundle that also has the number 7, which she signs too. Admitting that bundle uses the
+number, so nobody can submit the decrypted swap a second time.
 """
 
 from __future__ import annotations
@@ -52,7 +56,8 @@ def compute_payer_marker(header: Bundle | BundleHeader) -> Digest:
 
 def pad(item: bytes) -> bytes:
     """Hide an item's exact length by padding it to a power of two, as in ISO/IEC 7816-4."""
-    return (item + _PADDING_START).ljust(max(MIN_PADDED_BYTES, 1 << len(item).bit_length()), b"\0")
+    padded_length = max(MIN_PADDED_BYTES, 1 << len(item).bit_length())
+    return (item + _PADDING_START).ljust(padded_length, b"\0")
 
 
 def unpad(padded: bytes) -> bytes | None:

@@ -2,6 +2,10 @@
 
 Such an item has no payer or sequence number. Ethereum nonces prevent replay, and gas is the fee. A plain transaction is
 the case with one leg and no binding.
+
+The *binding* is a hash of the whole bundle, which each transaction carries in its access list. For example, Alice and
+Bob each sign one payment of a swap. If Bob submits Alice's payment alone, or beside another transaction, the binding
+does not match and the item is rejected with BAD_BINDING.
 """
 
 from __future__ import annotations
@@ -49,7 +53,7 @@ def make_evm_account(rollup: RollupId, address: bytes) -> bytes:
 
 
 def split_evm_account(account: bytes) -> tuple[RollupId, bytes]:
-    """Reverse `make_evm_account`."""
+    """Return the rollup and the Ethereum address that `make_evm_account` has combined."""
     return int.from_bytes(account[ADDRESS_BYTES:]), account[:ADDRESS_BYTES]
 
 
@@ -82,7 +86,7 @@ def make_chain_condition(chain_id: int) -> EvmCondition:
 
 
 def hash_conditions(conditions: Sequence[EvmCondition]) -> bytes:
-    """Return the `extra` of a bundle's binding, which hashes five 32-byte words per condition."""
+    """Return the hash by which a bundle's binding covers its conditions. Each contributes five 32-byte words."""
     words = [
         word.rjust(32, b"\0")
         for condition in conditions
@@ -98,7 +102,7 @@ def hash_conditions(conditions: Sequence[EvmCondition]) -> bytes:
 
 
 class EvmTerms(WireStruct, frozen=True):
-    """The body of an item."""
+    """The expiry and the conditions of an EVM bundle."""
 
     valid_until: U64 = 0
     """The last block timestamp, in seconds, at which a bundle may execute. It is 0 for a plain transaction."""
@@ -155,7 +159,7 @@ class GasDemand(NamedTuple):
     max_fee: int = 0
     max_priority_fee: int = 0
     max_price: int = 0
-    """That of a bundle, which pays in fee units for all the gas that it declares. It is 0 for a transaction."""
+    """The `max_price` of a native bundle, which pays fee units for its declared gas. It is 0 for a transaction."""
     is_small_escape: bool = False
 
     def compute_min_budget(self, burst: int) -> int:
@@ -220,17 +224,17 @@ class EvmBundle:
 
     @cached_property
     def demands(self) -> tuple[GasDemand, ...]:
-        """One for each leg."""
+        """The gas that each leg asks of its rollup's budget, and the fees that it offers."""
         demands = []
         for rollup, transaction in zip(self.rollups, self.transactions, strict=True):
             gas = transaction.min_gas
             demands.append(
                 GasDemand(
-                    rollup,
-                    gas,
-                    transaction.gas - gas,
-                    transaction.max_fee_per_gas,
-                    transaction.max_priority_fee_per_gas,
+                    budget=rollup,
+                    certain=gas,
+                    possible=transaction.gas - gas,
+                    max_fee=transaction.max_fee_per_gas,
+                    max_priority_fee=transaction.max_priority_fee_per_gas,
                 )
             )
         return tuple(demands)
@@ -255,7 +259,10 @@ class EvmBundle:
 
     def get_max_cost(self, transaction: Transaction) -> int:
         """Return the wei that a sender needs in advance. A leg's value may come from an earlier leg (A31)."""
-        return transaction.gas * transaction.max_fee_per_gas + transaction.value * self.is_plain
+        cost = transaction.gas * transaction.max_fee_per_gas
+        if self.is_plain:
+            cost += transaction.value
+        return cost
 
     def compute_reservation(self, nonce: Nonce, parameters: Parameters) -> int:
         """Return the wei that the sender of the transaction with this nonce needs in advance."""
@@ -266,7 +273,10 @@ class EvmBundle:
         return None if self.is_plain else (self.terms.valid_until + 1) * 1_000
 
     def check(self, state: AdmissionState, next_sequence: int, reserved: Mapping[bytes, int]) -> Rejection | None:
-        """Like `SignedBundle.check`. The accounts' own nonces take the place of `next_sequence`."""
+        """Return why the next block would reject the bundle once its senders' earlier transactions have run.
+
+        `reserved` has the wei that those need. The accounts' own nonces take the place of `next_sequence`.
+        """
         return state.check_evm_bundle(self, reserved)
 
     @cached_property
@@ -295,7 +305,7 @@ def check_evm_item(item: bytes, rules: ItemRules) -> EvmBundle | Rejection:
 
 
 def parse_evm_item(item: bytes, rules: ItemRules) -> ParsedEvmItem | Rejection:
-    """Run the first part of `check_evm_item`, which ends before the recoveries."""
+    """Decode an EVM item and its transactions, without the costly recovery of their senders."""
     wire = decode(item, EvmItem, "item")
     parsed = ParsedEvmItem(item, wire.body, [], {})
     for index, raw in enumerate(wire.transactions):
@@ -319,7 +329,7 @@ def check_parsed_item(
     payer_marker: Digest | None = None,
     senders: Sequence[bytes | None] | None = None,
 ) -> EvmBundle | Rejection:
-    """Run the rest of `check_evm_item`.
+    """Recover the senders of a parsed EVM item, and run its remaining stateless checks.
 
     `payer_marker` is that of the encrypted bundle from which the item was decrypted, if any. `senders` is the
     result of `recover_addresses` for the item's signatures, if the caller has it.
@@ -345,9 +355,9 @@ def check_parsed_item(
 
 
 def _check_payer_markers(bundle: EvmBundle, marker: Digest | None) -> Rejection | None:
+    expected = [] if marker is None else [(marker,)]
     for index, transaction in enumerate(bundle.transactions):
-        found = get_payer_markers(transaction)
-        if found != ([] if marker is None else [(marker,)]):
+        if get_payer_markers(transaction) != expected:
             detail = "transaction is valid only in the encrypted bundle that its 0xe2c0 access list entry names"
             return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
     return None
@@ -356,12 +366,15 @@ def _check_payer_markers(bundle: EvmBundle, marker: Digest | None) -> Rejection 
 def make_evm_bundle(
     transactions: Sequence[Transaction], terms: EvmTerms, rules: ItemRules, item: bytes = b""
 ) -> EvmBundle | Rejection:
-    """Apply the stateless checks other than those of signatures and the binding, which a simulation omits."""
+    """Build a bundle from decoded transactions, or reject it for its chain ids, gas, fees or order of nonces.
+
+    This checks neither signatures nor the binding, so that a simulation can use it.
+    """
     rollups: list[RollupId] = []
     gas = 0
     for index, transaction in enumerate(transactions):
         path = f"item.transactions[{index}]"
-        gas = gas + transaction.gas
+        gas += transaction.gas
         chain_id = transaction.chain_id
         if chain_id is None and rules.is_development and terms.conditions and not terms.valid_until:
             chain_id = terms.conditions[0].chain_id
@@ -390,11 +403,14 @@ def _describe_chain_ids(chain_id: int, known: Mapping[int, RollupId]) -> str:
 
 
 def _reject_leg(found: tuple[int, str] | None) -> Rejection | None:
-    return found and Rejection(Reason.BAD_BINDING, f"item.transactions[{found[0]}]", found[1])
+    if found is None:
+        return None
+    index, detail = found
+    return Rejection(Reason.BAD_BINDING, f"item.transactions[{index}]", detail)
 
 
 def check_binding(bundle: EvmBundle, network_id: Digest) -> Rejection | None:
-    """Refuse marked transactions outside their bundle, and unmarked ones inside any (A30)."""
+    """Return a rejection unless each leg is bound to exactly this bundle, or a plain transaction to none (A30)."""
     if bundle.is_plain:
         if len(bundle.transactions) > 1:
             return Rejection(Reason.BAD_BINDING, "item.body.valid_until", "must be positive for a bundle")

@@ -61,7 +61,10 @@ def list_usage(bundle: Bundle, secured: Mapping[RollupId, Kind]) -> list[Usage]:
 
 
 def compute_step_fee(usage: Usage, secured: Mapping[RollupId, Kind], parameters: Parameters) -> int:
-    """Return what a use pays to those who make the steps of a secured rollup final (W15)."""
+    """Return the fee for gas on a secured rollup, which rewards those who make its steps final (W15).
+
+    It is 0 for any other usage.
+    """
     is_step = usage.resource is Resource.GAS and usage.namespace in secured
     if is_step:
         return parameters.fee_per_work * usage.amount // STEP_GAS_PER_WORK

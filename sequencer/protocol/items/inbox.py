@@ -86,7 +86,7 @@ class Deposit(NamedTuple):
         return None if any(self.recipient[:12]) else self.recipient[12:]
 
     def to_bytes(self) -> bytes:
-        """Return the entry."""
+        """Return the encoding of the entry in the contract's inbox."""
         return _DEPOSIT.pack(EntryKind.DEPOSIT, *self)
 
     def to_transfer(self, index: int) -> Transfer:
@@ -113,7 +113,7 @@ class ForcedItem(NamedTuple):
     item: bytes
 
     def to_bytes(self) -> bytes:
-        """Return the entry."""
+        """Return the encoding of the entry in the contract's inbox."""
         return bytes((EntryKind.FORCED_ITEM,)) + self.sender + self.item
 
 
@@ -124,7 +124,7 @@ class AcceptedCheckpoint(NamedTuple):
     height: Height
 
     def to_bytes(self) -> bytes:
-        """Return the entry."""
+        """Return the encoding of the entry in the contract's inbox."""
         return _CHECKPOINT.pack(EntryKind.CHECKPOINT, *self)
 
 
@@ -132,7 +132,7 @@ class Freeze(NamedTuple):
     """The contract has stopped accepting checkpoints for good (B9)."""
 
     def to_bytes(self) -> bytes:
-        """Return the entry."""
+        """Return the encoding of the entry in the contract's inbox."""
         return bytes((EntryKind.FREEZE,))
 
 

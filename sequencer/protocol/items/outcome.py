@@ -96,7 +96,7 @@ class Rejection:
 
     @property
     def sentence(self) -> str:
-        """The explanation for a reader who does not see `path`, which is the subject of many details."""
+        """The rejection as a readable message. It starts with `path` if `detail` has no subject of its own."""
         if self.detail.startswith(("must ", "is ", "has ", "was ", "does ", "belongs ", "needs ", "can ", "Expected ")):
             return f"{self.path}: {self.detail}"
         return self.detail

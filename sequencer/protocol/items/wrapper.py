@@ -1,6 +1,6 @@
 """Bundles that carry Ethereum transactions beside a payer, and their stateless checks (A36).
 
-Validators cannot see the nonces and balances of an external rollup, and a bundle of kind 7 has no room for other legs.
+Validators cannot see the nonces and balances of an external rollup, and an EVM bundle has no room for other legs.
 In both cases the transactions travel in a *wrapper*, which is an ordinary `Bundle`. Each of its *Ethereum legs* has
 the operation `transact(gas)`, and one transaction followed by the messages that it sends as entries.
 
@@ -88,7 +88,7 @@ def compute_delivery_gas(message: Message) -> int:
 
 
 def compute_extra(parts: Sequence[Leg | Transaction]) -> bytes:
-    """Return the `extra` of the binding, with which the transactions among a bundle's parts cover its other legs."""
+    """Return the hash of a bundle's legs that are not Ethereum transactions, so that the binding can cover them."""
     others = [(index, part.digest) for index, part in enumerate(parts) if isinstance(part, Leg)]
     if others:
         return hash_tagged(Tag.OTHER_LEGS, encode(others))
@@ -198,7 +198,10 @@ def decode_entry(entry: bytes, rollup: RollupId, rules: ItemRules) -> Transactio
 
 
 def read_transparent_wrapper(bundle: Bundle, rollups: Container[RollupId]) -> Wrapper:
-    """Like `read_wrapper`, for a wrapper that cannot be opaque because it is not plain or its rollup is secured."""
+    """Return the transactions of a checked wrapper that needs verdicts or is on a secured rollup.
+
+    Such a wrapper is never opaque, so all its entries are valid.
+    """
     wrapper = _decode(bundle, None)
     legs = (
         leg._replace(transaction=recover_authorities(recover_sender(leg.transaction))) if leg.rollup in rollups else leg
@@ -208,7 +211,9 @@ def read_transparent_wrapper(bundle: Bundle, rollups: Container[RollupId]) -> Wr
 
 
 def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
-    """Check a bundle in which exactly the legs on Ethereum rollups declare gas, and there is such a leg.
+    """Run the stateless checks of a wrapper, and return its transactions or a rejection.
+
+    The bundle must have a leg on an Ethereum rollup, and exactly such legs must declare gas.
 
     The result for an opaque wrapper lists no transactions.
     """
@@ -233,7 +238,7 @@ def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
 
 
 def get_fork(rollup: RollupId, rules: ItemRules) -> Fork:
-    """Return the rules under which the transactions of an Ethereum rollup are decoded."""
+    """Return the hard fork under which the transactions of an Ethereum rollup are decoded."""
     return Fork.CANCUN if rules.kinds[rollup].is_geth else Fork.OSAKA
 
 
@@ -272,7 +277,10 @@ def check_transaction_rules(
 
 
 def _decode(bundle: Bundle, rules: ItemRules | None) -> Wrapper:
-    """Raise `DecodeError` if an entry is malformed. Without `rules` the bundle is trusted, and no sender is known."""
+    """Decode a wrapper's transactions and messages, or raise `DecodeError`.
+
+    Without `rules`, the bundle is trusted and no sender is recovered.
+    """
     valid_until = get_valid_until(bundle)
     legs = []
     for position, leg in enumerate(bundle.legs):

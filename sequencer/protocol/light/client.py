@@ -88,7 +88,10 @@ class MemoryArchive:
 
 
 class LightClient:
-    """A `CommitteeSource` for the `verify_*` functions, whose results must then pass `accept`."""
+    """Follows the changes of committee from a trusted starting point, and decides which certificates to believe.
+
+    Pass it as `committees` to the `verify_*` functions, whose results must then pass `accept`.
+    """
 
     def __init__(
         self,

@@ -1,4 +1,9 @@
-"""A node's record of the committees, which runs ahead of its execution while it catches up (E6, E13)."""
+"""A node's record of the committees, which runs ahead of its execution while it catches up (E6, E13).
+
+For example, a new node starts with the committee of epoch 0. That committee's signatures prove the end of epoch 0,
+which names the committee of epoch 1, and so on. After five such changes the node can verify a snapshot from epoch 5,
+although it has executed no block.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +70,7 @@ class CommitteeFollower:
         return trust is not None and change.epoch == trust.epoch and change.commitment.digest != trust.digest
 
     def apply(self, change: EpochChange) -> None:
-        """Advance by one epoch.
+        """Verify the proof that the newest known epoch has ended, and record the next committee.
 
         Raises:
             PeerError: The change does not end the newest known epoch, or that epoch's committee has not certified it.
@@ -98,6 +103,7 @@ class CommitteeFollower:
         self._changes[change.epoch] = change
         if self._trust is not None and change.epoch == self._trust.epoch:
             self.trusted_change = change
-        self.committee = self._committees[change.epoch + 1] = change.get_next_committee()
+        self.committee = change.get_next_committee()
+        self._committees[change.epoch + 1] = self.committee
         self._changes.pop(change.epoch - MAX_RECENT_EPOCHS, None)
         self._committees.pop(change.epoch + 1 - MAX_RECENT_EPOCHS, None)

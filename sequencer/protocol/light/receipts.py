@@ -2,6 +2,11 @@
 
 An inclusion proof shows that a block lists an item's envelope (its kind and id), and that it lists each of the item's
 legs under the rollup that the leg addresses. A receipt also shows whether the item committed or aborted.
+
+For example, a swap was ordered at height 10 and decided at height 12. `verify_receipt` checks that a quorum has signed
+the last of a chain of commitments that starts at 10. It then follows Merkle paths from the outcome to commitment 12,
+and from the envelope and both legs to commitment 10. The caller must still check that the proven id is that of its
+swap.
 """
 
 from __future__ import annotations
@@ -68,7 +73,8 @@ def verify_inclusion(
 ) -> VerifiedInclusion:
     """Verify an inclusion proof file, or raise `VerificationError`."""
     proof = decode_file(InclusionProof.from_bytes, data)
-    _verify_positions(proof, verify_chain(proof.chain, genesis, verifier, committees))
+    commitment = verify_chain(proof.chain, genesis, verifier, committees)
+    _verify_positions(proof, commitment)
     return VerifiedInclusion(
         *describe_block(proof.chain),
         kind=proof.kind,

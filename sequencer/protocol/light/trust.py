@@ -39,7 +39,10 @@ class TrustedEpoch(NamedTuple):
 
 
 def is_seeded(genesis: Genesis) -> bool:
-    """Return whether the founders began at a made-up time. Their keys derive from a seed, and protect nothing."""
+    """Return whether the network's founders have keys from a seed, which the made-up time of their genesis shows.
+
+    Such keys protect nothing.
+    """
     has_first_founders = genesis.is_upgrade and genesis.founders.validators[0].id == 0
     return (genesis.first_time_ms if has_first_founders else genesis.time_ms) <= DEVELOPMENT_TIME_MS
 

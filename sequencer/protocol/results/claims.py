@@ -73,7 +73,7 @@ class Claim(WireStruct, frozen=True):
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Claim:
-        """Invert `to_bytes`."""
+        """Decode a claim from its 69 bytes."""
         return cls(ClaimKind(data[0]), data[1:33], data[33:53], int.from_bytes(data[53:]))
 
     @property
@@ -83,7 +83,7 @@ class Claim(WireStruct, frozen=True):
 
 
 class Sibling(NamedTuple):
-    """One step of the path from a leaf to the root."""
+    """The neighbouring node at one level of the path from a claim to the root."""
 
     digest: Digest
     total: U64
@@ -131,7 +131,7 @@ def encode_asset_entry(asset: str, root: SumNode) -> bytes:
 
 
 def list_asset_entries(assets: tuple[AssetClaims, ...]) -> list[bytes]:
-    """Return all elements of that list."""
+    """Return the leaves under `claims_root`, one for each asset."""
     return [encode_asset_entry(asset.asset, SumNode(asset.root, asset.total)) for asset in assets]
 
 

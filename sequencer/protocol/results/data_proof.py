@@ -39,16 +39,17 @@ class CommittedBundle(WireStruct, frozen=True, tag=1, tag_field="status"):
     def from_bundle(cls, bundle: Bundle, rollup: RollupId) -> CommittedBundle:
         """Return the part of a bundle that concerns `rollup`."""
         legs = tuple([leg if leg.rollup == rollup else leg.digest for leg in bundle.legs])
-        window = (bundle.valid_from, bundle.valid_until, bundle.decide_within)
         return cls(
-            bundle.payer,
-            bundle.nonce_key,
-            bundle.sequence,
-            *window,
-            bundle.deps,
-            legs,
-            bundle.no_wait,
-            bundle.max_price,
+            payer=bundle.payer,
+            nonce_key=bundle.nonce_key,
+            sequence=bundle.sequence,
+            valid_from=bundle.valid_from,
+            valid_until=bundle.valid_until,
+            decide_within=bundle.decide_within,
+            deps=bundle.deps,
+            legs=legs,
+            no_wait=bundle.no_wait,
+            max_price=bundle.max_price,
         )
 
     def compute_id(self, network_id: Digest) -> Digest:

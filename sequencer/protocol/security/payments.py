@@ -70,12 +70,12 @@ class Backlog(NamedTuple):
 
     @property
     def end_step(self) -> int:
-        """The number of final steps once a proof covers this backlog."""
+        """The number of final steps once a proof covers these segments."""
         return self.record.proven_steps + len(self.payments)
 
     @property
     def is_full(self) -> bool:
-        """Whether further segments would not join this backlog."""
+        """Whether these segments have enough steps for one proof, so that no further segment would be added."""
         return len(self.payments) >= MAX_BACKLOG_STEPS
 
 
@@ -117,7 +117,7 @@ def read_payment(read: ReadState, rollup: RollupId, step: int) -> PaymentRecord:
 
 
 def read_backlog(read: ReadState, rollup: RollupId) -> Backlog:
-    """Return what the next proof of a validity rollup should cover."""
+    """Return the oldest unproven segments of a validity rollup, which its next proof should cover."""
     progress = read_progress(read, rollup)
     payments = list[Payment]()
     end = progress.final

@@ -110,7 +110,7 @@ class Upload(WireStruct, frozen=True):
 
 
 class StepStatus(str, enum.Enum):
-    """The standing of a committed item on a secured rollup (W7)."""
+    """Whether an item that has committed on a secured rollup is final, void or not yet either (W7)."""
 
     PROVISIONAL = "provisional"
     """Only executors vouch for its result so far."""

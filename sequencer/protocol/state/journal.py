@@ -54,7 +54,8 @@ class Journal:
         if key in (reads := self._reads):
             return reads[key]
         if len(reads) >= MAX_CACHED_READS:
-            reads = self._reads = {}
+            reads = {}
+            self._reads = reads
         value = reads[key] = self.base.get(key)
         return value
 
@@ -119,7 +120,7 @@ class Journal:
         return self.base.update(self._writes)
 
     def flush(self) -> Writes:
-        """Replace `base` with that tree, and return the writes, which can no longer be reverted."""
+        """Apply the buffered writes to `base`, and return them. They can no longer be reverted."""
         self.base = self.compute_state()
         writes = self._writes
         self._writes = {}

@@ -89,7 +89,7 @@ def encode_node(node: TreeNode) -> bytes:
 
 
 def decode_node(preimage: bytes) -> TreeNode:
-    """Reverse `encode_node` for the preimage of a trusted digest. A branch's children are not in memory."""
+    """Decode a node from the preimage of a trusted digest. A branch's children are not loaded."""
     if preimage.startswith(_NODE):
         return (*_UNLOADED, preimage[len(_NODE) :])
     return preimage[len(_BUCKET) :]
@@ -297,7 +297,7 @@ class _OrderedEntries:
 def _update_branch(
     source: NodeSource | None, branch: tuple[Any, ...], writes: list[_Write], depth: int, may_collapse: bool
 ) -> tuple[TreeNode, Digest, int]:
-    """Return the new subtree, its digest and the memory of the nodes that it replaces."""
+    """Apply writes below a branch. Return the new subtree, its digest and the memory of the replaced nodes."""
     groups: dict[int, list[_Write]] = {}
     for write in writes:
         index = write[0][depth]
@@ -323,7 +323,10 @@ def _update_branch(
 
 
 def _update_bucket(bucket: bytes, writes: list[_Write], depth: int) -> tuple[TreeNode, Digest, int]:
-    """Like `_update_branch`. A bucket that grows too large becomes a branch."""
+    """Apply writes to a bucket. Return the new node, its digest and the memory of the replaced bucket.
+
+    A bucket that grows too large becomes a branch.
+    """
     entries = _decode_bucket(bucket)
     for _, key, value in writes:
         position = bisect_left(entries, (key,))

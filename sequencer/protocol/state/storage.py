@@ -34,10 +34,10 @@ class CapturedSnapshot(Protocol):
     """An immutable capture of the execution state."""
 
     def __bytes__(self) -> bytes:
-        """Encode it with all states in full."""
+        """Encode the snapshot with all states in full."""
 
     def split(self, max_inline_bytes: int, /) -> SplitSnapshot:
-        """Encode it without the states above a size. This is slow, and any thread may do it at any time."""
+        """Encode the snapshot without the states above a size. This is slow, and any thread may do it at any time."""
 
 
 class PartialState(Protocol):

@@ -37,7 +37,10 @@ Change: TypeAlias = tuple[str, bytes]
 
 
 def compute_position(claim: bytes) -> str:
-    """Return the position of an encoded claim or head. The claims of one payee are adjacent."""
+    """Return the hex digits that place an encoded claim in the tree. The claims of one payee are adjacent.
+
+    The claim's *head*, which is its encoding without the amount, gives the same result.
+    """
     return _hash_payee(claim[_PAYEE_OFFSET:HEAD_BYTES]) + claim[:_PAYEE_OFFSET].hex()
 
 
@@ -106,7 +109,7 @@ class SumTree:
         return self._iterate("", (), prefix, prefix + start.hex())
 
     def find(self, head: bytes) -> ClaimProof | None:
-        """Return the claim with this head, if there is one."""
+        """Return the proof of the claim whose encoding begins with `head`, which is `kind ‖ id ‖ payee`, or None."""
         position = compute_position(head)
         return next(self._iterate("", (), position, position), None)
 

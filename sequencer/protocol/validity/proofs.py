@@ -27,7 +27,7 @@ def fill_slots(items: Sequence[bytes]) -> list[bytes]:
 
 
 def verify_transitions(proof: bytes, transitions: Sequence[Transition]) -> None:
-    """Check a fold of one transition, or an aggregate of two to four in this order.
+    """Verify the proof of one rollup's state transition (a fold), or of two to four in this order (an aggregate).
 
     Raises:
         VerificationError: `check` is "validity.count" for another number of transitions, "validity.statement" if the

@@ -38,7 +38,7 @@ def pack_key(key: AccountKey) -> bytes:
 
 
 class Payment(Struct, frozen=True):
-    """One step. It is void if the payer's balance is less than the amount.
+    """One step of a validity rollup, which moves an amount between two balances. It is void if the payer lacks it.
 
     A `transfer` has a payer and a recipient. A `send` or `withdraw` has only a payer, and a `mint`, a delivery or a
     deposit has only a recipient. The constructor raises `ValueError` for a value that the circuit cannot represent.

@@ -45,6 +45,7 @@ from sequencer.testing.simulation.checkers.execution.assets import AssetChecker
 from sequencer.testing.simulation.checkers.execution.atomicity import AtomicityChecker, ExecutionChecker
 from sequencer.testing.simulation.checkers.execution.inbox import InboxChecker
 from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER, IsolationChecker
+from sequencer.testing.simulation.checkers.execution.pending_table import check_pending_table
 from sequencer.testing.simulation.checkers.execution.staking import StakingChecker
 from sequencer.testing.simulation.checkers.execution.waiting import WaitChecker
 from sequencer.testing.simulation.checkers.history import RunHistory, Violation
@@ -630,8 +631,10 @@ class Simulation:
         run_until_nothing_is_owed(self.history, self.advance, [progress.list_obligations])
 
     def _check_bounds(self, turn: int) -> None:
-        """Check one correct node's table sizes against their bounds (I11), and schedule the next node's check."""
-        self.bounds.check((self.correct[turn % len(self.correct)],))
+        """Check one correct node's table sizes (I11) and its pending table, and schedule the next node's check."""
+        node = self.correct[turn % len(self.correct)]
+        self.bounds.check((node,))
+        check_pending_table(self.history, node)
         self.scheduler.call_after(BOUNDS_CHECK_INTERVAL_US // len(self.correct), self._check_bounds, turn + 1)
 
     def start(self) -> None:

@@ -175,6 +175,7 @@ class EngineHarness:
         while not self.engine.step(step_work):
             pass
         self.blocks.append(self.engine.finish())
+        self.engine.check_pending_table()
         return self.blocks[-1]
 
     def get(self, rollup: int, key: str) -> StateValue | None:

@@ -121,6 +121,7 @@ class LogHarness:
             while not node.step(max(1, len(checked))):
                 pass
             blocks.append(node.finish())
+            node.check_pending_table()
         return blocks[0]
 
     def order(self, *bundles: SignedBundle) -> ExecutedBlock:

@@ -107,7 +107,7 @@ HEAVY = {
 
 @pytest.mark.parametrize("legs", HEAVY.values(), ids=HEAVY)
 def test_A3_work_limit_rejects_heavy_bundles_only(legs: list[Leg], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.execution.atomicity.pending_table.EXCESS_BYTES_PER_SLOT", 1 << 20)
+    monkeypatch.setattr("sequencer.execution.atomicity.pending_limits.EXCESS_BYTES_PER_SLOT", 1 << 20)
     chain = ExternalHarness(
         replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=10))
     )

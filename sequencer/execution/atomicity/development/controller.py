@@ -48,7 +48,7 @@ class EvmBlocks(Protocol):
 
 
 class Controller:
-    """The control of one height, and the VMs to which it applies."""
+    """Admits at most one test control per height, and applies it to the embedded EVM rollups."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class Controller:
         parent_states: Mapping[RollupId, StateTree],
         items: Iterable[CheckedItem],
     ) -> None:
-        """Begin a block with these items, and suspend its `runner` if one of them needs that."""
+        """Begin a block. If one of its items is a control that excludes transactions, make `runner` refuse them."""
         self._genesis = genesis
         self._runner = runner
         self._block = runner.block
@@ -81,7 +81,7 @@ class Controller:
                 runner.is_suspended |= _excludes_transactions(controls.read_control(item.bundle))
 
     def admit(self, bundle: Bundle) -> str | None:
-        """Take the control or the part in a bundle, or return the reason for which the bundle aborts."""
+        """Accept the test control, or the part of one, that a bundle carries. Return the reason if the bundle aborts."""
         entry = controls.read_control(bundle)
         if not isinstance(entry, controls.Part):
             return self._admit_control(entry)
@@ -127,7 +127,10 @@ class Controller:
         return None
 
     def read_edited_accounts(self) -> Sliced[None]:
-        """Read what `end_block` will need from an upstream, because that cannot pause (A56)."""
+        """Read the accounts that the control will edit, so that a forked rollup loads them now (A56).
+
+        `end_block` cannot pause to wait for them.
+        """
         if isinstance(control := self._control, controls.EditAccounts):
             for edit in control.edits:
                 layout.read_account(self._vms[control.rollup].state, edit.address)

@@ -22,7 +22,7 @@ class Clock(NamedTuple):
 
 
 class Settings(NamedTuple):
-    """What test controls have changed. Every other network has the defaults."""
+    """The clock and mining mode that test controls have set. A network without controls has the defaults."""
 
     clock: Clock = Clock()
     is_automatic: bool = True

@@ -29,7 +29,7 @@ Change = tuple[RollupId, str, StateValue | None]
 
 
 class Snapshot(NamedTuple):
-    """The position in the log and the clock at one point."""
+    """A point to which `evm_revert` can return: a position in the undo log, and the clock at that moment."""
 
     position: U64
     clock: Clock
@@ -45,7 +45,10 @@ class _Head(NamedTuple):
 
 
 class UndoLog:
-    """The log in one block's system state. Its entries count towards the size of that state (A28)."""
+    """The values that EVM rollups have overwritten since the oldest snapshot.
+
+    They are stored in the system state, and count towards its size (A28).
+    """
 
     def __init__(self, system: Journal) -> None:
         self._system = system

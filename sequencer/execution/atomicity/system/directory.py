@@ -73,7 +73,10 @@ def make_directory_operations(genesis: Genesis) -> OperationTable:
 
 
 class _Operations:
-    """No operation reads more than a few keys, because one that reverts pays only the ordinary fee."""
+    """Implements the system operations that register and renew rollups, and change their executors' seats.
+
+    None reads more than a few keys, because one that reverts pays only the ordinary fee.
+    """
 
     def __init__(self, genesis: Genesis) -> None:
         self._genesis = genesis

@@ -53,7 +53,7 @@ def set_exit(context: LegContext, arguments: tuple[Value, ...]) -> None:
 
 
 def _do_nothing(context: LegContext, arguments: tuple[Value, ...]) -> None:
-    """Stands for an operation that has only a conclusion."""
+    """Succeed without writing. Uploads and controls run this, and take effect in `SystemOperations.conclude`."""
 
 
 class SystemOperations:
@@ -82,7 +82,7 @@ class SystemOperations:
         return run
 
     def conclude(self, bundle: Bundle) -> BundleOutcome:
-        """Return the outcome of an item that has run successfully."""
+        """Apply the upload or control in a system item that has run, and return its outcome. Any other item commits."""
         conclude = self._conclusions.get(bundle.legs[0].operations[0].name)
         reason = conclude(bundle) if conclude else None
         return BundleOutcome(Status.ABORT, reason) if reason else COMMIT

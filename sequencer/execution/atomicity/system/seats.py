@@ -19,7 +19,7 @@ from sequencer.vm.builtin.context import Revert
 
 
 def read_seat(read: ReadState, rollup: Rollup, seat: int) -> SeatKeys:
-    """Return a seat's keys. One whose account has set none has the key that `rollup` lists."""
+    """Return the keys of an executor's seat. Until its owner sets one, it has the key that `rollup` lists."""
     data = read(make_seat_key(rollup.id, seat))
     if isinstance(data, bytes):
         return SeatKeys.from_bytes(data)
@@ -59,7 +59,10 @@ def set_key(system: Journal, rollup: Rollup, new: ExecutorKey, payer: Address) -
 
 
 def offer(system: Journal, rollup: Rollup, seat: int, account: Address, payer: Address) -> None:
-    """Replace the offer of a seat, or raise `Revert`. A slashed owner yields this right to the other owners."""
+    """Offer an executor's seat to `account`, replacing any earlier offer. Raise `Revert` unless `payer` may do so.
+
+    Only the owner may, except that on a secured rollup this right passes from a slashed owner to the other owners.
+    """
     accounts = rollup.seat_accounts
     owner = rollup.seat_accounts[seat]
     unslashed = [account for account in accounts if not ledger.read_stake(system.get, account).is_slashed]
@@ -82,7 +85,7 @@ def complete_transfers(system: Journal, rollup: Rollup, closing: BlockHeader) ->
 
 
 def has_due_transfer(read: ReadState, rollup: Rollup, closing: BlockHeader) -> bool:
-    """Return whether a later closing block can complete a transfer even if no further step becomes final."""
+    """Return whether a seat can change its owner at the end of a later epoch, even if no further step becomes final."""
     return any(
         read_offer(read, rollup.id, seat)[1] is not None and not is_liable(read, rollup.id, owner, closing.height + 1)
         for seat, owner in enumerate(rollup.seat_accounts)

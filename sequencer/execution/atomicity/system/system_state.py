@@ -88,7 +88,7 @@ def hold(system: Journal, payer: Address, amount: int) -> None:
 
 
 def get_suspension(system: Journal, rollup: RollupId) -> Height:
-    """Return the height at which the rollup was suspended, or 0 if it is not suspended (A13)."""
+    """Return the height at which a missed deadline suspended the rollup, or 0 if it is not suspended (A13)."""
     return system.get_amount(make_suspended_key(rollup))
 
 

@@ -44,6 +44,7 @@ class ExecutionNode:
         while not self.engine.step(slice_size):
             pass
         self.block = self.engine.finish()
+        self.engine.check_pending_table()
         return self.block
 
     def restart(self) -> None:

@@ -206,7 +206,19 @@ def test_checker_detects_lost_votes_and_blocks() -> None:
     chain = ChainBuilder()
     chain.grow(1)
     performed = [effect for group in make_workload(chain) if not isinstance(group, SaveSnapshot) for effect in group]
-    empty = RecoveredState(None, None, (), None, None, (), (), None, None, (), ())
+    empty = RecoveredState(
+        snapshot=None,
+        snapshot_header=None,
+        blocks=(),
+        finalization=None,
+        finalized_header=None,
+        votes=(),
+        batches=(),
+        commitment=None,
+        observer_reason=None,
+        headers=(),
+        certificates=(),
+    )
     assert [type(effect) for effect in find_lost(performed, empty)] == [PersistVote, PersistBlock, PersistVote]
 
 

@@ -41,7 +41,15 @@ def make_executed(height: int, is_signed_height: bool = True, label: str = "") -
     root = name_digest(f"{height} {label}")
     roots = (ZERO_DIGEST, root, root, root, root, root)
     commitment = Commitment(GROUP.network_id, 0, height, header.digest, header.time_ms, *roots)
-    return ExecutedBlock(header, commitment, is_signed_height, (), (), (), ())
+    return ExecutedBlock(
+        header=header,
+        commitment=commitment,
+        is_signed_height=is_signed_height,
+        results=(),
+        outcomes=(),
+        namespaces=(),
+        exec_entries=(),
+    )
 
 
 def get_digest(height: int, label: str = "") -> Digest:
