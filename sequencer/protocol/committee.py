@@ -83,7 +83,7 @@ class Committee:
         return sum(map(self.powers.__getitem__, signers))
 
     def is_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
-        """Return whether the distinct `signers` have a power of at least W - F (G1)."""
+        """Return whether the distinct `signers` have more than two thirds of the power, or at least W - F (G1)."""
         return self.is_quorum_power(self.get_power(signers))
 
     def is_quorum_power(self, power: int) -> bool:

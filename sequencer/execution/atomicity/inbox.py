@@ -58,11 +58,12 @@ def admit_range(system: Journal, certified: CertifiedRange, committee: Committee
 
 def _record_notice(system: Journal, entry: AcceptedCheckpoint | Freeze) -> None:
     """Record that the L1 contract has accepted a checkpoint or has frozen (B3)."""
-    if isinstance(entry, Freeze):
-        system.set(inbox.BRIDGE_FROZEN_KEY, 1)
-    else:
-        system.set(inbox.ANCHORED_EPOCHS_KEY, min(entry.epoch + 1, U64_MAX))
-        system.set(inbox.ANCHORED_HEIGHT_KEY, entry.height)
+    match entry:
+        case Freeze():
+            system.set(inbox.BRIDGE_FROZEN_KEY, 1)
+        case AcceptedCheckpoint():
+            system.set(inbox.ANCHORED_EPOCHS_KEY, min(entry.epoch + 1, U64_MAX))
+            system.set(inbox.ANCHORED_HEIGHT_KEY, entry.height)
 
 
 def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transfer:

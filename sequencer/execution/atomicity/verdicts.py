@@ -40,7 +40,7 @@ def collect_verdicts(item: PendingItem, bundle: Bundle, runner: BundleRunner, ti
 
 
 def record_last_verdicts(item: PendingItem, failure: LegFailure | None) -> None:
-    """Record the verdicts of a mixed bundle's embedded EVM rollups: YES for all, or NO for the one that failed (A48)."""
+    """Record the verdicts of a bundle's embedded EVM rollups: YES for all, or NO for the one that failed (A48)."""
     for participant in item.participants.values():
         if participant.runs_last and failure is None:
             participant.verdict = Verdict.YES

@@ -84,7 +84,7 @@ class StepLog:
                 self.discard(assertion.segment + 1)
 
     def check_fraud_stands(self, read: ReadState) -> None:
-        """Forget the false assertion in `fraud` if it is final or dropped, perhaps in a block that state sync skipped."""
+        """Forget the false assertion in `fraud` if it is final or dropped, perhaps during state sync."""
         if self.fraud is not None:
             record = read_assertion(read, self.fraud.rollup, self.fraud.segment)
             if record is None or record.digest != self.fraud.digest:

@@ -65,7 +65,7 @@ def count_leaders(committee: Committee, views: range) -> Counter[ValidatorIndex]
 
 
 def record_skipped_views(system: Journal, committee: Committee, header: BlockHeader) -> None:
-    """Count each view between a block and its parent as missed by its leader."""
+    """Add each view between a block and its parent to its leader's record of skipped views."""
     leaders = count_leaders(committee, range(header.parent_view + 1, header.view))
     # If a correct leader is among them, the network was slow or split, which says nothing about any one validator.
     is_excused = committee.is_weak_quorum(leaders)

@@ -165,7 +165,7 @@ class ExecutorKey(WireStruct, frozen=True):
 
 
 def make_executor_key(network_id: Digest, account: Address, rollup: RollupId, seat: int, signer: Signer) -> ExecutorKey:
-    """Return an `ExecutorKey` with a signed proof of possession. It holds no secret, and only `account` can submit it."""
+    """Return an `ExecutorKey` with its proof of possession. It holds no secret, and only `account` can submit it."""
     proof = signer.sign(_compute_possession_bytes(network_id, account, signer.public_key))
     return ExecutorKey(rollup, seat, signer.public_key, proof)
 

@@ -482,7 +482,7 @@ class Genesis(WireStruct, frozen=True, dict=True):
 
     @property
     def pinned_time_ms(self) -> int | None:
-        """The time of the newest block from which a rollup is forked, or None if none is. EVM clocks start there (A56)."""
+        """The time of the newest block from which a rollup is forked, if any. The EVM clock starts there (A56)."""
         return max((1_000 * pin.timestamp for pin in self.pins.values()), default=None)
 
     @property

@@ -108,7 +108,7 @@ class Kind:
 
     @property
     def is_external(self) -> bool:
-        """Whether only executors hold the rollup's state, so that other nodes wait for their verdicts and roots (A9)."""
+        """Whether only executors hold the rollup's state, so that other nodes wait for their verdicts (A9)."""
         return self.security is not None
 
     @property

@@ -37,7 +37,7 @@ _Balance: TypeAlias = defaultdict[tuple[str, OutputReference | None], int]
 
 
 def check_chain_and_window(bundle: Bundle | BundleHeader, network_id: Digest) -> Rejection | None:
-    """Return a rejection if a bundle's header names another network or has an invalid window of validity."""
+    """Return a rejection if a bundle names another network. This stateless check needs only the header."""
     if bundle.network_id != network_id:
         return Rejection(Reason.WRONG_CHAIN, "item.body.network_id", "belongs to another network")
     return None

@@ -81,7 +81,7 @@ class Controller:
                 runner.is_suspended |= _excludes_transactions(controls.read_control(item.bundle))
 
     def admit(self, bundle: Bundle) -> str | None:
-        """Accept the test control, or the part of one, that a bundle carries. Return the reason if the bundle aborts."""
+        """Accept the test control or part that a bundle carries. Return the reason if the bundle aborts."""
         entry = controls.read_control(bundle)
         if not isinstance(entry, controls.Part):
             return self._admit_control(entry)
