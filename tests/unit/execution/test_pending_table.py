@@ -37,6 +37,16 @@ def test_A8_aborted_bundle_keeps_its_dependent_behind_its_ancestor() -> None:
     assert not chain.engine.pending
 
 
+def test_A8_aborted_bundle_frees_a_rollup_on_which_it_has_no_ancestor() -> None:
+    chain = ExternalHarness()
+    first = chain.bundle(write_leg(DELTA, "k"))
+    second = chain.bundle(write_leg(ALPHA, "k"), write_leg(DELTA, "k"), write_leg(EPSILON, "k"))
+    third = chain.bundle(write_leg(ALPHA, "k"))
+    chain.run(first, second, third)
+    chain.run(no_verdict(second, EPSILON))
+    assert [record.id for record in chain.engine.pending] == [first.id, second.id]
+
+
 @pytest.mark.parametrize("count", range(1, 5))
 def test_A7_index_follows_readers_writers_and_bundles_without_declared_keys(count: int) -> None:
     chain = ExternalHarness()

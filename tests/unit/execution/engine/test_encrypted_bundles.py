@@ -249,9 +249,9 @@ def test_admission_of_many_bundles_is_spread_over_several_steps(
     """Rejected bundles are free, so a Byzantine lane can order thousands. The node must still vote meanwhile."""
     checks, check_payer = [], system_state.check_payer
 
-    def count(*arguments: Any) -> Rejection | None:
+    def count(**arguments: Any) -> Rejection | None:
         checks.append(arguments)
-        return check_payer(*arguments)
+        return check_payer(**arguments)
 
     monkeypatch.setattr(system_state, "check_payer", count)
     item = harness.check(harness.encrypt(make_payment(harness, sequence=1)))
