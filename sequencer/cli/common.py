@@ -11,9 +11,9 @@ from typing import Annotated, Any
 
 import typer
 from typer import Option
-from typer.core import TyperCommand
 
 from sequencer.api.l1_urls import redact_urls
+from sequencer.cli.help import GENESIS_SECTION, L1_SECTION, STORAGE_SECTION
 from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.node.genesis import rollups
 from sequencer.protocol.errors import InvariantViolation, LocalError, SequencerError, VerificationError
@@ -34,15 +34,32 @@ PassphraseFile = Annotated[
 ]
 NodeHome = Annotated[Path, Option(metavar="DIR", help="The node's home directory, created by `init` or `devnet`.")]
 Archive = Annotated[
-    bool, Option("--archive", help="Keep all blocks, receipts and historical states. This sets storage.archive.")
+    bool,
+    Option(
+        "--archive",
+        rich_help_panel=STORAGE_SECTION,
+        help="Keep all blocks, receipts and historical states. This sets storage.archive.",
+    ),
 ]
 Retain = Annotated[
     int | None,
-    Option(metavar="N", min=1, max=10**9, help="Blocks with transactions that each node retains (default 40,000)."),
+    Option(
+        metavar="N",
+        min=1,
+        max=10**9,
+        rich_help_panel=STORAGE_SECTION,
+        help="Blocks with transactions that each node retains (default 40,000).",
+    ),
 ]
 RetainBytes = Annotated[
     int | None,
-    Option(metavar="N", min=1 << 20, max=2**63 - 1, help="Bytes of blocks that each node retains (default 2 GiB)."),
+    Option(
+        metavar="N",
+        min=1 << 20,
+        max=2**63 - 1,
+        rich_help_panel=STORAGE_SECTION,
+        help="Bytes of blocks that each node retains (default 2 GiB).",
+    ),
 ]
 Rollups = Annotated[str | None, Option(metavar="LIST", help=rollups.HELP)]
 Allocations = Annotated[
@@ -50,6 +67,7 @@ Allocations = Annotated[
     Option(
         "--alloc",
         metavar="ACCOUNT[,...]",
+        rich_help_panel=GENESIS_SECTION,
         help="Fund an address or key in the genesis: ACCOUNT[,fees=N][,ROLLUP/ASSET=N]... "
         "Without amounts, it gets the same balances as alice. "
         "An Ethereum address takes ADDRESS[,ROLLUP/wei=N]..., by default 10,000 ether on each EVM rollup. Repeatable.",
@@ -60,6 +78,7 @@ GenesisParameters = Annotated[
     Option(
         "--param",
         metavar="NAME=VALUE",
+        rich_help_panel=GENESIS_SECTION,
         help="Set a protocol parameter in the genesis, such as evm_gas_per_second=2000000 or "
         "evm_max_item_gas=30000000. Repeatable.",
     ),
@@ -69,38 +88,36 @@ StateFiles = Annotated[
     Option(
         "--genesis-state",
         metavar="ROLLUP=FILE",
+        rich_help_panel=GENESIS_SECTION,
         help="Add to a rollup's initial state. An EVM rollup takes a geth genesis or alloc, or an anvil state dump. "
         "Any other takes a JSON object of entries. Repeatable.",
     ),
 ]
 L1Key = Annotated[
     str | None,
-    Option(metavar="KEY", envvar="SEQUENCER_L1_KEY", show_envvar=True, help="Hex key of an L1 account that pays."),
+    Option(
+        metavar="KEY",
+        envvar="SEQUENCER_L1_KEY",
+        show_envvar=True,
+        rich_help_panel=L1_SECTION,
+        help="Hex key of an L1 account that pays.",
+    ),
 ]
 FreezeDelay = Annotated[
     int | None,
-    Option(metavar="SECONDS", min=1, max=2**63, help="How long the network may ignore its L1 inbox (default 7 days)."),
+    Option(
+        metavar="SECONDS",
+        min=1,
+        max=2**63,
+        rich_help_panel=L1_SECTION,
+        help="How long the network may ignore its L1 inbox (default 7 days).",
+    ),
 ]
 EncryptFlag = Annotated[
     bool, Option("--encrypt", help="Hide the bundle from all nodes until its position is final, for a second fee.")
 ]
 StopWhenStdinCloses = Annotated[bool, Option("--stop-when-stdin-closes", help="Exit when standard input closes.")]
 BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...).")]
-
-
-class SectionedCommand(TyperCommand):
-    """A command whose plain help groups its options by `rich_help_panel`."""
-
-    def format_options(self, ctx: Any, formatter: Any) -> None:
-        sections: dict[str, list[tuple[str, str]]] = {"Arguments": [], "Options": []}
-        for parameter in self.get_params(ctx):
-            if record := parameter.get_help_record(ctx):
-                title = getattr(parameter, "rich_help_panel", None) or f"{parameter.param_type_name.title()}s"
-                sections.setdefault(title, []).append(record)
-        for title, records in sections.items():
-            if records:
-                with formatter.section(title):
-                    formatter.write_dl(records)
 
 
 class ExitCode(enum.IntEnum):

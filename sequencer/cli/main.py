@@ -15,7 +15,8 @@ from typer.core import TyperGroup
 from p2p.lazy_imports import defer_imports
 from sequencer import __version__
 from sequencer.cli.commands import account, bridge, bundle, init, new, node, proof, prove, query, rollup, stake
-from sequencer.cli.common import ExitCode, SectionedCommand, run_guarded
+from sequencer.cli.common import ExitCode, run_guarded
+from sequencer.cli.help import use_sections
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads
 
@@ -41,10 +42,10 @@ app = typer.Typer(
     cls=_RootGroup,
     add_completion=False,
     rich_markup_mode=None,
-    context_settings={"help_option_names": ["-h", "--help"]},
+    context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 120},
 )
-app.command(cls=SectionedCommand)(devnet.devnet)
-app.command(cls=SectionedCommand)(init.init)
+app.command()(devnet.devnet)
+app.command()(init.init)
 app.command()(new.new)
 app.command()(prove.prove)
 app.command()(query.status)
@@ -85,6 +86,7 @@ def root(
 @cache
 def build_command() -> TyperGroup:
     """Build the parsers of all commands. This is slow enough to matter to a process that calls `main` repeatedly."""
+    use_sections(app)
     return typer.main.get_group(app)
 
 

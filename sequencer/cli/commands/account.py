@@ -25,7 +25,7 @@ from sequencer.cli.commands.bundle import (
     make_draft,
     submit_draft,
 )
-from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, SectionedCommand, reject_options
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, reject_options
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_diagnostic, print_json, print_result
 from sequencer.cli.sending import evm
@@ -106,7 +106,7 @@ def faucet(
     print_result(run_with_wallet(url, (), passphrase_file, fund), as_json)
 
 
-@app.command(cls=SectionedCommand)
+@app.command()
 def send(
     to: Recipient,
     amount: Annotated[str, Option(metavar="N", help="Amount. On an EVM rollup it may have a unit, as in 1.5ether.")],

@@ -22,7 +22,6 @@ from sequencer.cli.common import (
     JsonFlag,
     PassphraseFile,
     RpcUrl,
-    SectionedCommand,
     call_node,
     find_devnet,
     read_file,
@@ -92,7 +91,7 @@ app = Typer(help="Send, simulate and trace atomic bundles, and publish data.")
 _LEG_SETTINGS = {"ignore_unknown_options": True}
 
 
-@app.command(cls=SectionedCommand, context_settings=_LEG_SETTINGS, epilog=f"\b\nExample FILE:\n{EXAMPLE_DRAFT}")
+@app.command(context_settings=_LEG_SETTINGS, epilog=f"\b\nExample FILE:\n{EXAMPLE_DRAFT}")
 def send(
     source: Source,
     private_key: evm.PrivateKey = None,
@@ -194,7 +193,7 @@ def send(
     )
 
 
-@app.command(cls=SectionedCommand, context_settings=_LEG_SETTINGS)
+@app.command(context_settings=_LEG_SETTINGS)
 def simulate(
     source: Source,
     private_key: evm.PrivateKey = None,

@@ -28,6 +28,7 @@ from sequencer.cli.common import (
     read_file,
     reject_options,
 )
+from sequencer.cli.help import GENESIS_SECTION
 from sequencer.cli.keyring import resolve_address
 from sequencer.cli.output import print_diagnostic, print_result
 
@@ -45,10 +46,16 @@ def plan_upgrade(
     output: Annotated[Path, Option(metavar="FILE", help="The file to write.")],
     param: GenesisParameters = None,
     state_quota: Annotated[
-        list[str] | None, Option(metavar="ROLLUP=BYTES", help="Change a rollup's quota. Repeatable.")
+        list[str] | None,
+        Option(metavar="ROLLUP=BYTES", rich_help_panel=GENESIS_SECTION, help="Change a rollup's quota. Repeatable."),
     ] = None,
     plugin_version: Annotated[
-        list[str] | None, Option(metavar="ROLLUP=VERSION", help="Change the version of a rollup's plug-in. Repeatable.")
+        list[str] | None,
+        Option(
+            metavar="ROLLUP=VERSION",
+            rich_help_panel=GENESIS_SECTION,
+            help="Change the version of a rollup's plug-in. Repeatable.",
+        ),
     ] = None,
     staking: Annotated[
         Literal["open", "closed"] | None,

@@ -34,6 +34,7 @@ from sequencer.cli.common import (
     reject_options,
     run_guarded,
 )
+from sequencer.cli.help import GENESIS_SECTION, L1_SECTION
 from sequencer.cli.keyring import resolve_allocation
 from sequencer.cli.output import prepare_standard_streams
 from sequencer.cli.sending.evm import parse_key
@@ -52,7 +53,9 @@ RESTART_COMMAND = (
     f"import os; os.setsid(); from {__name__} import run_restarted_child; run_restarted_child()",
 )
 """Runs a devnet's node in a new interpreter. It is not a subcommand, so `sequencer node` has no fault controls."""
-TESTING = "Options for protocol testing"
+TESTING = "Testing the protocol"
+_EVM_SECTION = "EVM chains, as in anvil"
+_RPC_SECTION = "RPC endpoints"
 
 
 def devnet(
@@ -60,38 +63,96 @@ def devnet(
     rollups: Rollups = None,
     fork: Annotated[
         list[str] | None,
-        Option(metavar="NAME=URL", help="Start this EVM rollup from the state of the chain at the URL. Repeatable."),
+        Option(
+            metavar="NAME=URL",
+            rich_help_panel=_EVM_SECTION,
+            help="Start this EVM rollup from the state of the chain at the URL. Repeatable.",
+        ),
     ] = None,
     fork_block: Annotated[
-        list[str] | None, Option(metavar="NAME=N", help="Fork at this block instead of the latest. Repeatable.")
+        list[str] | None,
+        Option(
+            metavar="NAME=N", rich_help_panel=_EVM_SECTION, help="Fork at this block instead of the latest. Repeatable."
+        ),
     ] = None,
     mnemonic: Annotated[
-        str | None, Option(metavar="WORDS", help="Fund and unlock the accounts of this mnemonic (default anvil's).")
+        str | None,
+        Option(
+            metavar="WORDS",
+            rich_help_panel=_EVM_SECTION,
+            help="Fund and unlock the accounts of this mnemonic (default anvil's).",
+        ),
     ] = None,
     accounts: Annotated[
-        int | None, Option(metavar="N", min=1, max=MAX_ACCOUNTS, help="Number of those accounts (default 10).")
+        int | None,
+        Option(
+            metavar="N",
+            min=1,
+            max=MAX_ACCOUNTS,
+            rich_help_panel=_EVM_SECTION,
+            help="Number of those accounts (default 10).",
+        ),
     ] = None,
     balance: Annotated[
-        int | None, Option(metavar="ETHER", min=0, max=MAX_ETHER, help="Balance of each of them (default 10000).")
+        int | None,
+        Option(
+            metavar="ETHER",
+            min=0,
+            max=MAX_ETHER,
+            rich_help_panel=_EVM_SECTION,
+            help="Balance of each of them (default 10000).",
+        ),
     ] = None,
     block_time: Annotated[
         float | None,
-        Option(metavar="SECONDS", min=0.001, max=MAX_INTERVAL, help="Mine at this interval instead of at once."),
+        Option(
+            metavar="SECONDS",
+            min=0.001,
+            max=MAX_INTERVAL,
+            rich_help_panel=_EVM_SECTION,
+            help="Mine at this interval instead of at once.",
+        ),
     ] = None,
-    no_mining: Annotated[bool, Option("--no-mining", help="Mine only when evm_mine is called.")] = False,
+    no_mining: Annotated[
+        bool, Option("--no-mining", rich_help_panel=_EVM_SECTION, help="Mine only when evm_mine is called.")
+    ] = False,
     timestamp_interval: Annotated[
         int | None,
-        Option(metavar="SECONDS", min=0, max=MAX_INTERVAL, help="Advance the time by this step for each block."),
+        Option(
+            metavar="SECONDS",
+            min=0,
+            max=MAX_INTERVAL,
+            rich_help_panel=_EVM_SECTION,
+            help="Advance the time by this step for each block.",
+        ),
     ] = None,
     base_fee: Annotated[
-        int | None, Option(metavar="WEI", min=0, max=MAX_BASE_FEE, help="First base fee (default 1 gwei).")
+        int | None,
+        Option(
+            metavar="WEI",
+            min=0,
+            max=MAX_BASE_FEE,
+            rich_help_panel=_EVM_SECTION,
+            help="First base fee (default 1 gwei).",
+        ),
     ] = None,
     code_size_limit: Annotated[
         int | None,
-        Option(metavar="BYTES", min=MAX_CODE_BYTES, max=MAX_CODE_LIMIT, help="Largest contract (default 24576)."),
+        Option(
+            metavar="BYTES",
+            min=MAX_CODE_BYTES,
+            max=MAX_CODE_LIMIT,
+            rich_help_panel=_EVM_SECTION,
+            help="Largest contract (default 24576).",
+        ),
     ] = None,
     disable_code_size_limit: Annotated[
-        bool, Option("--disable-code-size-limit", help="Allow contracts as large as a block's gas pays for.")
+        bool,
+        Option(
+            "--disable-code-size-limit",
+            rich_help_panel=_EVM_SECTION,
+            help="Allow contracts as large as a block's gas pays for.",
+        ),
     ] = False,
     alloc: Allocations = None,
     genesis_state: StateFiles = None,
@@ -105,6 +166,7 @@ def devnet(
         Option(
             "--l1",
             metavar="anvil|URL",
+            rich_help_panel=L1_SECTION,
             help="Settle on a new anvil, or on an existing chain with --l1-key. This deploys the contract, funds the "
             "accounts by deposits, runs a relayer and shortens epochs to 10 s.",
         ),
@@ -115,19 +177,33 @@ def devnet(
         int, Option(metavar="N", help="Number of non-voting full nodes.", rich_help_panel=TESTING)
     ] = 0,
     home: Annotated[Path | None, Option(metavar="DIR", help="Store the network here, or resume it.")] = None,
-    port: Annotated[int | None, Option(metavar="N", help="First RPC port (default 8600); 0 picks free ports.")] = None,
+    port: Annotated[
+        int | None,
+        Option(metavar="N", rich_help_panel=_RPC_SECTION, help="First RPC port (default 8600); 0 picks free ports."),
+    ] = None,
     evm_port: Annotated[
         int | None,
         Option(
-            metavar="N", help="Also serve each EVM chain on its own port, from N (such as 8545); 0 picks free ports."
+            metavar="N",
+            rich_help_panel=_RPC_SECTION,
+            help="Also serve each EVM chain on its own port, from N (such as 8545); 0 picks free ports.",
         ),
     ] = None,
     host: Annotated[
-        str | None, Option(metavar="ADDRESS", help="Serve RPC on this address, such as 0.0.0.0 (default 127.0.0.1).")
+        str | None,
+        Option(
+            metavar="ADDRESS",
+            rich_help_panel=_RPC_SECTION,
+            help="Serve RPC on this address, such as 0.0.0.0 (default 127.0.0.1).",
+        ),
     ] = None,
     allow_origin: Annotated[
         list[str] | None,
-        Option(metavar="ORIGIN", help="Let web pages of this origin call the nodes and control the chain. Repeatable."),
+        Option(
+            metavar="ORIGIN",
+            rich_help_panel=_RPC_SECTION,
+            help="Let web pages of this origin call the nodes and control the chain. Repeatable.",
+        ),
     ] = None,
     settings: Annotated[
         list[str] | None,
@@ -142,7 +218,9 @@ def devnet(
             "With public, the nodes have the limits and the retention of a real network."
         ),
     ] = None,
-    seed: Annotated[int | None, Option(metavar="N", help="Derive all keys from this seed.")] = None,
+    seed: Annotated[
+        int | None, Option(metavar="N", rich_help_panel=GENESIS_SECTION, help="Derive all keys from this seed.")
+    ] = None,
     archive: Archive = False,
     retain: Retain = None,
     retain_bytes: RetainBytes = None,

@@ -68,14 +68,17 @@ _OPTIONS = {
     ),
 }
 SYNTAX = f"NAME[:VM][:security={'|'.join(Security)}]" + "".join(f"[:{name}=N]" for name in _OPTIONS)
-HELP = (
-    f"Comma-separated entries NAME[:VM][:OPTION=VALUE]... (default {DEFAULT_ROLLUPS}; "
-    "a devnet has gamma:transfer:executors=1 instead of gamma). "
-    f"VM is {', '.join(VM_NAMES)} or an installed plug-in. "
-    + "".join(f"{name}=N is {option.meaning}. " for name, option in _OPTIONS.items())
-    + f"security={'|'.join(Security)} chooses what keeps executors honest: their majority, fraud proofs or validity "
-    "proofs."
-)
+HELP = "The rollups to run, such as a:evm,b:geth:executors=3. See below."
+
+
+def describe_entry() -> list[tuple[str, str]]:
+    """Return each part of an entry of `--rollups` with its meaning, for the help."""
+    return [
+        ("VM", f"{', '.join(VM_NAMES)} or an installed plug-in"),
+        *((f"{name}=N", option.meaning) for name, option in _OPTIONS.items()),
+        ("security=KIND", f"what keeps executors honest: {'|'.join(Security)}"),
+        ("(default list)", f"{DEFAULT_ROLLUPS}; on a devnet, gamma has one executor"),
+    ]
 
 
 @dataclass(frozen=True, slots=True)

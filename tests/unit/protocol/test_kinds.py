@@ -185,9 +185,10 @@ def test_help_names_exactly_the_vms_and_options_that_are_accepted(
     command: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     main([command, "--help"])
-    text = " ".join(capsys.readouterr().out.split()).partition("--rollups LIST")[2].partition(" --")[0]
-    vms = re.findall(r"VM is (.*) or an installed", text)[0].split(", ")
+    text = " ".join(capsys.readouterr().out.split()).partition("An entry of --rollups")[2].partition(" --")[0]
+    vms = re.findall(r" VM (.*) or an installed", text)[0].split(", ")
     options = dict(re.findall(r"([a-z_]+)=(\S+)", text))
+    options["security"] = re.findall(r"honest: (\S+)", text)[0]
     assert set(vms) == set(BUILTIN_VMS)
     assert set(options) == {each.name for each in fields(RollupConfig)} - {"name", "vm"}
     assert options["security"].split("|") == list(Security)
