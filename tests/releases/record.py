@@ -1,0 +1,138 @@
+"""Record the files that every later release must be able to continue: `python -m tests.releases.record`.
+
+A validator and an executor run a small network until it halts for an upgrade. Its state has a transfer on the
+executor's rollup, ether on an EVM rollup, and a bundle that still waits for a rollup without executors. All keys come
+from a seed.
+"""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+from msgspec import structs
+
+from sequencer import __version__
+from sequencer.api.genesis_file import read_genesis
+from sequencer.api.mnemonic import derive_key
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.genesis.files import write_homes
+from sequencer.node.home.home import read_home, write_genesis
+from sequencer.node.home.replica_config import make_replica_config
+from sequencer.node.home.storage import open_store
+from sequencer.node.home.upgrades import EXPORT_FILE, PLAN_FILE, UPGRADE_DIRECTORY, has_export
+from sequencer.node.store.disk import Disk
+from sequencer.node.store.node_store import FORMAT_FILE, STORE_FORMAT
+from sequencer.node.upgrade.plan_file import PlanFile
+from sequencer.node.upgrade.preparation import prepare_start
+from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.items.item import check_item
+from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.protocol.version import PROTOCOL_VERSION
+from sequencer.replica.recovery import recover
+from sequencer.sdk import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.evm import Call, EvmClient
+from sequencer.testing.devnet.configs import make_configs
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from tests.support.node_cluster import NodeCluster
+from tests.support.upgrades import commit_transfer
+from tests.support.waiting import wait_until
+
+DIRECTORY = Path(__file__).parent
+ROLLUPS = "alpha:executors=1,beta,chain:evm,silent:executors=1"
+NODES = ("val0", "alpha-0")
+PAYEE = b"\x59" * 20
+AMOUNT = 5
+"""The gold that alice has sent to bob on alpha, and the wei that the payee has received."""
+
+
+class ContinuedNode:
+    """The state of a node of a recorded release, after this program has upgraded its home."""
+
+    def __init__(self, release: Path, name: str, scratch: Path) -> None:
+        network = generate_network(DevnetConfig(1, ROLLUPS, 7, is_development=False))
+        self.accounts = {account.name: Account(account.seed, account.name) for account in network.accounts}
+        write_homes(network, scratch, make_configs(network))
+        path = scratch / name
+        self.predecessor = read_genesis(release / "genesis.bin", as_predecessor=True)
+        write_genesis(path, self.predecessor, Disk())
+        shutil.copy(release / FORMAT_FILE, path)
+        (path / UPGRADE_DIRECTORY).mkdir()
+        shutil.copy(release / f"{name}.export", path / UPGRADE_DIRECTORY / EXPORT_FILE)
+        plan = PlanFile.from_bytes((release / PLAN_FILE).read_bytes(), PLAN_FILE)
+        plan = structs.replace(plan, protocol_version=PROTOCOL_VERSION, store_format=STORE_FORMAT)
+        (path / PLAN_FILE).write_bytes(plan.to_bytes())
+        home = prepare_start(read_home(path))
+        with closing(open_store(home)) as store:
+            self.engine: ExecutionEngine = recover(make_replica_config(home), store.load(), lambda *_: None).engine
+
+    def run_block(self, *items: bytes) -> ExecutedBlock:
+        """Execute a block one second after the latest one."""
+        parent = self.engine.header
+        header = BlockHeader(
+            parent.epoch,
+            parent.view + 1,
+            parent.height + 1,
+            parent.view,
+            parent.digest,
+            parent.time_ms + 1_000,
+            0,
+            parent.cut,
+        )
+        rules = self.engine.genesis.item_rules
+        self.engine.begin(header, [(item, check_item(item, rules, verify_ed25519)) for item in items])
+        return self.engine.complete()
+
+    def run_transfer(self) -> ExecutedBlock:
+        """Execute a block in which bob sends his first transaction, a transfer on beta."""
+        bob = self.accounts["bob"]
+        builder = BundleBuilder(self.engine.genesis).add_leg("beta", bob, [operation("transfer", "gold", bytes(32), 1)])
+        bundle = replace(builder.build(bob, 0, 0), valid_until=2**48)
+        return self.run_block(sign_bundle(bundle, [bob]).item_bytes)
+
+
+async def record(release: Path, scratch: Path) -> None:
+    """Run the network in `scratch`, and write its files to the new directory `release`."""
+    async with trio.open_nursery() as nursery:
+        cluster = NodeCluster(scratch, nursery, NODES[:1], rollups=ROLLUPS, epoch_ms=3_000)
+        await cluster.start(*NODES)
+        await commit_transfer(cluster, AMOUNT)
+        async with cluster.nodes["val0"].client as client:
+            await EvmClient(client).transact(Call("chain", PAYEE, value=AMOUNT, key=derive_key(0)))
+            carol = cluster.accounts["carol"]
+            builder = BundleBuilder(cluster.genesis).add_leg(
+                "silent", carol, [operation("transfer", "gold", bytes(32), 1)]
+            )
+            await client.send(sign_bundle(builder.build(carol, 0, 0, decide_within=256), [carol]))
+            last_epoch = (await client.get_status()).epoch + 1
+        plan = PlanFile(
+            genesis_hash=cluster.genesis.hash,
+            last_epoch=last_epoch,
+            protocol_version=PROTOCOL_VERSION + 1,
+            store_format=STORE_FORMAT,
+        )
+        for name in NODES:
+            Disk().replace(scratch / name / PLAN_FILE, plan.to_bytes())
+        await wait_until(lambda: all(has_export(scratch / name) for name in NODES))
+        await cluster.kill(*NODES)
+    _copy_files(release, scratch)
+
+
+def _copy_files(release: Path, scratch: Path) -> None:
+    release.mkdir()
+    for file in ("genesis.bin", PLAN_FILE, FORMAT_FILE):
+        shutil.copyfile(scratch / "val0" / file, release / file)
+    for name in NODES:
+        shutil.copyfile(scratch / name / UPGRADE_DIRECTORY / EXPORT_FILE, release / f"{name}.export")
+    block = ContinuedNode(release, "val0", scratch / "continued").run_transfer()
+    (release / "next_commitment").write_text(block.commitment.digest.hex() + "\n")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as directory:
+        trio.run(record, DIRECTORY / __version__, Path(directory))
