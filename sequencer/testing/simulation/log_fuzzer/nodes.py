@@ -44,7 +44,6 @@ class ExecutionNode:
         while not self.engine.step(slice_size):
             pass
         self.block = self.engine.finish()
-        self.engine.check_pending_table()
         return self.block
 
     def restart(self) -> None:
@@ -101,7 +100,7 @@ class NodeChecker:
         require([(o.bundle_id, o.status, o.reason) for o in block.outcomes] == outcomes, "A8", "outcomes differ")
 
     def compare(self, node: ExecutionNode) -> None:
-        """Compare a node's state, suspensions and resolved heights with the reference."""
+        """Compare a node's state, suspensions and resolved heights with the reference, and check its pending table."""
         reference = self._generator.reference
         states = node.get_states()
         check_markers(self._log, states, self._log.lossy_rollups, self._log.recent)
@@ -123,6 +122,10 @@ class NodeChecker:
                 require(is_false, "A12", f"a true verdict on {attestation.bundle_id.hex()} is disputed")
         system = dict(node.engine.get_state(SYSTEM_NAMESPACE).get_entries())
         _require_none(reference.compare(Execution("the node", {SYSTEM_NAMESPACE: system})))
+        try:
+            node.engine.check_pending_table()
+        except AssertionError as error:
+            require(False, "A8", str(error))
 
     def check_replay(self, subset: Iterable[RollupId]) -> None:
         """Check that a new node reaches the same state when it replays the log with a different slice size."""
