@@ -114,7 +114,8 @@ class OfflineVerifier:
             raise CommandError(
                 "--trust requires --epochs; to update the saved state, pass it to `sequencer proof sync`"
             )
-        genesis, saved = add_saved_directory(genesis), get_state_directory(genesis)
+        saved = get_state_directory(genesis)
+        genesis = add_saved_directory(genesis)
         archive = open_archive(saved) if epochs is None and saved.is_dir() else MemoryArchive(sys.maxsize)
         start = None if trust is None else TrustedEpoch.parse(trust)
         self.light = LightClient(genesis, verify_ed25519, start, archive, is_expiring=not allow_unbonded)
@@ -336,7 +337,10 @@ def _describe_evidence(proof: EvidenceSummary) -> dict[str, object]:
 
 
 def _rollup_name(namespace: RollupId, genesis: Genesis) -> str:
-    """A rollup that registered after the last `proof sync` has only its id."""
+    """Return the name of a namespace.
+
+    A rollup that registered after the last `proof sync` has only its id.
+    """
     return {0: "system", **{rollup.id: rollup.name for rollup in genesis.rollups}}.get(namespace, f"#{namespace}")
 
 

@@ -298,7 +298,8 @@ def exit_(
         payee = _choose_payee(to, key)
         if not await bridge.contract.read("isFrozen()(bool)"):
             raise CommandError("the contract is not frozen; see `sequencer bridge status` and `freeze`", "NotFrozen")
-        if source := partial(_read_home_claims, home) if home else partial(_read_file_claims, proof) if proof else None:
+        if path := home or proof:
+            source = partial(_read_home_claims if home else _read_file_claims, path)
             return _describe_payment(payee, await collect_claims(bridge.contract, key, payee, source))
         return _describe_payment(payee, await bridge.collect(key, payee))
 

@@ -599,7 +599,8 @@ def select_peers(requested: str | None, genesis_file: Path, validators: Sequence
     else:
         lines = []
     known = dict(line.partition("=")[::2] for line in lines)
-    entries = [entry.partition("=") for entry in (known or validators if requested is None else requested.split(","))]
+    chosen = list(known or validators) if requested is None else requested.split(",")
+    entries = [entry.partition("=") for entry in chosen]
     _check_names("--peers", [name for name, _, _ in entries])
     peers = {}
     for name, separator, address in entries:

@@ -95,9 +95,14 @@ def run_node(
 
         reports = ReportWriter()
         injector = FaultInjector(Durability(config.storage.durability), reports.acknowledge)
-        faults = (injector.make_network, injector.sync_file, injector.get_time_ns)
         on_input = injector.on_input
-        hooks = NodeHooks(*faults, on_block=reports.on_block, on_console=reports.on_console)
+        hooks = NodeHooks(
+            injector.make_network,
+            injector.sync_file,
+            injector.get_time_ns,
+            on_block=reports.on_block,
+            on_console=reports.on_console,
+        )
     if config.devnet.behaviours or config.executor.behaviour:
         from sequencer.testing.byzantine.node_hooks import add_behaviours
 

@@ -84,7 +84,7 @@ class Wallet:
             return await self._send(self.sign(bundle).item_bytes, preflight)
 
     async def submit_encrypted(self, draft: Mapping[str, Any]) -> tuple[TransactionStatus, EncryptedItem]:
-        """Like `submit`, but encrypt the transaction. The wallet needs the payer's key even for a signed one."""
+        """Encrypt a transaction and submit it. The wallet needs the payer's key even for a signed one."""
         genesis = self.client.genesis
         bundle = None if is_signed(draft) else await self.complete({"no_wait": True, **draft})
         if bundle is None:
@@ -320,7 +320,10 @@ def run_with_wallet(
 
 
 async def _fetch_dev_accounts(client: Client) -> Sequence[DevAccount]:
-    """Only a devnet's own nodes serve its accounts, so ask the devnet that the client's node has joined."""
+    """Return the devnet's accounts, whose keys are public.
+
+    Only a devnet's own nodes serve its accounts, so ask the devnet that the client's node has joined.
+    """
     try:
         return await client.get_dev_accounts()
     except ResponseError as error:

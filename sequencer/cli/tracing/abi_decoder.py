@@ -72,19 +72,21 @@ class AbiDecoder:
 
     def describe_log(self, topics: Sequence[bytes], data: bytes) -> str:
         """Return an event such as `Transfer(from: 0x…, to: 0x…, value: 7)`."""
-        for entry in self._entries.get(("event", topics[0]), ()) if topics else ():
-            indexed = [parameter for parameter in entry.inputs if parameter.is_indexed]
-            # The topic of a string, an array or a tuple is its hash.
-            words = [
-                parameter._replace(type="bytes32") if _is_hashed(parameter.type) else parameter for parameter in indexed
-            ]
-            plain = [parameter for parameter in entry.inputs if not parameter.is_indexed]
-            first = _decode(words, b"".join(topics[1:]))
-            second = _decode(plain, data)
-            if len(indexed) == len(topics) - 1 and first is not None and second is not None:
-                parts = {True: iter(first), False: iter(second)}
-                values = [next(parts[parameter.is_indexed]) for parameter in entry.inputs]
-                return f"{entry.name}({_format_arguments(entry.inputs, values)})"
+        if topics:
+            for entry in self._entries.get(("event", topics[0]), ()):
+                indexed = [parameter for parameter in entry.inputs if parameter.is_indexed]
+                # The topic of a string, an array or a tuple is its hash.
+                words = [
+                    parameter._replace(type="bytes32") if _is_hashed(parameter.type) else parameter
+                    for parameter in indexed
+                ]
+                plain = [parameter for parameter in entry.inputs if not parameter.is_indexed]
+                first = _decode(words, b"".join(topics[1:]))
+                second = _decode(plain, data)
+                if len(indexed) == len(topics) - 1 and first is not None and second is not None:
+                    parts = {True: iter(first), False: iter(second)}
+                    values = [next(parts[parameter.is_indexed]) for parameter in entry.inputs]
+                    return f"{entry.name}({_format_arguments(entry.inputs, values)})"
         return f"a log with the topics [{', '.join(map(format_bytes, topics))}] and the data {format_bytes(data)}"
 
     def _describe(self, kind: str, data: bytes) -> str | None:

@@ -54,9 +54,10 @@ class InclusionRule:
         if view < self._suspended_until:
             return None
         old_enough = [tips for entered, tips in self._history if entered + self._inclusion_views <= view]
-        for lane, tip in old_enough[-1].items() if old_enough else ():
-            required = min(tip.position, parent[lane].position + 1)
-            is_still_supported = lane in supported and supported[lane].position >= required
-            if leader in tip.holders and is_still_supported and cut[lane].position < required:
-                return lane
+        if old_enough:
+            for lane, tip in old_enough[-1].items():
+                required = min(tip.position, parent[lane].position + 1)
+                is_still_supported = lane in supported and supported[lane].position >= required
+                if leader in tip.holders and is_still_supported and cut[lane].position < required:
+                    return lane
         return None

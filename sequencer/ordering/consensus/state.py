@@ -111,7 +111,8 @@ class ConsensusState:
         self.entry_certificate: Certificate | None = None
         """The certificate that made this node enter the current view, or None at startup (F1, F3)."""
         self.clock: ViewClock = make_view_clock(self.view, self.finality.view, committee, parameters, 0, 0)
-        self.min_pace_ms, self.max_pace_ms = 0, parameters.pace_ms
+        self.min_pace_ms = 0
+        self.max_pace_ms = parameters.pace_ms
         """The execution delay and the pace limit, which bound the time between this node's blocks (P4)."""
         self.is_interactive = False
         """Whether this is a development network, which does not make a lone client wait (P4)."""

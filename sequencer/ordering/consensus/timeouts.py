@@ -73,7 +73,8 @@ class TimeoutBackoff:
         """
         leaders = committee.max_faulty_leader_run + 1
         # mutant: runaway_backoff.1
-        before, growth = self.exponent, abandoned_views // compute_growth_views(committee)
+        before = self.exponent
+        growth = abandoned_views // compute_growth_views(committee)
         while self.exponent < min(before + growth, _MAX_EXPONENT):
             # mutant: runaway_backoff.2
             if latency_ms <= _compute_covered_latency(self.exponent, committee, parameters):

@@ -66,7 +66,8 @@ class BareVm:
     def _open_block(self, state: StateTree) -> None:
         vm = self._factory(state)
         assert isinstance(vm, EvmVM)
-        self._vm, self._environment = vm, vm.get_environment(self._block)
+        self._vm = vm
+        self._environment = vm.get_environment(self._block)
 
     def _execute(self, raw: bytes) -> None:
         transaction = decode_transaction(raw)

@@ -12,7 +12,10 @@ from sequencer.testing.bench.sweep import find_peak, is_sustained
 
 WIDTH = 720
 HEIGHT = 420
-LEFT, RIGHT, TOP, BOTTOM = 76, 684, 84, 364
+LEFT = 76
+RIGHT = 684
+TOP = 84
+BOTTOM = 364
 """The edges of the plot area."""
 COLOURS = ("#0969da", "#bc4c00", "#1a7f37", "#8250df")
 COLOUR_BY_PERCENTILE = {50: COLOURS[0], 99: COLOURS[1]}

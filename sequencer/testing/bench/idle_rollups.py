@@ -24,7 +24,7 @@ def list_busy_rollups(genesis: Genesis) -> tuple[Rollup, ...]:
 
 
 def generate_funded_network(config: DevnetConfig, funded: Sequence[Address]) -> NetworkSpec:
-    """Like `generate_network`, but give the addresses no assets on idle rollups, which keeps the genesis small."""
+    """Generate a network that funds these addresses only on the busy rollups, which keeps the genesis small."""
     busy, has_idle, _ = config.rollups.partition(f",{_PREFIX}")
     if not has_idle:
         return generate_network(config, funded)

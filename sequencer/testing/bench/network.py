@@ -284,7 +284,10 @@ def bench_network(
 
 
 async def _wait_for_geth(executors: Sequence[NodeProcess]) -> None:
-    """geth takes seconds to start, during which bundles would time out."""
+    """Wait until every executor's geth is ready.
+
+    geth takes seconds to start, during which bundles would time out.
+    """
     with trio.move_on_after(READY_TIMEOUT_SECONDS) as scope:
         for executor in executors:
             async with Endpoint(executor.rpc) as node:

@@ -52,8 +52,17 @@ def forge_transfers(attestation: Attestation) -> Attestation:
     for index, result in enumerate(results):
         if isinstance(result, Void):
             payee = THIEF.rjust(32, b"\0")
-            origin = (result.item_id, 0, 0)
-            transfer = Transfer(attestation.rollup, L1_DESTINATION, ETHER, payee, payee, STOLEN_GWEI, *origin)
+            transfer = Transfer(
+                source=attestation.rollup,
+                destination=L1_DESTINATION,
+                asset=ETHER,
+                sender=payee,
+                to=payee,
+                amount=STOLEN_GWEI,
+                bundle_id=result.item_id,
+                leg=0,
+                operation=0,
+            )
             results[index] = Applied(attestation.get_root(index), transfer)
     return replace(attestation, results=tuple(results))
 

@@ -79,7 +79,10 @@ class EchoingVoter(Behaviour):
     def on_event(self, event: Event) -> bool:
         if isinstance(event, MessageReceived) and isinstance(event.message, Vote) and self.is_correct(event.peer):
             vote = event.message
-            for kind in (VoteKind.NOTARIZE, VoteKind.FINALIZE) if vote.kind is VoteKind.NOTARIZE else (vote.kind,):
+            kinds = [vote.kind]
+            if vote.kind is VoteKind.NOTARIZE:
+                kinds.append(VoteKind.FINALIZE)
+            for kind in kinds:
                 if (event.peer, kind, vote.view) not in self._answered:
                     self._answered[event.peer, kind, vote.view] = None
                     self.send(event.peer, self.make_vote(kind, vote.view, vote.digest))

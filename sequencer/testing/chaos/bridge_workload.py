@@ -111,5 +111,8 @@ class BridgeWorkload:
 
 
 def _draw_gwei() -> int:
-    """Amounts differ, so that two errors are unlikely to cancel out."""
+    """Return a random amount in gwei.
+
+    Amounts differ, so that two errors are unlikely to cancel out.
+    """
     return 1 + secrets.randbelow(DEPOSIT_GWEI // 10)

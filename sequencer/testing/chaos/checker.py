@@ -333,11 +333,16 @@ class Checker:
 
     def count_outcomes(self) -> Counter[str]:
         """Count the bundles as "committed", "pending" or by the cause of their abort, such as "TIMEOUT"."""
-        decisions = [submission.decision for submission in self.workload.submissions]
-        return Counter(
-            "pending" if decision is None else "committed" if decision.is_committed else decision.reason.split(":")[0]
-            for decision in decisions
-        )
+        counts: Counter[str] = Counter()
+        for submission in self.workload.submissions:
+            decision = submission.decision
+            if decision is None:
+                counts["pending"] += 1
+            elif decision.is_committed:
+                counts["committed"] += 1
+            else:
+                counts[decision.reason.split(":")[0]] += 1
+        return counts
 
     def _check_backing(self) -> None:
         """Wait until the vaults agree. A transfer in flight makes them differ briefly, and an error for good."""
@@ -359,7 +364,10 @@ class Checker:
                 self._fail(invariant, detail)
 
     def _check_processes(self) -> None:
-        """Only the scenario's thread may call this, because a node is briefly dead without a fault during a restart."""
+        """Start observing new nodes, and report any node that has died without a fault.
+
+        Only the scenario's thread may call this, because a node is briefly dead without a fault during a restart.
+        """
         listing = self._devnet.control("fault_list")
         stopped = [fault["nodes"][0] for fault in listing["faults"] if fault["kind"] in ("kill", "disk_errors")]
         for node in listing["nodes"]:
@@ -466,7 +474,10 @@ class Checker:
                 self.violations.insert(0, Violation("agreement", found.height, found.detail, found.node, found.values))
 
     def _send(self, validator: str) -> None:
-        """Each validator has its own thread, so that one that hangs does not delay the load on the others."""
+        """Send the workload's transactions to one validator until the checker stops.
+
+        Each validator has its own thread, so that one that hangs does not delay the load on the others.
+        """
         url = self._urls[validator]
         interval = len(self._validators) / self._rate
         delay = interval * self._validators.index(validator) / len(self._validators)

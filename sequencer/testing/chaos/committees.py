@@ -13,7 +13,10 @@ class CommitteeHistory:
     """The committees and the jailings that the checker has seen."""
 
     def __init__(self, honest: Collection[str]) -> None:
-        """`honest` holds the names of the honest nodes, and may grow."""
+        """Start with no committees.
+
+        `honest` holds the names of the honest nodes, and may grow.
+        """
         self._honest = honest
         self._committees: dict[int, tuple[str, Mapping[str, Any]]] = {}
         self._jailed: set[str] = set()

@@ -32,7 +32,8 @@ def explain(report: Report, violations: Sequence[Violation], submissions: Sequen
         if found := next(
             (submission for submission in submissions if submission.marker.bundle_id in violation.detail), None
         ):
-            report.bundle_id, report.bundle_history = found.marker.bundle_id, list(_list_steps(found, started_at))
+            report.bundle_id = found.marker.bundle_id
+            report.bundle_history = list(_list_steps(found, started_at))
             report.values = report.values or [Value(*value) for value in violation.values]
             return
 

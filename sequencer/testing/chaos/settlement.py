@@ -102,10 +102,11 @@ class SettlementAudit:
         if self._shortfall_wei > 0:
             yield Violation("conservation", sample.height, f"the contract lacks {self._shortfall_wei} wei")
         withdrawn = sum_withdrawals(sample)
-        for payee, gwei in self.sum_payments(sample.height).items() if sample.is_complete else ():
-            if gwei > withdrawn[payee]:
-                detail = f"the contract paid {gwei} gwei to 0x{payee}, but only {withdrawn[payee]} were withdrawn"
-                yield Violation("conservation", sample.height, detail)
+        if sample.is_complete:
+            for payee, gwei in self.sum_payments(sample.height).items():
+                if gwei > withdrawn[payee]:
+                    detail = f"the contract paid {gwei} gwei to 0x{payee}, but only {withdrawn[payee]} were withdrawn"
+                    yield Violation("conservation", sample.height, detail)
 
     def sum_payments(self, height: int) -> Counter[str]:
         """Return the gwei that each payee has received against checkpoints up to `height`."""

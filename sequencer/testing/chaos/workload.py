@@ -179,10 +179,14 @@ class Workload:
         first, *others = self._recipients.values()
         recipients = [first, *(other for other in others if other != first)]
         bundle = make_encrypted_bundle(submission.item, header, recipients, secrets.token_bytes(32), gas)
-        submission.item, submission.encrypted_id = sign_bundle(bundle, [payer.account]).item_bytes, to_hex(bundle.id)
+        submission.item = sign_bundle(bundle, [payer.account]).item_bytes
+        submission.encrypted_id = to_hex(bundle.id)
 
     def _sign(self, group: str, number: int) -> Submission:
-        """A `load` account also pays for wrappers, because a gateway does not say whether a validator accepted one."""
+        """Sign the next bundle of the workload for a group of rollups.
+
+        A `load` account also pays for wrappers, because a gateway does not say whether a validator accepted one.
+        """
         rollups = self.groups[group]
         turn = number % ABORT_PERIOD
         chains = [rollup for rollup in rollups if rollup.chain_id]

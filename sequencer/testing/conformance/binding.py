@@ -86,11 +86,12 @@ def _identify(message: Json) -> Json:
 def _postpone_early_bans(pairs: list[tuple[Json, Json]]) -> None:
     """Move each ban in the first actual result to the first step that expects it."""
     banned = pairs[0][1].get("banned")
-    for peer in list(banned) if isinstance(banned, list) else []:
-        due = next((result for wanted, result in pairs if peer in wanted.get("banned", ())), None)
-        if due is not None and due is not pairs[0][1]:
-            banned.remove(peer)
-            due["banned"] = sorted({peer, *due.get("banned", ())})
+    if isinstance(banned, list):
+        for peer in list(banned):
+            due = next((result for wanted, result in pairs if peer in wanted.get("banned", ())), None)
+            if due is not None and due is not pairs[0][1]:
+                banned.remove(peer)
+                due["banned"] = sorted({peer, *due.get("banned", ())})
 
 
 def _normalize(result: dict[str, Json], only: frozenset[str]) -> None:

@@ -129,7 +129,9 @@ class Devnet:
             problem = "no devnet is running" if ready_file is None else f"{ready_file} is not a ready file"
             raise DevnetError(f"{problem}; start one with `sequencer devnet`", "no_devnet")
         devnet = cls()
-        devnet.ready, devnet.directory, devnet._is_attached = ready, Path(str(ready["genesis"])).parent, True
+        devnet.ready = ready
+        devnet.directory = Path(str(ready["genesis"])).parent
+        devnet._is_attached = True
         devnet.control("fault_list")
         return devnet
 
@@ -190,7 +192,7 @@ class Devnet:
         return write_report(report, self._kept / f"report{earlier or ''}.html")
 
     def report_error(self, error: BaseException) -> str:
-        """Like `report_failure`, for an exception in a scenario. It adds nothing to an earlier report."""
+        """Keep the devnet with a report of a scenario's exception, unless an earlier failure has been reported."""
         if self._kept is not None:
             return f"The devnet is kept in {self._kept}"
         report = self.make_report()

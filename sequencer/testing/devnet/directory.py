@@ -234,7 +234,10 @@ def _make_full_node_configs(names: Sequence[str], validators: Sequence[NodeConfi
 def _apply_profile(
     configs: Sequence[NodeConfig], genesis: Genesis, accounts: FundedAccounts, options: RunOptions
 ) -> list[NodeConfig]:
-    """Only new nodes get the profile's settings, so that a resumed devnet keeps what its user has edited."""
+    """Return the settings of new nodes with those of the development profile, if the devnet has it.
+
+    Only new nodes get the profile's settings, so that a resumed devnet keeps what its user has edited.
+    """
     settings = make_development_settings(options.is_pruned, accounts) if genesis.is_development else {}
     return [override(config, settings) for config in configs]
 
@@ -279,7 +282,11 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "devnet.accomplices": (),
             **behaviours.get(config.name, {}),
         }
-        role: Role = "validator" if config.name in validators else "executor" if config.executor.rollup else "full node"
+        role: Role = "full node"
+        if config.name in validators:
+            role = "validator"
+        elif config.executor.rollup:
+            role = "executor"
         changed.append(_apply_settings(override(config, changes), role, options.settings))
     return changed
 
@@ -428,8 +435,9 @@ def parse_behaviours(entries: Sequence[str], genesis: Genesis) -> dict[str, dict
         if name in executors and not set(behaviours) <= set(BEHAVIOURS):
             raise LocalError(f"--misbehave {entry}: expected NAME=BEHAVIOUR with one of {', '.join(BEHAVIOURS)}")
         try:
-            for behaviour in behaviours if name in validators else ():
-                find_behaviour(behaviour)
+            if name in validators:
+                for behaviour in behaviours:
+                    find_behaviour(behaviour)
         except LocalError as error:
             raise LocalError(f"--misbehave {entry}: {error}") from error
         chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *behaviours)))

@@ -83,7 +83,10 @@ def get_node_faults(
 def _get_inbound_faults(
     sender: str, receiver: str, faults: Sequence[Fault], peer_ids: Mapping[str, Iterable[str]]
 ) -> tuple[frozenset[str], NodeFaults]:
-    """The receivers cannot share the sender's bandwidth, so each gets an equal part."""
+    """Return a sender's peer ids, and the faults that a receiver applies to traffic from it.
+
+    The receivers cannot share the sender's bandwidth, so each gets an equal part.
+    """
     own = get_node_faults(sender, faults, peer_ids)
     ids = frozenset(peer_ids[sender])
     blocked = frozenset() if own.unreachable_peer_ids.isdisjoint(peer_ids[receiver]) else ids

@@ -140,10 +140,15 @@ async def _find_block_at(provider: Provider, head: UpstreamBlock, time: int) -> 
     while found.timestamp > time:
         if found.number == 0:
             raise ProviderError(provider.rollup, "the chain began after the other pin; give it a --fork-block too")
-        found, later, step = await _get_block(provider, head, max(0, found.number - step)), found.number, 2 * step
+        later = found.number
+        found = await _get_block(provider, head, max(0, found.number - step))
+        step *= 2
     while later - found.number > 1:
         middle = await provider.get_block((found.number + later) // 2)
-        found, later = (middle, later) if middle.timestamp <= time else (found, middle.number)
+        if middle.timestamp <= time:
+            found = middle
+        else:
+            later = middle.number
     return found
 
 

@@ -66,7 +66,10 @@ class LoadGenerator:
     """Sends one series of transactions over one or more runs."""
 
     def __init__(self, traffic: Traffic, accept_seconds: float) -> None:
-        """A transaction counts as rejected if the nodes still reject it after `accept_seconds` of retries."""
+        """Prepare to send the transactions.
+
+        A transaction counts as rejected if the nodes still reject it after `accept_seconds` of retries.
+        """
         self._pool = TxPool(traffic)
         self._accept_seconds = accept_seconds
         self.tracker = TxTracker()

@@ -87,7 +87,7 @@ class Client(Observer):
             self.watch(transactions)
 
     def watch(self, transactions: Sequence[TrackedTransaction]) -> None:
-        """Like `send`, for transactions whose first submission the caller makes."""
+        """Retry transactions until they are ordered. The caller makes their first submission."""
         for transaction in transactions:
             self._pending[transaction] = compute_item_id(transaction.item, self._check(transaction.item))
         self._scheduler.call_after(self._draw_pause(), self._retry, transactions)

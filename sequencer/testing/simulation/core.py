@@ -36,7 +36,10 @@ class Core:
         validators: Sequence[SimulatedNode],
         executors: Sequence[SimulatedNode],
     ) -> None:
-        """`validators` includes the nodes that can become validators, and `executors` has only the honest ones."""
+        """Record the nodes from which the core is chosen.
+
+        `validators` includes the nodes that can become validators, and `executors` has only the honest ones.
+        """
         self._scheduler = scheduler
         self._rng = rng
         self._history = history

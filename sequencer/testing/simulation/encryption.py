@@ -72,7 +72,10 @@ class EncryptingClients(Observer):
     """Encrypts a part of the workload for the current and the next committee."""
 
     def __init__(self, scheduler: Scheduler, rng: random.Random, workload: Workload, poor: Signer) -> None:
-        """`poor` holds the key of the account that has `POOR_BALANCE`."""
+        """Create the clients that encrypt.
+
+        `poor` holds the key of the account that has `POOR_BALANCE`.
+        """
         self.submissions: dict[Digest, Submission] = {}
         """By the id of the encrypted bundle."""
         self.secrets: dict[Digest, bytes] = {}
@@ -219,8 +222,9 @@ class EncryptingClients(Observer):
 
     def _replay(self) -> None:
         """Send the newest plaintext as an ordinary bundle. A node that lags accepts it."""
-        for node in self._nodes if self._revealed else ():
-            self._submit(node, self._revealed[-1])
+        if self._revealed:
+            for node in self._nodes:
+                self._submit(node, self._revealed[-1])
 
     def _submit(self, node: SimulatedNode, item: bytes) -> None:
         node.submit(self._scheduler.now_us, (item,))

@@ -75,7 +75,10 @@ class SimulatedL1(Observer):
         allocation: GenesisAllocation,
         make_client_item: Callable[[], bytes],
     ) -> None:
-        """`make_client_item` returns a transaction that the clients may also send to the mempools."""
+        """Create an empty L1.
+
+        `make_client_item` returns a transaction that the clients may also send to the mempools.
+        """
         self._scheduler = scheduler
         self._rng = rng
         self._history = history
@@ -174,8 +177,17 @@ class SimulatedL1(Observer):
         amount = self._rng.randint(2, 300)
         arrival = (Operation("mint", (ETHER, user, amount)), Operation("withdraw", (_SENDER, amount // 2)))
         legs = (Leg(1, user, (), (Operation("burn", (ETHER, amount)),), None), Leg(2, user, (), arrival, None))
-        window = (FORCED_ONLY_HEIGHT, FORCED_ONLY_HEIGHT)
-        bundle = Bundle(self._history.genesis.network_id, user, 0, sequence, *window, 0, (), legs)
+        bundle = Bundle(
+            network_id=self._history.genesis.network_id,
+            payer=user,
+            nonce_key=0,
+            sequence=sequence,
+            valid_from=FORCED_ONLY_HEIGHT,
+            valid_until=FORCED_ONLY_HEIGHT,
+            decide_within=0,
+            deps=(),
+            legs=legs,
+        )
         return SignedBundle(bundle, (self._user.sign(bundle.signing_bytes),)).item_bytes
 
     def _make_forced_transaction(self, chain_id: int, nonce: int) -> bytes:

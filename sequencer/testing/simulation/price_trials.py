@@ -145,8 +145,16 @@ class Trial:
         """Execute the items, and return whether all of them have committed or are waiting."""
         genesis = self.engine.genesis
         parent = self.engine.header.get_base(genesis.committee.size)
-        position = parent.epoch, parent.view + 1, parent.height + 1, parent.view
-        header = BlockHeader(*position, parent.digest, parent.time_ms + genesis.parameters.idle_ms, 0, parent.cut)
+        header = BlockHeader(
+            epoch=parent.epoch,
+            view=parent.view + 1,
+            height=parent.height + 1,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + genesis.parameters.idle_ms,
+            flags=0,
+            cut=parent.cut,
+        )
         ordered = [*items, *self._make_due_verdicts()]
         self.engine.begin(header, [(item, check_item(item, genesis.item_rules, self._verifier)) for item in ordered])
         results = self.engine.complete().results

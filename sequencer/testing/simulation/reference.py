@@ -119,7 +119,10 @@ class ReferenceInterpreter(ChainState):
         check_plaintext: Callable[[bytes, Bundle], CheckedItem] | None = None,
         replay_evm_step: Replay | None = None,
     ) -> None:
-        """`check_plaintext` replaces the specification's checks, which accept only real signatures (H5)."""
+        """Start from the genesis state.
+
+        `check_plaintext` replaces the specification's checks, which accept only real signatures (H5).
+        """
 
         def check(data: bytes, encrypted: bundle.Bundle, _: genesis.Genesis) -> item.CheckedItem:
             assert check_plaintext is not None
@@ -143,7 +146,8 @@ class ReferenceInterpreter(ChainState):
         self, header: BlockHeader, items: Sequence[tuple[bytes, CheckedItem]], shares: Sequence[ValidatorShares] = ()
     ) -> tuple[ItemResult, ...]:
         """Apply a block and return each item's result."""
-        self._header, translated = header, [(data, _translate_item(checked)) for data, checked in items]
+        self._header = header
+        translated = [(data, _translate_item(checked)) for data, checked in items]
         position = BlockPosition(
             height=header.height,
             time_ms=header.time_ms,

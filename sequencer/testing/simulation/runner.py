@@ -188,7 +188,7 @@ def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None
 
 
 def run_simulation(simulation: Simulation) -> SeedResult:
-    """Like `run_seed`, for a simulation that has not started."""
+    """Run a simulation that has not started, and report an exception as a violation in its result."""
     try:
         with count_refusals(simulation.refusals):
             return simulation.run()

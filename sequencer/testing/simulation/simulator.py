@@ -454,7 +454,10 @@ class Simulation:
             self.observers.add(observer)
 
     def _make_isolation_observers(self, scheme: SimulatedScheme) -> tuple[Observer, ...]:
-        """Each feature with an attacker funds the bystander, which brings in this checker."""
+        """Return the isolation checker if the genesis funds its bystander account.
+
+        Each feature with an attacker funds the bystander, which brings in this checker.
+        """
         bystander = scheme.make_signer(BYSTANDER)
         if bystander.public_key not in dict(self.genesis.fee_balances):
             return ()

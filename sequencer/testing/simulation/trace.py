@@ -112,8 +112,9 @@ class Recorder(Observer):
         self._add(node.index, Action.CERTIFY, certificate.height, certificate.digest)
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
-        codes = (evidence.kind, evidence.signer)
-        self._add(node.index, Action.STORE_EVIDENCE, evidence.number, evidence.digests[-1], *codes)
+        self._add(
+            node.index, Action.STORE_EVIDENCE, evidence.number, evidence.digests[-1], evidence.kind, evidence.signer
+        )
 
     def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
         for submission in response.submissions:

@@ -35,7 +35,9 @@ from sequencer.testing.simulation.runtime.network import LOST
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 from sequencer.testing.simulation.simulator import Simulation
 
-FIRST_TWIN, SECOND_TWIN, BOTH = 1, 2, 3
+FIRST_TWIN = 1
+SECOND_TWIN = 2
+BOTH = 3
 """The sides of a partition, as a bit mask."""
 SLOT_US = 700 * MILLISECOND
 """The time allowed for each partitioned view. It exceeds the duration of a view that times out."""
@@ -165,10 +167,11 @@ def _has_equivocated(simulation: Simulation, views: int) -> bool:
     """Return whether a Byzantine key signed two different votes of one kind in any of the first `views` views."""
     signed: set[tuple[int, VoteKind, int]] = set()
     for (kind, view, _), signers in simulation.history.epochs[0].votes.items():
-        for signer in sorted(signers & simulation.roles.byzantine) if view <= views else ():
-            if (signer, kind, view) in signed:
-                return True
-            signed.add((signer, kind, view))
+        if view <= views:
+            for signer in sorted(signers & simulation.roles.byzantine):
+                if (signer, kind, view) in signed:
+                    return True
+                signed.add((signer, kind, view))
     return False
 
 

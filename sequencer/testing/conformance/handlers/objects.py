@@ -100,8 +100,13 @@ def _compute_binding(given: Json) -> Json:
 
 
 def _sign_digest(given: Json) -> Json:
-    fields = (int(given["epoch"]), SignatureKind(given["kind"]), int(given["number"]), from_hex(given["digest"]))
-    message = compute_signing_bytes(from_hex(given["genesis_hash"]), *fields)
+    message = compute_signing_bytes(
+        from_hex(given["genesis_hash"]),
+        int(given["epoch"]),
+        SignatureKind(given["kind"]),
+        int(given["number"]),
+        from_hex(given["digest"]),
+    )
     signature = Ed25519Signer(from_hex(given["seed"])).sign(message)
     return {"signing_bytes": to_hex(message), "signature": to_hex(signature)}
 

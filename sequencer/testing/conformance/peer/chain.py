@@ -171,8 +171,18 @@ class ScriptedChain:
     def make_hello(self) -> wire.Hello:
         head = self.head
         have = wire.Have((), tuple(tip.position for tip in head.cut), (), head.epoch)
-        progress = head.epoch, self.view, head.height, head.view, head.digest, tuple(self._certificates)
-        return wire.Hello(self.genesis.hash, *progress, (), have, head.epoch)
+        return wire.Hello(
+            genesis_hash=self.genesis.hash,
+            epoch=head.epoch,
+            view=self.view,
+            finalized_height=head.height,
+            finalized_view=head.view,
+            finalized_digest=head.digest,
+            certificates=tuple(self._certificates),
+            votes=(),
+            have=have,
+            newest_epoch=head.epoch,
+        )
 
     def nullify(self) -> Certificate:
         """End the current view without a block."""

@@ -201,7 +201,7 @@ def to_json(value: int | bytes | None) -> Json:
 
 
 def require_fields(subject: str, expected: Json, actual: Json) -> None:
-    """Like `require_equal`, but ignore the further members of objects, as a client must."""
+    """Fail the check unless a result matches, ignoring further members of objects as a client must."""
     require_equal(subject, expected, _project(actual, expected))
 
 

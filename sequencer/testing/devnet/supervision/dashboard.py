@@ -76,7 +76,10 @@ class Dashboard:
     def __init__(
         self, homes: Sequence[Home], children: Sequence[NodeProcess], list_faults: Callable[[], dict[str, Any]]
     ) -> None:
-        """`children` must always hold the latest process of each node."""
+        """Serve the dashboard of these nodes.
+
+        `children` must always hold the latest process of each node.
+        """
         genesis = homes[0].genesis
         self._children = children
         self._list_faults = list_faults

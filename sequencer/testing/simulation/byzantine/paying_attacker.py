@@ -26,7 +26,8 @@ from sequencer.testing.simulation.workload import FOREVER
 ATTACKER = "paying attacker"
 """The name of its account."""
 _TARGET: RollupId = 3
-_QUOTA, _VALUES = 96 << 10, 56
+_QUOTA = 96 << 10
+_VALUES = 56
 """Half of this quota has the lowest price, and this many values of a KiB exceed that but leave room for others."""
 _BALANCE = 10**13
 _PENNILESS_KEY = bytes([9]) * 32

@@ -119,9 +119,12 @@ class SecrecyChecker(Observer):
                 self._history.report("H10", record.header.height, node.index, detail)
 
     def _check_released(self, height: Height) -> None:
-        for node, shares in self._released.pop(height, ()) if height in self._expected else ():
-            if not self._expected[height].includes(shares):
-                self._history.report("I25", height, node, "sent shares other than those of the admitted ciphertexts")
+        if height in self._expected:
+            for node, shares in self._released.pop(height, ()):
+                if not self._expected[height].includes(shares):
+                    self._history.report(
+                        "I25", height, node, "sent shares other than those of the admitted ciphertexts"
+                    )
 
     def _search(self, node: SimulatedNode, data: bytes, action: str) -> None:
         for item_id in [item_id for item_id, secret in self._secrets.items() if secret in data]:

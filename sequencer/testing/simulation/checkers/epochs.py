@@ -111,7 +111,8 @@ class EpochChecker(Observer):
         report = self._history.report
         if number == state.epoch:
             return
-        state.epoch, state.is_late = number, number < max(state.proofs, node.store.durable.epoch)
+        state.epoch = number
+        state.is_late = number < max(state.proofs, node.store.durable.epoch)
         epoch = self._history.epochs.get(number)
         if epoch is None or state.height < epoch.base.height or state.proofs < number:
             report(

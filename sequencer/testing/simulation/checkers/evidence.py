@@ -103,7 +103,10 @@ class EquivocationChecker(Observer):
     def __init__(
         self, history: EpochHistory, evidence: EvidenceChecker, behaviours: Mapping[int, tuple[str, ...]]
     ) -> None:
-        """`behaviours` maps the number of each Byzantine node to the names of its behaviours."""
+        """Prepare to check one run.
+
+        `behaviours` maps the number of each Byzantine node to the names of its behaviours.
+        """
         self._history = history
         self._evidence = evidence
         self._expected_rules = {

@@ -22,7 +22,10 @@ class LightClientChecker(Observer):
     """Verifies the receipt of one decision of each block, and a copy of it with one flipped bit."""
 
     def __init__(self, history: RunHistory, rng: random.Random, verifier: Verifier, is_expiring: bool) -> None:
-        """`is_expiring` must be off if a fault can outlast the trusting period."""
+        """Prepare to check one run.
+
+        `is_expiring` must be off if a fault can outlast the trusting period.
+        """
         self._history = history
         self._rng = rng
         self._client = LightClient(history.genesis, verifier, is_expiring=is_expiring)

@@ -37,7 +37,10 @@ class SubmissionChecker(Observer):
         bundles: Mapping[Digest, Bundle],
         check: Callable[[bytes], CheckedItem],
     ) -> None:
-        """`bundles` holds every well-formed bundle submitted so far, and `check` validates an encoded item."""
+        """Prepare to check one run.
+
+        `bundles` holds every well-formed bundle submitted so far, and `check` validates an encoded item.
+        """
         self._history = history
         self._bundles = bundles
         self._check_item = check

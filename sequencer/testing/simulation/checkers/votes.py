@@ -156,7 +156,8 @@ class VotingRulesChecker(Observer):
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         """Check notarize votes, including those that first appear in a hello after a crash."""
-        for vote in message.votes if isinstance(message, Hello) else (message,):
+        candidates = message.votes if isinstance(message, Hello) else (message,)
+        for vote in candidates:
             if isinstance(vote, Vote) and vote.kind is VoteKind.NOTARIZE:
                 self._on_notarize(node, vote)
 

@@ -43,8 +43,18 @@ def make_external_evm_rollups(scheme: SimulatedScheme) -> tuple[Rollup, ...]:
     rollups = []
     for number, name in EXTERNAL_EVM_ROLLUPS:
         executors = (GenesisExecutor(f"{name}-a", scheme.make_signer(f"{name}-a").public_key),)
-        fields = EVM_VM, RollupKind.EXTERNAL, _make_state(WRAPPING_KEYS, FUNDED_WEI), executors, 900 + number
-        rollups.append(Rollup(number, name, *fields, gas_per_second=MIN_GAS_PER_SECOND))
+        rollups.append(
+            Rollup(
+                id=number,
+                name=name,
+                vm=EVM_VM,
+                kind=RollupKind.EXTERNAL,
+                state=_make_state(WRAPPING_KEYS, FUNDED_WEI),
+                executors=executors,
+                chain_id=900 + number,
+                gas_per_second=MIN_GAS_PER_SECOND,
+            )
+        )
     return tuple(rollups)
 
 
@@ -53,8 +63,16 @@ def make_geth_rollup(scheme: SimulatedScheme) -> Rollup:
     executors = tuple(
         GenesisExecutor(name, scheme.make_signer(name).public_key) for name in ("geth-0", "geth-1", "geth-2")
     )
-    fields = GETH_VM, RollupKind.EXTERNAL, _make_state(WRAPPING_KEYS, FUNDED_WEI), executors, 900 + GETH_ROLLUP
-    return Rollup(GETH_ROLLUP, "geth", *fields, gas_per_second=5_000_000)
+    return Rollup(
+        id=GETH_ROLLUP,
+        name="geth",
+        vm=GETH_VM,
+        kind=RollupKind.EXTERNAL,
+        state=_make_state(WRAPPING_KEYS, FUNDED_WEI),
+        executors=executors,
+        chain_id=900 + GETH_ROLLUP,
+        gas_per_second=5_000_000,
+    )
 
 
 def _make_state(funded: Iterable[bytes], vault_wei: int | None) -> tuple[tuple[str, bytes], ...]:

@@ -51,7 +51,10 @@ class ExecutorCluster:
         watchers: Sequence[ExecutorIdentity] = (),
         seat_kinds: Mapping[RollupId, type[Executor]] | None = None,
     ) -> None:
-        """`watchers` have no seats and come last. `seat_kinds` is for the first two seats of secured rollups."""
+        """Create the simulated executors.
+
+        `watchers` have no seats and come last. `seat_kinds` is for the first two seats of secured rollups.
+        """
         self._behaviour = draw_executor_behaviour(environment.seed)
         self._seat_kinds = seat_kinds or {}
         self.nodes: list[Executor] = []

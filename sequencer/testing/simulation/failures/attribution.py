@@ -40,7 +40,10 @@ def find_suspect(
 
 
 def _names_key(item: CheckedItem, difference: Difference) -> bool:
-    """A key is either an argument, or a prefix followed by assets, addresses and slots from the arguments."""
+    """Return whether an item's arguments mention the state key that differs.
+
+    A key is either an argument, or a prefix followed by assets, addresses and slots from the arguments.
+    """
     if difference.rollup == SYSTEM_NAMESPACE:
         return False  # The protocol writes these keys, and no argument names them.
     values = list(_list_values(item, difference.rollup))

@@ -115,8 +115,9 @@ class _Explanation:
             action = (CATALOGUE[fault.kind].inject.__doc__ or "").partition("\n")[0]
             if "`magnitude`" in action:
                 label += f": {action.replace('`magnitude`', f'{fault.magnitude:,}')}"
-            for node in sides[0] if sides and fault.start_us <= self._history.now_us else ():
-                self._nodes[node].faults.append(Span(fault.start_us / SECOND, fault.end_us / SECOND, label))
+            if sides and fault.start_us <= self._history.now_us:
+                for node in sides[0]:
+                    self._nodes[node].faults.append(Span(fault.start_us / SECOND, fault.end_us / SECOND, label))
         if (gap := self._simulation.gap) is not None and gap.start_us <= self._history.now_us:
             label = f"isolation {names[gap.victim]}, and all finalize votes are lost for {GAP_US // SECOND} s"
             span = Span(gap.start_us / SECOND, (gap.start_us + GAP_US + CATCH_UP_US) / SECOND, label)
@@ -192,7 +193,8 @@ class _Explanation:
                 f"The likely cause is bundle {item_id.hex()[:8]}, which uses the key {_shorten(key)}."
             )
         if found:
-            report.bundle_id, report.bundle_history = found[0].hex()[:8], list(self._list_steps(found[0]))
+            report.bundle_id = found[0].hex()[:8]
+            report.bundle_history = list(self._list_steps(found[0]))
 
     def _list_steps(self, item_id: Digest) -> Iterator[str]:
         transcript = self._transcript

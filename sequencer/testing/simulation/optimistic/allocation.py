@@ -74,6 +74,7 @@ def add_optimistic_rollup(
 def _make_evm_state(is_funded: bool) -> list[tuple[str, StateValue]]:
     state: list[tuple[str, StateValue]] = [*list_account_entries(WITHDRAWALS_ADDRESS, code=WITHDRAWAL_PROGRAM)]
     state += list_account_entries(MARKER_CONTRACT, code=PROGRAMS[MARKER_CONTRACT])
-    for key in USER_KEYS if is_funded else ():
-        state += list_account_entries(get_address(key), BALANCE)
+    if is_funded:
+        for key in USER_KEYS:
+            state += list_account_entries(get_address(key), BALANCE)
     return state

@@ -99,58 +99,62 @@ class Observer:
     stored_types: ClassVar[tuple[type, ...]] = (object,)
 
     def on_boot(self, node: SimulatedNode) -> None:
-        """The node is about to load its store."""
+        """Called when the node is about to load its store."""
 
     def on_started(self, node: SimulatedNode) -> None:
-        """The replica has been restored from the store and is about to start."""
+        """Called when the replica has been restored from the store and is about to start."""
 
     def on_crash(self, node: SimulatedNode) -> None:
-        """The node crashed. `on_durable` has already reported the records that survived."""
+        """Called when the node crashed. `on_durable` has already reported the records that survived."""
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
-        """The replica returned `effects`, which have not been performed yet. `event` is None at startup."""
+        """Called when the replica has returned `effects`, before they are performed. `event` is None at startup."""
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
-        """The replica returned this effect. Called for each effect before `on_handled`."""
+        """Called for each effect that the replica has returned, before `on_handled`."""
 
     def on_synced(self, node: SimulatedNode, data: bytes) -> None:
-        """These bytes of a file were synced or survived a crash. `on_durable` has reported the records in them."""
+        """Called when these bytes of a file were synced or survived a crash. `on_durable` has reported the records in
+        them.
+        """
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
-        """These records, in write order, were synced or survived a crash."""
+        """Called when these records, in write order, were synced or survived a crash."""
 
     def on_stored(self, node: SimulatedNode, record: StoreRecord) -> None:
-        """This block store record became durable. Called for each record after `on_durable`."""
+        """Called for each block store record that has become durable, after `on_durable`."""
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
-        """The node sent a message to `peer`, or broadcast it if `peer` is None. The message may still be lost."""
+        """Called when the node sent a message to `peer`, or broadcast it if `peer` is None. The message may still be
+        lost.
+        """
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
-        """The node is about to handle a message from `peer`."""
+        """Called when the node is about to handle a message from `peer`."""
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
-        """The node executed a block."""
+        """Called when the node executed a block."""
 
     def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
-        """The node installed a peer's snapshot of the state after `header` (R2)."""
+        """Called when the node installed a peer's snapshot of the state after `header` (R2)."""
 
     def on_certified(self, node: SimulatedNode, certificate: CommitmentCertificate) -> None:
-        """The node stored a newer commitment certificate."""
+        """Called when the node stored a newer commitment certificate."""
 
     def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
-        """The node stored evidence against a validator."""
+        """Called when the node stored evidence against a validator."""
 
     def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
-        """The node responded to a client."""
+        """Called when the node responded to a client."""
 
     def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
-        """The node bans `peer`."""
+        """Called when the node bans `peer`."""
 
     def on_alarm(self, node: SimulatedNode, reason: str) -> None:
-        """The node detected more faulty voting power than the protocol tolerates."""
+        """Called when the node detected more faulty voting power than the protocol tolerates."""
 
     def on_error(self, node: SimulatedNode, error: SequencerError) -> None:
-        """The replica raised an error and the node stopped."""
+        """Called when the replica raised an error and the node stopped."""
 
 
 @dataclass(slots=True)

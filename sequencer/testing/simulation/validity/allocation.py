@@ -17,7 +17,8 @@ RHO: RollupId = 12
 """Two of its three seats may be dishonest."""
 SIGMA: RollupId = 13
 SEAT_COUNTS = {RHO: 3, SIGMA: 1}
-PROVERS, FORGER = ("prover0", "prover1"), "forger"
+PROVERS = ("prover0", "prover1")
+FORGER = "forger"
 """The names of the keys that upload proofs."""
 _NAMES = {RHO: "rho", SIGMA: "sigma"}
 _BEHAVIOURS = ("honest_seats", "silent_seats", "false_yes", "false_yes", "false_no")

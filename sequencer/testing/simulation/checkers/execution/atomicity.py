@@ -222,15 +222,16 @@ class AtomicityChecker(Observer):
     def _count_rents(self) -> None:
         reference = self._reference
         for bundle in (entry.bundle for entry in reference.decided if entry.item_id in reference.committed):
-            for operation in bundle.legs[0].operations if bundle and bundle.is_system else ():
-                match operation.name, operation.arguments:
-                    case "register", (bytes(data),):
-                        request = decode(data, RollupRequest, "request")
-                    case "renew", (int(rollup),):
-                        request = translate_back(reference.directory.requests[rollup], RollupRequest)
-                    case _:
-                        continue
-                self._rents += request.compute_rent(self._history.genesis.parameters)
+            if bundle and bundle.is_system:
+                for operation in bundle.legs[0].operations:
+                    match operation.name, operation.arguments:
+                        case "register", (bytes(data),):
+                            request = decode(data, RollupRequest, "request")
+                        case "renew", (int(rollup),):
+                            request = translate_back(reference.directory.requests[rollup], RollupRequest)
+                        case _:
+                            continue
+                    self._rents += request.compute_rent(self._history.genesis.parameters)
 
     def _check_results(self, engine: ExecutionEngine, block: ExecutedBlock) -> None:
         statuses = dict.fromkeys(self._pending, Status.PENDING) | {

@@ -51,7 +51,10 @@ class WaitChecker(LogObserver):
         reference: ReferenceInterpreter,
         unreliable: Container[int],
     ) -> None:
-        """The clocks of the `unreliable` validators may exceed the drift limit."""
+        """Prepare to check one run.
+
+        The clocks of the `unreliable` validators may exceed the drift limit.
+        """
         super().__init__(history, check)
         genesis = history.genesis
         self._reference = reference

@@ -56,7 +56,10 @@ class HaveChecker(Observer):
         self._checked: list[set[Digest]] = [set() for _ in range(validators)]
 
     def on_boot(self, node: SimulatedNode) -> None:
-        """A validator that has lost its vote log cannot know which batches it announced."""
+        """Forget a restarted validator's announcements if its store is damaged.
+
+        A validator that has lost its vote log cannot know which batches it announced.
+        """
         if node.store.is_corrupted:
             self._announced[node.index].clear()
 
@@ -124,9 +127,10 @@ class VoteAvailabilityChecker(Observer):
 
     def _check(self, node: int, header: BlockHeader) -> None:
         parent = self._history.headers.get(header.parent_digest)
-        for lane, low, tip in () if parent is None else _diff(header, parent):
-            if not (self.is_held(node, tip, low) or self._has_weak_quorum(node, lane, tip)):
-                self._history.report("V6", header.view, node, f"voted without the batches or HAVEs of lane {lane}")
+        if parent is not None:
+            for lane, low, tip in _diff(header, parent):
+                if not (self.is_held(node, tip, low) or self._has_weak_quorum(node, lane, tip)):
+                    self._history.report("V6", header.view, node, f"voted without the batches or HAVEs of lane {lane}")
 
     def is_held(self, node: int, tip: Tip, low: int) -> bool:
         """Return whether the validator holds every batch from position `low` to the tip."""
@@ -175,15 +179,16 @@ class ProposedTipMonitor(DecisionMonitor, Observer):
         header = proposal.header
         report = self._history.report
         parent = self._history.headers.get(header.parent_digest)
-        for lane, low, tip in () if parent is None else _diff(header, parent):
-            if lane in self._forked[node.index]:
-                report("L8", header.view, node.index, f"advanced lane {lane} despite evidence of a fork")
-            holders = self._haves.get_holders(node.index, lane, tip) | {node.index}
-            is_stable = voting.is_stable(header.view, model.finalized_view)
-            is_exempt = lane == node.index or (is_stable and self._haves.is_held(node.index, tip, low))
-            if not is_exempt and not self._history.is_quorum(holders):
-                detail = f"proposed position {tip.position} of lane {lane} with only {len(holders)} HAVEs"
-                report("P2", header.view, node.index, detail)
+        if parent is not None:
+            for lane, low, tip in _diff(header, parent):
+                if lane in self._forked[node.index]:
+                    report("L8", header.view, node.index, f"advanced lane {lane} despite evidence of a fork")
+                holders = self._haves.get_holders(node.index, lane, tip) | {node.index}
+                is_stable = voting.is_stable(header.view, model.finalized_view)
+                is_exempt = lane == node.index or (is_stable and self._haves.is_held(node.index, tip, low))
+                if not is_exempt and not self._history.is_quorum(holders):
+                    detail = f"proposed position {tip.position} of lane {lane} with only {len(holders)} HAVEs"
+                    report("P2", header.view, node.index, detail)
 
 
 def _get_advances(history: EpochHistory, digest: Digest) -> list[tuple[int, int, Tip]]:

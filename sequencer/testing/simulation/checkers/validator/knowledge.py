@@ -234,8 +234,9 @@ class ModelTracker(Observer):
         for batch in durable.batches.values():
             if batch.header.epoch == epoch:
                 model.record_have(node.index, batch.header.lane, batch.header.position)
-        for certificate in durable.certificates.values() if durable.epoch == epoch else ():
-            self._add_certificate(node, model, certificate.kind, certificate.view, certificate.digest)
+        if durable.epoch == epoch:
+            for certificate in durable.certificates.values():
+                self._add_certificate(node, model, certificate.kind, certificate.view, certificate.digest)
         for record in sorted(records, key=lambda record: (record.number, record.kind)):
             if record.kind is not RecordKind.PROPOSAL and record.number > model.finalized_view:
                 self._add_vote(node, model, node.index, VoteKind(record.kind), record.number, record.digest)
@@ -451,7 +452,10 @@ class ModelTracker(Observer):
             self._record_proposal(node, model, proposal)
 
     def _forget_invalid(self, model: ValidatorModel, refused: Proposal) -> None:
-        """A proposal that was refused for a forged certificate is not its view's first valid one (V2)."""
+        """Remove a refused proposal from the model if its justification is forged.
+
+        A proposal that was refused for a forged certificate is not its view's first valid one (V2).
+        """
         first = model.proposals.get(refused.header.view)
         if first and first[0] is refused and not all(map(self._history.is_valid_certificate, refused.justification)):
             del model.proposals[refused.header.view]
