@@ -30,15 +30,17 @@ plugins:
           options:
             docstring_options: { warnings: false }
             extensions: [scripts/website/docstrings.py]
-            filters: ["!^_"]
-            inherited_members: true
+            group_by_category: false
+            heading_level: 3
             members_order: source
             merge_init_into_class: true
             separate_signature: true
             show_if_no_docstring: true
+            show_root_full_path: false
             show_root_heading: true
             show_signature_annotations: true
             show_source: false
+            signature_crossrefs: true
 
 markdown_extensions:
   - admonition
@@ -59,6 +61,7 @@ nav:
   - Home:
       - index.md
       - Quick start: overview.md
+      - tutorial.md
       - concepts.md
       - guarantees.md
       - installation.md
@@ -93,7 +96,17 @@ nav:
       - reference/cli.md
       - reference/config.md
       - reference/rpc.md
-      - reference/sdk.md
+      - Python API:
+          - reference/sequencer.sdk.md
+          - reference/sequencer.sdk.evm.md
+          - reference/sequencer.sdk.abi.md
+          - reference/sequencer.sdk.bridge.md
+          - reference/sequencer.sdk.rpc.md
+          - reference/sequencer.vm.md
+          - reference/sequencer.testing.md
+          - reference/sequencer.testing.behaviours.md
+          - reference/sequencer.node.toolkit.md
+          - reference/types.md
   - Specification:
       - specs/README.md
       - specs/system-model.md

@@ -10,8 +10,7 @@ import enum
 import io
 from typing import Any
 
-from sequencer.protocol.errors import LocalError
-from sequencer.sdk import SyncClient
+from sequencer.sdk import LocalError, SyncClient
 
 _VARINT = 0
 _LENGTH_DELIMITED = 2

@@ -15,14 +15,19 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 from examples.session import ExampleSession, run_as_script, run_example
-from sequencer.api.contracts import load_contract
-from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.native import explain_missing_rollups
+from sequencer.sdk import LocalError, Status
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, EvmClient, Outcome, SignedItem, verify_proof
+from sequencer.sdk.evm import (
+    Call,
+    EvmClient,
+    Outcome,
+    SignedItem,
+    derive_key,
+    explain_missing_rollups,
+    get_address,
+    load_contract,
+    verify_proof,
+)
 
 TRADER, RIVAL = derive_key(8), derive_key(9)
 """The private keys of the last two funded accounts. The rival also deploys the contracts."""

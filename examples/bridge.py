@@ -14,18 +14,10 @@ from dataclasses import dataclass, field
 
 import trio
 
-from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
-from sequencer.protocol.items.outcome import Status
-from sequencer.sdk import Account, BundleBuilder, Client, operation
-from sequencer.sdk.bridge import Bridge, L1Client, L1Error
-from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS
-from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.devnet.api import Devnet
-from sequencer.testing.devnet.l1.anvil import find_anvil
+from sequencer.sdk import Account, BundleBuilder, Client, Genesis, Status, make_balance_key, operation
+from sequencer.sdk.bridge import DEFAULT_FREEZE_DELAY_SECONDS, ETHER, WEI_PER_GWEI, Bridge, L1Client, L1Error
+from sequencer.sdk.evm import Call, EvmClient, derive_key, get_address
+from sequencer.testing import Devnet, find_anvil
 
 ONE_ETHER = 10**9
 """In gwei, the unit of the bridge."""

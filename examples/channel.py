@@ -19,12 +19,9 @@ from examples.channels.contract import Channel, ChannelStatus, SignedState
 from examples.channels.party import Party
 from examples.channels.watchtower import Watchtower
 from examples.session import ExampleSession, find_error, get_two_chains, run_as_script, run_example
-from sequencer.api.contracts import load_contract
-from sequencer.api.mnemonic import derive_key
-from sequencer.node.store.disk import Disk, Durability
-from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.node.toolkit import Disk, Durability
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, EvmClient
+from sequencer.sdk.evm import Call, EvmClient, derive_key, get_address, load_contract
 
 ALICE_KEY, BOB_KEY, WATCHTOWER_KEY = derive_key(5), derive_key(6), derive_key(7)
 ALICE, BOB = get_address(ALICE_KEY), get_address(BOB_KEY)

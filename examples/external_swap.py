@@ -15,11 +15,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from examples.session import BundleResult, ExampleSession, run_as_script, run_example
-from sequencer.protocol.chain.genesis import RollupKind
-from sequencer.protocol.items.bundle import OutputReference
-from sequencer.protocol.items.outcome import Status
-from sequencer.sdk.builder import operation
-from sequencer.sdk.errors import ResponseError
+from sequencer.sdk import OutputReference, ResponseError, RollupKind, Status, operation
 
 GOLD = 1_000
 SILVER_MINIMUM = 1

@@ -16,14 +16,21 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from examples.session import ExampleSession, run_as_script, run_example
-from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
-from sequencer.api.encoding import to_hex
-from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.native import explain_missing_rollups
+from sequencer.sdk import LocalError
 from sequencer.sdk.abi import decode_result, encode_call, parse_signature
-from sequencer.sdk.evm import Call, EvmClient, Outcome, verify_proof
+from sequencer.sdk.evm import (
+    CREATE2_DEPLOYER,
+    Call,
+    EvmClient,
+    Outcome,
+    compute_create2_address,
+    derive_key,
+    explain_missing_rollups,
+    get_address,
+    load_contract,
+    verify_proof,
+)
+from sequencer.sdk.rpc import to_hex
 
 TRADER, ISSUER = derive_key(8), derive_key(9)
 """The private keys of the last two funded accounts."""

@@ -19,7 +19,7 @@ import trio
 from examples.flashswap import LOAN, POOL_GOLD, TRADER, UNIT, Market, deploy_market, find_chains
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.devnet.api import Devnet
+from sequencer.testing import Devnet
 
 ROLLUPS = "evm-a:evm,evm-b:evm"
 

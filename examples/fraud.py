@@ -18,18 +18,12 @@ from functools import partial
 import trio
 
 from examples.bridge import BOB_KEY, ONE_ETHER, connect
-from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.inbox import WEI_PER_GWEI
-from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
-from sequencer.protocol.security.records import StepStatus
-from sequencer.sdk import Account
+from sequencer.sdk import Account, Status, StepStatus
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.bridge import Bridge
-from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.byzantine.faulty_executor import STOLEN_GWEI, THIEF
-from sequencer.testing.devnet.api import Devnet
-from sequencer.testing.devnet.l1.anvil import find_anvil
+from sequencer.sdk.bridge import WEI_PER_GWEI, WITHDRAWALS_ADDRESS, Bridge
+from sequencer.sdk.evm import Call, EvmClient, get_address
+from sequencer.testing import Devnet, find_anvil
+from sequencer.testing.behaviours import STOLEN_GWEI, THIEF
 
 ROLLUP = "vault"
 FAULTY, WATCHER = ("vault-0", "vault-1"), "vault-2"

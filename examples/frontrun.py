@@ -17,14 +17,19 @@ from dataclasses import asdict, dataclass
 from functools import partial
 from pathlib import Path
 
-from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.bundle import Operation
-from sequencer.protocol.primitives import Address
-from sequencer.sdk.blocking import SyncClient
-from sequencer.sdk.builder import Account, BundleBuilder, operation
-from sequencer.testing.devnet.api import Devnet
-from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
+from sequencer.sdk import (
+    Account,
+    Address,
+    BundleBuilder,
+    Genesis,
+    Operation,
+    SyncClient,
+    compute_amount_out,
+    make_balance_key,
+    make_reserve_key,
+    operation,
+)
+from sequencer.testing import Devnet
 
 ATTACKER = "val3"
 ROLLUP = "beta"

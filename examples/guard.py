@@ -13,10 +13,7 @@ import sys
 from collections.abc import Mapping
 
 from examples.session import BundleResult, ExampleSession, run_as_script, run_example
-from sequencer.protocol.items.bundle import OutputReference
-from sequencer.protocol.items.outcome import Status
-from sequencer.sdk.builder import operation
-from sequencer.vm.discovery import find_standard_operations
+from sequencer.sdk import OutputReference, Status, find_standard_operations, operation
 
 GOLD = 10
 

@@ -22,11 +22,8 @@ from pathlib import Path
 
 from examples.abci import Application
 from examples.session import describe_outcome
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.light import VerifiedReceipt
-from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.sdk import Account, BundleBuilder, LocalError, Status, SyncClient, VerifiedReceipt, operation
+from sequencer.testing import Devnet, wait_until
 
 COMETBFT_VERSION = "0.38.21"
 INSTALL_COMMAND = f"go install github.com/cometbft/cometbft/abci/cmd/abci-cli@v{COMETBFT_VERSION}"

@@ -10,12 +10,9 @@ from collections.abc import Mapping
 
 from examples.margin_market import MarginClient, Market, Position
 from examples.session import ExampleSession, find_error, get_two_chains, run_as_script, run_example
-from sequencer.api.contracts import load_contract
-from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.outcome import Status
+from sequencer.sdk import Status
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import EvmClient, verify_proof
+from sequencer.sdk.evm import EvmClient, derive_key, get_address, load_contract, verify_proof
 
 BORROWER_KEY, LENDER_KEY, ORACLE_KEY = derive_key(5), derive_key(6), derive_key(7)
 BORROWER, LENDER = get_address(BORROWER_KEY), get_address(LENDER_KEY)

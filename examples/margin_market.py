@@ -10,10 +10,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
-from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, EvmClient, Outcome
+from sequencer.sdk.evm import (
+    CREATE2_DEPLOYER,
+    Call,
+    EvmClient,
+    Outcome,
+    compute_create2_address,
+    get_address,
+    load_contract,
+)
 
 LIQUIDATION_GAS = 3_000_000
 """The limit for the worst case. A borrower could make an estimate too low by changing a position after the simulation.

@@ -16,15 +16,10 @@ from functools import partial
 
 import trio
 
-from sequencer.api.contracts import load_contract
-from sequencer.api.errors import explain_abort
-from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.sdk import Account, BundleBuilder, operation
+from sequencer.sdk import Account, BundleBuilder, explain_abort, make_balance_key, operation
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, EvmClient, Outcome
-from sequencer.testing.devnet.api import Devnet
-from sequencer.vm import make_balance_key
+from sequencer.sdk.evm import Call, EvmClient, Outcome, derive_key, get_address, load_contract
+from sequencer.testing import Devnet
 
 EXTERNAL, EMBEDDED, BUILT_IN, DATA = "outer", "inner", "bank", "notes"
 KEY, OTHER_KEY = derive_key(0), derive_key(1)

@@ -16,13 +16,9 @@ from examples.markets.exchange import Asset, Exchange, Fill
 from examples.markets.matcher import Matcher
 from examples.markets.matcher_server import GET_ORDERS, SUBMIT_ORDER, MatcherServer
 from examples.session import ExampleSession, find_error, get_two_chains, run_as_script, run_example
-from sequencer.api.contracts import load_contract
-from sequencer.api.methods import NoParams
-from sequencer.api.mnemonic import derive_key
-from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, EvmClient
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.evm import Call, EvmClient, derive_key, get_address, load_contract
+from sequencer.sdk.rpc import Endpoint, NoParams
 
 KEYS = {name: derive_key(index) for index, name in enumerate(("Alice", "Bob", "Carol", "Dave", "The matcher"), 5)}
 UNIT, DAY_SECONDS = 10**18, 86_400

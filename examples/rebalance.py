@@ -20,9 +20,7 @@ import trio
 from examples.markets.rebalancer import Policy, Progress, is_balanced, open_agent
 from examples.markets.routing import Holding, Order, fetch_pools, find_route
 from examples.session import MAX_WAIT_SECONDS, ExampleSession, run_as_script, run_example
-from sequencer.protocol.errors import LocalError
-from sequencer.sdk.builder import Account, operation
-from sequencer.sdk.client import Client
+from sequencer.sdk import Account, Client, LocalError, operation
 
 GOLD = 20_000
 GOLD_PRICE = 1_000

@@ -21,8 +21,7 @@ from examples.markets.solver import Solver
 from examples.markets.solver_client import SolverClient
 from examples.markets.solver_server import SolverServer
 from examples.session import BundleResult, ExampleSession, run_as_script, run_example
-from sequencer.protocol.errors import LocalError
-from sequencer.sdk.builder import sign_bundle
+from sequencer.sdk import LocalError, sign_bundle
 
 ASSETS = ("copper", "gold", "silver")
 AMOUNT = 20_000

@@ -15,22 +15,23 @@ from typing import TypeAlias
 
 import trio
 
-from sequencer.api import methods
-from sequencer.api.errors import ErrorCode, explain_abort
-from sequencer.api.results.state import StateResponse
-from sequencer.protocol.chain.genesis import RollupKind
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.light import VerifiedReceipt
-from sequencer.protocol.native import explain_missing_rollups
-from sequencer.protocol.primitives import Height
-from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
-from sequencer.sdk.client import Client
-from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.evm import Call, EvmClient, RevertedError
-from sequencer.sdk.transport import Endpoint
-from sequencer.vm import make_balance_key
-from sequencer.vm.discovery import find_standard_operations
+from sequencer.sdk import (
+    Account,
+    BundleBuilder,
+    Client,
+    Height,
+    LocalError,
+    ResponseError,
+    RollupKind,
+    Status,
+    VerifiedReceipt,
+    explain_abort,
+    find_standard_operations,
+    make_balance_key,
+    sign_bundle,
+)
+from sequencer.sdk.evm import Call, EvmClient, RevertedError, explain_missing_rollups
+from sequencer.sdk.rpc import Endpoint, ErrorCode, StateResponse, methods
 
 ACCOUNT_NAMES = ("alice", "bob")
 DEVNET_OPTIONS = "--rollups alpha,beta,delta:transfer:executors=3"

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing import Devnet, wait_until
 
 EPOCH_SECONDS = 2
 MAX_WAIT_SECONDS = 120.0

@@ -14,12 +14,16 @@ from collections.abc import Mapping
 from dataclasses import asdict, astuple, dataclass
 
 from examples.session import ExampleSession, describe_outcome, run_as_script, run_example
-from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.bundle import AtLeast, NonceIs
-from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.light import VerifiedReceipt
-from sequencer.sdk.builder import BundleBuilder, operation
-from sequencer.vm.builtin.conditions import make_account_nonce_key
+from sequencer.sdk import (
+    AtLeast,
+    BundleBuilder,
+    NonceIs,
+    Status,
+    VerifiedReceipt,
+    make_account_nonce_key,
+    make_balance_key,
+    operation,
+)
 
 GOLD, SILVER = 100, 250
 IMPOSSIBLE_MINIMUM = 10**15

@@ -12,10 +12,7 @@ import sys
 from collections.abc import Mapping
 
 from examples.session import ExampleSession, run_as_script, run_example
-from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.transfer import Transfer
-from sequencer.protocol.primitives import Height
-from sequencer.sdk.builder import operation
+from sequencer.sdk import Height, Status, Transfer, operation
 
 GOLD = 40
 HEIGHTS_AFTER = 8

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from eth_account.messages import encode_typed_data
 
-from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.sdk.evm import keccak
 
 
 def hash_typed_data(

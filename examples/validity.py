@@ -20,14 +20,19 @@ from typing import Any
 
 import trio
 
-from sequencer.node.prover.program import build_prover
-from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.bundle import Operation
-from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.security.records import StepStatus
-from sequencer.sdk import Account, Client
-from sequencer.sdk.builder import BundleBuilder, operation, sign_bundle
-from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.node.toolkit import build_prover
+from sequencer.sdk import (
+    Account,
+    BundleBuilder,
+    Client,
+    Operation,
+    Status,
+    StepStatus,
+    make_balance_key,
+    operation,
+    sign_bundle,
+)
+from sequencer.testing import Devnet, wait_until
 
 NORTH, SOUTH = "north", "south"
 FAULTY = ("north-0", "north-1")

@@ -1,4 +1,4 @@
-"""Install a wheel where no compiler can be found, and run the README's quick start with it.
+"""Install a wheel where no compiler can be found, and run the README's cross-chain calls with it.
 
     python scripts/check_wheel.py WHEEL
 
@@ -24,10 +24,10 @@ PURE_SOURCE_PACKAGES = ("python-baseconv", "varint")
 """The dependencies that have no wheel and need no compiler."""
 
 
-def read_quick_start() -> tuple[str, list[str]]:
-    """Return the commands that follow the devnet's as a script, and the lines of output that the README shows."""
-    section = README.read_text(encoding="utf-8").partition("## Quick start")[2].partition("\n## ")[0]
-    lines = "".join(re.findall(r"```console\n(.*?)```", section, re.DOTALL)[1:]).replace("\\\n", "").splitlines()
+def read_commands() -> tuple[str, list[str]]:
+    """Return the commands that use the EVM engine as a script, and the lines of output that the README shows."""
+    section = README.read_text(encoding="utf-8").partition("## Cross-chain calls")[2].partition("\n## ")[0]
+    lines = "".join(re.findall(r"```console\n(.*?)```", section, re.DOTALL)).replace("\\\n", "").splitlines()
     commands = (line.removeprefix("$ ").removeprefix("uv run ") for line in lines if line.startswith("$ "))
     return "\n".join(commands), [line for line in lines if not line.startswith("$ ")]
 
@@ -66,12 +66,14 @@ def run_on_devnet(bash: str, script: str, directory: Path, environment: dict[str
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Run the README's quick start from a wheel, without any compiler.")
+    parser = argparse.ArgumentParser(
+        description="Run the README's cross-chain calls from a wheel, without any compiler."
+    )
     parser.add_argument("wheel", type=Path)
     wheel, uv, bash = parser.parse_args().wheel.resolve(), shutil.which("uv"), shutil.which("bash")
     if uv is None or bash is None:
         parser.error("uv and bash must be on PATH")
-    script, expected = read_quick_start()
+    script, expected = read_commands()
     with tempfile.TemporaryDirectory() as name:
         output = run_on_devnet(bash, script, Path(name), install(uv, wheel, Path(name)))
     print(output, end="")

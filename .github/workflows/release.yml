@@ -30,7 +30,7 @@ jobs:
       - name: Check its libraries and tag it with the oldest macOS that it supports
         if: runner.os == 'macOS'
         run: uv tool run --from delocate delocate-wheel --wheel-dir dist built/*.whl
-      - name: Run the quick start without a compiler
+      - name: Run the cross-chain calls without a compiler
         run: uv run --no-project scripts/check_wheel.py dist/*.whl
       - uses: actions/upload-artifact@v4
         with:

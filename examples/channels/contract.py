@@ -9,12 +9,9 @@ from functools import cached_property
 from typing import NamedTuple
 
 from examples.typed_data import hash_typed_data
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.signatures import recover_address
-from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.sdk import LocalError
 from sequencer.sdk.abi import encode_call
-from sequencer.sdk.evm import Call, EvmClient
+from sequencer.sdk.evm import Call, EvmClient, get_address, keccak, recover_address
 
 UPDATE_GAS = 120_000
 """Enough for any update, and well below the limit for a transaction that is forced through the L1 (B8)."""

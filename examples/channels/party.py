@@ -15,10 +15,9 @@ from typing import NamedTuple
 import msgspec
 
 from examples.channels.contract import Channel, SignedState, State
-from sequencer.node.store.disk import Disk
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.signatures import sign_digest
-from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.node.toolkit import Disk
+from sequencer.sdk import LocalError
+from sequencer.sdk.evm import get_address, sign_digest
 
 
 class Proposal(NamedTuple):

@@ -7,7 +7,7 @@ import logging
 import anyio
 
 from examples.channels.contract import Channel, ChannelStatus, SignedState, State
-from sequencer.sdk.errors import ClientError
+from sequencer.sdk import ClientError
 from sequencer.sdk.evm import EvmClient
 
 POLL_SECONDS = 0.2

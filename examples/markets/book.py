@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from examples.markets.exchange import Asset, Fill, SignedOrder
-from sequencer.protocol.errors import LocalError
+from sequencer.sdk import LocalError
 
 MAX_ORDERS_PER_SIDE = 1_024
 

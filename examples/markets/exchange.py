@@ -11,14 +11,18 @@ from typing import NamedTuple
 from msgspec import structs
 
 from examples.typed_data import hash_typed_data
-from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address, load_contract
-from sequencer.api.encoding import StrictStruct
-from sequencer.api.ethereum import Address, Data, Hash, Quantity, Quantity64
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.signatures import sign_digest
-from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.sdk import LocalError
 from sequencer.sdk.abi import decode_result, encode_call, parse_signature
-from sequencer.sdk.evm import Call, EvmClient
+from sequencer.sdk.evm import (
+    CREATE2_DEPLOYER,
+    Call,
+    EvmClient,
+    compute_create2_address,
+    get_address,
+    load_contract,
+    sign_digest,
+)
+from sequencer.sdk.rpc import Address, Data, Hash, Quantity, Quantity64, StrictStruct
 
 MAX_AMOUNT = 2**128 - 1
 MATCH_GAS = 500_000

@@ -9,10 +9,8 @@ import anyio
 
 from examples.markets.book import Book, Entry, Match
 from examples.markets.exchange import Exchange, SignedOrder, decode_unfillable
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.signatures import recover_address
-from sequencer.sdk.errors import ClientError
-from sequencer.sdk.evm import EvmClient, RevertedError
+from sequencer.sdk import ClientError, LocalError
+from sequencer.sdk.evm import EvmClient, RevertedError, recover_address
 
 POLL_SECONDS, RETRY_SECONDS = 0.05, 1.0
 

@@ -8,15 +8,9 @@ import trio
 
 from examples.markets.exchange import SignedOrder
 from examples.markets.matcher import Matcher
-from sequencer.api.encoding import StrictStruct
-from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.ethereum import Hash
-from sequencer.api.methods import Method, NoParams
-from sequencer.node.http.config import RpcConfig
-from sequencer.node.http.json_server import JsonRpcServer
-from sequencer.node.http.jsonrpc import Params
-from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.sdk.errors import ClientError
+from sequencer.node.toolkit import JsonRpcServer, Params, RpcConfig
+from sequencer.sdk import ClientError, DecodeError, LocalError
+from sequencer.sdk.rpc import ErrorCode, Hash, Method, NoParams, RpcError, StrictStruct
 
 
 class SubmitResponse(StrictStruct, frozen=True):

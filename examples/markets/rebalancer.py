@@ -21,19 +21,27 @@ import anyio
 import msgspec
 
 from examples.markets.routing import VALID_SECONDS, Holding, Order, Pool, Route, add_fill, fetch_pools, find_route
-from sequencer.node.store.disk import Disk
-from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import U64_MAX, decode
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.bundle import MAX_NONCE_KEY, Bundle, InRange
-from sequencer.protocol.items.fees import compute_fee
-from sequencer.protocol.items.item import SignedBundle
-from sequencer.protocol.primitives import Address, Height
-from sequencer.sdk.builder import Account, BundleBuilder, sign_bundle
-from sequencer.sdk.client import Client
-from sequencer.sdk.errors import RejectedError
-from sequencer.vm import make_balance_key
-from sequencer.vm.discovery import find_standard_operations
+from sequencer.node.toolkit import Disk
+from sequencer.sdk import (
+    MAX_NONCE_KEY,
+    U64_MAX,
+    Account,
+    Address,
+    Bundle,
+    BundleBuilder,
+    Client,
+    Genesis,
+    Height,
+    InRange,
+    LocalError,
+    RejectedError,
+    SignedBundle,
+    compute_fee,
+    find_standard_operations,
+    make_balance_key,
+    sign_bundle,
+)
+from sequencer.sdk.rpc import decode
 
 MAX_HOLDINGS = 8
 POLL_SECONDS = 0.1

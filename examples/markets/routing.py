@@ -10,15 +10,22 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import combinations
 
-from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import U64_MAX
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.bundle import Argument, Bundle, Operation
-from sequencer.protocol.primitives import Address, Height
-from sequencer.sdk.builder import BundleBuilder, operation
-from sequencer.sdk.client import Client
-from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
-from sequencer.vm.discovery import find_standard_operations
+from sequencer.sdk import (
+    U64_MAX,
+    Address,
+    Argument,
+    Bundle,
+    BundleBuilder,
+    Client,
+    Genesis,
+    Height,
+    LocalError,
+    Operation,
+    compute_amount_out,
+    find_standard_operations,
+    make_reserve_key,
+    operation,
+)
 
 MAX_HOPS = 3
 VALID_SECONDS = 20

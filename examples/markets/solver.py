@@ -7,14 +7,20 @@ from dataclasses import dataclass
 from fractions import Fraction
 
 from examples.markets.routing import VALID_SECONDS, Holding, Order, Quote
-from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import U64_MAX
-from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.bundle import Bundle, Leg, Operation
-from sequencer.protocol.items.item import SignedBundle
-from sequencer.protocol.primitives import Address, Digest
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account
+from sequencer.sdk import (
+    DEFAULT_DECIDE_WITHIN,
+    U64_MAX,
+    Account,
+    Address,
+    Bundle,
+    Digest,
+    Genesis,
+    Leg,
+    LocalError,
+    Operation,
+    SignedBundle,
+    verify_ed25519,
+)
 
 MAX_TRACKED_FILLS = 4_096
 MAX_LAG_SECONDS = 10

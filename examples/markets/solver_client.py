@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 from examples.markets.routing import Order, Quote
-from sequencer.api.encoding import Amount, Hex32, Hex64, ItemHex, StrictStruct, Text
-from sequencer.api.methods import Method
-from sequencer.protocol.codec import encode
-from sequencer.protocol.items.bundle import Bundle
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk import Bundle
+from sequencer.sdk.rpc import Amount, Endpoint, Hex32, Hex64, ItemHex, Method, StrictStruct, Text, encode
 
 MAX_RESPONSE_BYTES = 64 << 10
 

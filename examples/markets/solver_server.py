@@ -10,17 +10,9 @@ import trio
 from examples.markets.routing import Holding, Order
 from examples.markets.solver import DeclinedError, Solver
 from examples.markets.solver_client import FILL, QUOTE, FillParams, FillResponse, Offer, QuoteParams, QuoteResponse
-from sequencer.api.encoding import Amount
-from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.node.http.config import RpcConfig
-from sequencer.node.http.json_server import JsonRpcServer
-from sequencer.node.http.jsonrpc import Params
-from sequencer.protocol.codec import decode
-from sequencer.protocol.errors import DecodeError, LocalError, SequencerError
-from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.outcome import Status
-from sequencer.sdk.client import Client
-from sequencer.sdk.errors import RejectedError
+from sequencer.node.toolkit import JsonRpcServer, Params, RpcConfig
+from sequencer.sdk import Bundle, Client, DecodeError, LocalError, RejectedError, SequencerError, Status
+from sequencer.sdk.rpc import Amount, ErrorCode, RpcError, decode
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,7 +32,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.client import Client
-from sequencer.testing.devnet import Devnet
+from sequencer.testing import Devnet
 from sequencer.testing.devnet.ports import find_free_addresses
 
 MAX_RATIO = 2

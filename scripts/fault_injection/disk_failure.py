@@ -1,7 +1,7 @@
 """Make a validator's disk fail. It must report the error and exit while the others continue, and recover later (D2)."""
 
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 
 VICTIM = "val3"

@@ -1,7 +1,7 @@
 """Run a validator that signs conflicting votes. The chain must continue, and all other nodes must serve evidence."""
 
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 
 OFFENDER = "val3"

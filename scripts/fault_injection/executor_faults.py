@@ -4,8 +4,8 @@ One Byzantine executor must not keep bundles from committing. Without executors,
 other rollups continue, and the suspension must end when they return.
 """
 
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 
 ROLLUPS = "alpha,beta,gamma:transfer:executors=3"

@@ -2,8 +2,8 @@
 
 import time
 
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet import Devnet
 
 STALL_SECONDS = 5
 

@@ -1,7 +1,7 @@
 """Give every validator a different impairment at the same time. Bundles must still commit."""
 
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet import Devnet
 
 BLOCKS = 10
 

@@ -1,7 +1,7 @@
 """A starting point for a new scenario. Copy this file, and state the fault and the expected result here."""
 
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet import Devnet
 
 
 def main() -> None:

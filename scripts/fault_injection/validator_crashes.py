@@ -4,9 +4,9 @@ In addition to the checker's guarantees, no restarted validator may sign a messa
 (R1, I9). The public API does not show votes, so the scenario compares the nodes' vote logs and wire logs.
 """
 
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.chaos.vote_audit import VoteAudit
-from sequencer.testing.devnet import Devnet
 
 
 def main() -> None:

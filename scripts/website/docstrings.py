@@ -1,4 +1,4 @@
-"""A Griffe extension that renders the `Example:` section of a docstring as code, and not as a paragraph."""
+"""Griffe extensions that adapt examples and attributes for the reference."""
 
 from __future__ import annotations
 
@@ -16,3 +16,12 @@ class CodeExamples(griffe.Extension):
     def on_instance(self, *, obj: griffe.Object, **_: Any) -> None:
         if obj.docstring is not None:
             obj.docstring.value = EXAMPLE.sub("**Example**\n\n", obj.docstring.value)
+
+
+class HiddenValues(griffe.Extension):
+    """Hide the value of an attribute if it is an implementation detail. Type aliases and plain defaults remain."""
+
+    def on_attribute_instance(self, *, attr: griffe.Attribute, **_: Any) -> None:
+        is_set_by_constructor = attr.labels == {"instance-attribute"}
+        if is_set_by_constructor or isinstance(attr.value, griffe.ExprDict):
+            attr.value = None

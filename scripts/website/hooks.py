@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.plugins import get_plugin_logger
 from mkdocs.structure.files import File, Files
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -26,6 +27,7 @@ COPIED_SUFFIXES = {".json", ".svg", ".png", ".jpg", ".gif", ".webp", ".html"}
 LANGUAGES = {".mjs": "javascript", ".sol": "solidity", ".service": "ini", ".yml": "yaml"}
 """The names of the Pygments lexers that differ from the file's suffix."""
 CODE_OR_LINK = re.compile(r"(?P<ticks>`+).+?(?P=ticks)|(?<=\]\()(?P<target>[^\s():#]+)(?=[#)])", re.DOTALL)
+UNLINKED_TYPE = re.compile(r'<span title="(sequencer\.[\w.]+)">')
 UNSEARCHABLE = "---\nsearch:\n  exclude: true\n---\n"
 
 
@@ -57,6 +59,13 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
     unlisted = {file.src_uri for file in files.documentation_pages()} - set(walk_nav(config.nav))
     config.nav = expand_patterns(config.nav, sorted(unlisted))
     return files
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    """Warn about each of this project's types that the reference names without a link. A strict build then fails."""
+    for page in sorted(Path(config.site_dir).glob("reference/*.html")):
+        for name in sorted(set(UNLINKED_TYPE.findall(page.read_text()))):
+            get_plugin_logger("reference").warning("%s: %s has no entry", page.name, name)
 
 
 def get_uri(path: Path) -> str:

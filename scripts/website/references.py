@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import pkgutil
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
 import typer
 
-from sequencer import sdk
+from scripts.website.python_api import render_python_api
 from sequencer.cli.main import app
 from sequencer.node.home.config import NodeConfig
 from sequencer.node.home.config_file import render_config
@@ -32,7 +31,7 @@ def render_references(root: Path) -> dict[str, str]:
         "cli": render_command(typer.main.get_command(app), "sequencer"),
         "config": render_settings(),
         "rpc": render_rpc(json.loads((root / "specs/openrpc.json").read_text())),
-        "sdk": render_sdk(),
+        **render_python_api(root),
     }
     return {f"reference/{name}.md": "\n\n".join(blocks) + "\n" for name, blocks in pages.items()}
 
@@ -62,17 +61,6 @@ def render_settings() -> Iterator[str]:
             block = []
         block.append(paragraph)
     yield "```toml\n" + "\n\n".join(block) + "\n```"
-
-
-def render_sdk() -> Iterator[str]:
-    """Yield mkdocstrings directives for the SDK's exports, its other modules and the devnet API."""
-    yield "# Python SDK"
-    yield "::: sequencer.sdk"
-    exported = {getattr(getattr(sdk, name), "__module__", None) for name in sdk.__all__}
-    for module in pkgutil.iter_modules(sdk.__path__, "sequencer.sdk."):
-        if module.name not in exported and "._" not in module.name:
-            yield f"::: {module.name}"
-    yield "::: sequencer.testing.devnet"
 
 
 def render_rpc(document: dict[str, Any]) -> Iterator[str]:

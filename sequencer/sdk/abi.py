@@ -14,6 +14,8 @@ from typing import Any, NamedTuple
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 
+__all__ = ["Signature", "decode_result", "encode_call", "parse_argument", "parse_signature"]
+
 _UNITS = {None: 1, "wei": 1, "gwei": 10**9, "ether": 10**18}
 
 

@@ -7,9 +7,12 @@ A *VM* defines a rollup's operations. `builtin` and `evm` hold those of this pro
 
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.primitives import Address, StateValue
+from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.builtin.context import (
     LegContext,
+    OperationFunction,
+    OperationTable,
     Revert,
     Value,
     expect_count,
@@ -32,8 +35,11 @@ __all__ = [
     "Address",
     "BlockContext",
     "BuiltinVM",
+    "Journal",
     "LegContext",
     "LegFailure",
+    "OperationFunction",
+    "OperationTable",
     "Outputs",
     "Revert",
     "StateTree",

@@ -10,7 +10,8 @@ from typing import NamedTuple
 from tests.support.repository import ROOT
 from tests.unit.specs.markdown import get_section, read_fenced, split_sections
 
-GUIDES = {path.stem: path for path in (*sorted(ROOT.glob("docs/guides/*.md")), ROOT / "docs/operations.md")}
+_GUIDE_PATHS = [*sorted(ROOT.glob("docs/guides/*.md")), ROOT / "docs/operations.md", ROOT / "docs/tutorial.md"]
+GUIDES = {path.stem: path for path in _GUIDE_PATHS}
 DOCUMENTS = GUIDES | {"README": ROOT / "README.md"}
 
 _NEEDS_CLUSTER = "It needs a cluster. See scripts/check_deployment."

@@ -34,3 +34,10 @@ def get_tracked() -> tuple[str, ...]:
     if listing.returncode != 0:
         pytest.skip("not a git checkout", allow_module_level=True)
     return tuple(name for name in listing.stdout.decode().split("\0") if name and (ROOT / name).is_file())
+
+
+def read_example(documented: object) -> str:
+    """Return the code in the `Example:` section of a docstring."""
+    match = re.search(r"^Example:\n((?:    .*\n|\n)+)", f"{inspect.getdoc(documented)}\n", re.MULTILINE)
+    assert match, f"{documented} has no example"
+    return dedent(match[1])

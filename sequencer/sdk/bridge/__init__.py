@@ -12,16 +12,25 @@ Example:
 A *journal* holds the signed transactions of one operation, so that the operation can be repeated after a crash.
 """
 
+from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
+from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, ClaimProof
 from sequencer.sdk.bridge.client import Bridge, PartialCollectionError, collect_claims
-from sequencer.sdk.bridge.contract import SettlementContract
+from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, ContractStatus, InboxRecord, SettlementContract
 from sequencer.sdk.bridge.journal import PaymentJournal
 from sequencer.sdk.bridge.l1 import L1Client, L1Error
 from sequencer.sdk.bridge.relayer import FeeBudget, Relayer
 from sequencer.sdk.bridge.transactions import UnconfirmedError
 
 __all__ = [
+    "DEFAULT_FREEZE_DELAY_SECONDS",
+    "ETHER",
+    "WEI_PER_GWEI",
+    "WITHDRAWALS_ADDRESS",
     "Bridge",
+    "ClaimProof",
+    "ContractStatus",
     "FeeBudget",
+    "InboxRecord",
     "L1Client",
     "L1Error",
     "PartialCollectionError",

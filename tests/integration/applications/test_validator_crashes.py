@@ -21,7 +21,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
-from sequencer.testing.devnet import Devnet
+from sequencer.testing import Devnet
 
 ROLLUPS = ("evm-a", "evm-b")
 KEYS = [derive_key(index) for index in range(ACCOUNT_COUNT)]

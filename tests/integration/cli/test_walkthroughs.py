@@ -17,10 +17,33 @@ from tests.support.terminal import WAIT_SECONDS, Terminal
 from tests.support.tools import SOLC, needs_engine, needs_foundry, needs_node
 
 
-@needs_engine
 @pytest.mark.guide("README", "Quick start")
-def test_quick_start_prints_what_the_readme_shows_without_foundry(terminal: Terminal) -> None:
+def test_quick_start_prints_what_the_readme_shows(terminal: Terminal) -> None:
+    terminal.run("sequencer devnet")
+    # The nodes of a devnet take consecutive ports from 8600, and the executor follows the validators.
+    executor = {f"http://127.0.0.1:{8600 + len(terminal.devnet['validators'])}": terminal.devnet["executors"][0]["rpc"]}
+    terminal.run("swap.json", replace=executor)
+    terminal.run("swap.json", replace=executor)
+    terminal.follow()
+
+
+@needs_engine
+@pytest.mark.guide("README", "Cross-chain calls")
+def test_cross_chain_calls_print_what_the_readme_shows_without_foundry(terminal: Terminal) -> None:
     terminal.enter(f"PATH='{Path(sys.executable).parent}{os.pathsep}{os.defpath}'")
+    terminal.enter("sequencer devnet --validators 1")
+    terminal.follow()
+
+
+@pytest.mark.slow
+@pytest.mark.guide("tutorial")
+def test_programs_and_commands_print_what_the_tutorial_shows(terminal: Terminal) -> None:
+    text = (ROOT / "docs/tutorial.md").read_text()
+    for name, program in re.findall(r"this as `(\w+\.py)`:\n\n```python\n(.*?)```", text, re.DOTALL):
+        Path(name).write_text(program)
+    devnet = terminal.run("sequencer devnet")
+    terminal.follow(before="Verify the receipt")
+    terminal.stop(devnet)
     terminal.follow()
 
 

@@ -14,10 +14,10 @@ from sequencer.cli.main import main
 from sequencer.cli.testing.chaos import DEFAULT_ROLLUPS
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.testing import Devnet
 from sequencer.testing.chaos import external_state, runner, workload
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.schedule import Episode, Network, draw_schedule
-from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.rpc import call
 from tests.support.geth import needs_geth

@@ -15,8 +15,8 @@ import pytest
 import trio
 from eth_abi.abi import encode
 
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet import Devnet
 
 pytest.importorskip("playwright", reason="needs `uv sync --group browser`")
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.testing.devnet import Devnet
+from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 
 pytestmark = pytest.mark.slow

@@ -20,7 +20,7 @@ from sequencer.node.home.home import read_home
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.sdk import Account, BundleBuilder, Client, request_funds, sign_bundle
-from sequencer.testing.devnet import Devnet
+from sequencer.testing import Devnet
 from sequencer.testing.rpc import call
 from tests.support.devnet import DevnetProcess, start_devnet
 

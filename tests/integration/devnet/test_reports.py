@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from sequencer.protocol.items.transfer import Transfer
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.checker import Checker, ViolationError
-from sequencer.testing.devnet import Devnet
 from sequencer.testing.reports.page import render_page
 from sequencer.testing.reports.storage import FAILURES_VARIABLE
 from sequencer.testing.simulation.allocation import REKEYED_ROLLUP

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from sequencer.cli.main import main
+from sequencer.testing import Devnet
 from sequencer.testing.chaos import runner
 from sequencer.testing.chaos.checker import Checker, ViolationError
-from sequencer.testing.devnet import Devnet
 from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.invariants import Violation
 from sequencer.testing.reports.storage import FAILURES_VARIABLE

@@ -6,7 +6,7 @@ import pytest
 
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.protocol.parameters import Parameters
-from sequencer.testing.devnet import Devnet
+from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 
 pytestmark = pytest.mark.slow

@@ -6,6 +6,7 @@ import pytest
 
 from sequencer.cli.main import main
 from sequencer.cli.testing.chaos import MIN_MINUTES
+from sequencer.testing import Devnet
 from sequencer.testing.chaos.schedule import (
     BEHAVIOURS,
     CHANGES,
@@ -16,7 +17,6 @@ from sequencer.testing.chaos.schedule import (
     Network,
     draw_schedule,
 )
-from sequencer.testing.devnet import Devnet
 
 ROLLUPS = "alpha,g:geth:executors=2,o:evm:executors=1:security=optimistic"
 NETWORK, WITH_L1 = Network(4, ROLLUPS), Network(4, ROLLUPS, has_l1=True)

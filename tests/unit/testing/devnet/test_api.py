@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from sequencer.testing.devnet import Devnet
+from sequencer.testing import Devnet
 
 
 @pytest.mark.parametrize(("height", "is_synced"), [(0, False), (1, True)])

@@ -1,0 +1,13 @@
+"""The parts of a node that a service beside the network, such as a solver or a prover, can reuse.
+
+`JsonRpcServer` serves methods that are defined with `sequencer.sdk.rpc`, and `Disk` writes files that survive a crash.
+examples/markets/solver_server.py is a complete service.
+"""
+
+from sequencer.node.http.config import RpcConfig
+from sequencer.node.http.json_server import JsonRpcServer
+from sequencer.node.http.jsonrpc import Params
+from sequencer.node.prover.program import build_prover
+from sequencer.node.store.disk import Disk, Durability
+
+__all__ = ["Disk", "Durability", "JsonRpcServer", "Params", "RpcConfig", "build_prover"]
