@@ -23,5 +23,5 @@ class HiddenValues(griffe.Extension):
 
     def on_attribute_instance(self, *, attr: griffe.Attribute, **_: Any) -> None:
         is_set_by_constructor = attr.labels == {"instance-attribute"}
-        if is_set_by_constructor or isinstance(attr.value, griffe.ExprDict):
+        if is_set_by_constructor or isinstance(attr.value, griffe.ExprDict | griffe.ExprIfExp):
             attr.value = None

@@ -18,6 +18,7 @@ from scripts.website.public_modules import PUBLIC_MODULES
 SECTIONS = ("Main classes", "Functions", "Types", "Errors", "Aliases and constants")
 PROTOCOL_METHODS = {
     "Bundle": ("id", "signers", "rollups", "signing_bytes"),
+    "Ed25519Signer": ("__init__", "public_key"),
     "Genesis": ("hash", "network_id", "from_bytes", "get_rollup", "get_rollup_by_name"),
     "Journal": ("get", "set"),
     "LightClient": ("__init__", "apply"),
@@ -154,7 +155,8 @@ def list_named_definitions(entry: griffe.Object) -> Iterator[griffe.Object]:
         if not isinstance(expression, griffe.Expr):
             continue
         for name in expression.iterate(flat=True):
-            if isinstance(name, griffe.ExprName) and name.canonical_path.startswith("sequencer."):
-                named = resolve(entry.modules_collection[name.canonical_path])
-                if named.parent is not None and named.parent.is_module:
-                    yield named
+            if not isinstance(name, griffe.ExprName) or not name.canonical_path.startswith("sequencer."):
+                continue
+            scope = resolve(entry.modules_collection[name.canonical_path.rpartition(".")[0]])
+            if scope.is_module:
+                yield resolve(entry.modules_collection[name.canonical_path])

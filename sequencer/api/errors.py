@@ -14,7 +14,7 @@ from sequencer.protocol.errors import SequencerError
 
 
 class ErrorCode(enum.IntEnum):
-    """The five standard JSON-RPC 2.0 codes, followed by the codes of this API."""
+    """The five standard JSON-RPC 2.0 error codes, followed by the error codes of this API."""
 
     PARSE_ERROR = -32700
     """The body is not one strict JSON text within the limits."""

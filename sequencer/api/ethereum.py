@@ -131,8 +131,10 @@ class AuthorizationEntry(Struct, frozen=True, rename="camel"):
 
     def recover(self) -> Authorization:
         """Return the authorization with its signer."""
-        signature = self.y_parity or 0, self.r or 0, self.s or 0
-        return Authorization(self.chain_id, self.address, self.nonce, *signature).recover()
+        authorization = Authorization(
+            self.chain_id, self.address, self.nonce, y_parity=self.y_parity or 0, r=self.r or 0, s=self.s or 0
+        )
+        return authorization.recover()
 
 
 def format_authorization(authorization: Authorization) -> dict[str, object]:
@@ -288,13 +290,13 @@ class HashParams(StrictStruct, frozen=True):
 
 
 class AddressParams(StrictStruct, frozen=True):
-    """An account."""
+    """The parameters of a method that takes only an address."""
 
     address: Address
 
 
 class AccountParams(StrictStruct, frozen=True):
-    """An account after a block."""
+    """Selects an account in the state after a block."""
 
     address: Address
     block: BlockId | None = None
@@ -360,7 +362,7 @@ class LogParams(StrictStruct, frozen=True):
 
 
 class PendingFilterParams(StrictStruct, frozen=True):
-    """geth's option to report whole transactions, which must not be set."""
+    """The parameters of a filter for pending transactions. geth's option to report them in full must not be set."""
 
     hydrated: bool | None = None
 
@@ -478,7 +480,7 @@ class StepsParams(StrictStruct, frozen=True):
 
 
 class StepResult(Struct, frozen=True, rename="camel"):
-    """How the last of some steps ran, or the first that failed."""
+    """The result of simulating a series of legs, which is that of the first failed leg or else of the last one."""
 
     code: str = ""
     """The failure code (A47), or empty after a success."""

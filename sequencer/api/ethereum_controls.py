@@ -58,7 +58,7 @@ else:
 
 
 class SnapshotParams(StrictStruct, frozen=True):
-    """The result of `evm_snapshot`."""
+    """Selects a snapshot by the id that `evm_snapshot` returned."""
 
     id: Quantity64
 
@@ -82,7 +82,7 @@ class IntervalParams(StrictStruct, frozen=True):
 
 
 class SwitchParams(StrictStruct, frozen=True):
-    """Whether to turn something on."""
+    """The parameter of a method that turns a setting on or off."""
 
     enabled: bool
 
@@ -120,13 +120,13 @@ class ResetParams(StrictStruct, frozen=True):
 
 
 class DumpParams(StrictStruct, frozen=True):
-    """Whether to include historical states."""
+    """The parameter of `anvil_dumpState`, which says whether to include historical states."""
 
     has_history: bool | None = None
 
 
 class LoadParams(StrictStruct, frozen=True):
-    """The result of `anvil_dumpState`."""
+    """The state to load, in the form that `anvil_dumpState` returns."""
 
     state: str
 

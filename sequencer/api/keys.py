@@ -81,7 +81,10 @@ def _encode(seed: bytes, key_type: KeyType, passphrase: bytes | None) -> bytes:
 
 
 def _encrypt(der: bytes, passphrase: bytes) -> bytes:
-    """Encrypt with PyCryptodome, because `cryptography` writes PKCS#8 with only 2,048 rounds of PBKDF2."""
+    """Return a private key as PKCS#8 that is encrypted with the passphrase.
+
+    This uses PyCryptodome, because `cryptography` applies only 2,048 rounds of PBKDF2.
+    """
     from Crypto.IO import PEM, PKCS8
     from Crypto.Util.asn1 import DerObjectId
 

@@ -24,7 +24,7 @@ _URL = re.compile(r"(?i)(\b[a-z][a-z0-9+]*://)(?:[^\s/,]*@)?([^\s/?#,'\"]*)(?:[^
 
 
 def split_urls(text: str) -> list[str]:
-    """Return the entries without following references. Raise `LocalError` if one is malformed."""
+    """Split a list of endpoints without expanding `env:` and `file:`. Raise `LocalError` for a malformed entry."""
     entries = text.replace(",", " ").split()
     if not 0 < len(entries) <= MAX_ENDPOINTS:
         raise LocalError(f"expected 1 to {MAX_ENDPOINTS} endpoints")
@@ -35,7 +35,10 @@ def split_urls(text: str) -> list[str]:
 
 
 def resolve_urls(text: str, directory: Path = Path()) -> list[str]:
-    """Return the URLs, or raise `LocalError`. A relative file is looked up in `directory`."""
+    """Return the URLs in a list of endpoints with `env:` and `file:` expanded, or raise `LocalError`.
+
+    A relative file is looked up in `directory`.
+    """
     urls = []
     for entry in split_urls(text):
         if _is_url(entry):

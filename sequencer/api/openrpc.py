@@ -25,7 +25,7 @@ _DESCRIPTION = (
 
 @cache
 def build_document() -> dict[str, Any]:
-    """Return the document. Callers share the result and must not change it."""
+    """Return the OpenRPC document. Callers share the result and must not change it."""
     builder = SchemaBuilder()
     declared = {constant: value for constant, value in vars(methods).items() if isinstance(value, methods.Method)}
     described = [_describe_method(builder, constant, method) for constant, method in declared.items()]

@@ -22,5 +22,5 @@ def find_failed_chain(frame: Mapping[str, Any]) -> int | None:
 
 
 def explain_remote_failure(*, failed_rollup: str, failed_chain_id: int, leg_index: int, leg_rollup: str) -> str:
-    """Return the sentence for a leg that passed on the failure of a call on another chain."""
+    """Return a sentence which says that a leg reverted because its call to another chain failed."""
     return f"A call failed on {failed_rollup} (chain {failed_chain_id}), so leg {leg_index} reverted on {leg_rollup}."

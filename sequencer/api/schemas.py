@@ -36,7 +36,7 @@ def get_docstring(module: str, name: str) -> str:
 
 @cache
 def _read_docstrings(module: str) -> dict[str, str]:
-    """Parse the source, because Python discards the docstrings of fields and constants."""
+    """Return a module's docstrings by name. They come from its source, because Python discards those of fields."""
     return dict(_find_docstrings(ast.parse(inspect.getsource(sys.modules[module])).body, ""))
 
 
@@ -188,7 +188,10 @@ class SchemaBuilder:
 
 
 def _get_field_docstring(cls: type, field: str) -> str | None:
-    """Search the module, because a TypedDict does not record its base classes in Python 3.11."""
+    """Return the docstring of a field, which may be inherited.
+
+    This searches the module, because a TypedDict does not record its base classes in Python 3.11.
+    """
     owners = [cls.__name__]
     definitions = _read_bases(cls.__module__)
     for owner in owners:

@@ -40,7 +40,7 @@ class PaymentInfo(Struct, frozen=True):
     amount: Amount
 
 
-class BacklogResponse(Struct, frozen=True):
+class BacklogResponse(Struct, frozen=True, kw_only=True):
     """The proven state of a validity rollup, and the steps that its next proof should cover."""
 
     domain: Hex32
@@ -63,9 +63,18 @@ class BacklogResponse(Struct, frozen=True):
         record = backlog.record
         state = backlog.record.proven
         return cls(
-            *(record.domain, record.genesis_digest, state.root, state.size, state.step_chain, state.void_chain),
-            *(record.proven_steps, record.steps, record.step_chain, backlog.first_segment, backlog.end_segment),
-            tuple(
+            domain=record.domain,
+            genesis_digest=record.genesis_digest,
+            root=state.root,
+            size=state.size,
+            step_chain=state.step_chain,
+            void_chain=state.void_chain,
+            proven_steps=record.proven_steps,
+            steps=record.steps,
+            latest_step_chain=record.step_chain,
+            first_segment=backlog.first_segment,
+            end_segment=backlog.end_segment,
+            payments=tuple(
                 PaymentInfo(
                     payment.payer.to_bytes(KEY_BYTES), payment.recipient.to_bytes(KEY_BYTES), Amount(payment.amount)
                 )

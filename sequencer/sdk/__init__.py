@@ -1,13 +1,32 @@
-"""The Python client for the JSON-RPC API. It verifies outcomes with a light client.
+"""Build bundles, send them to a network, and verify their outcomes.
 
-`Client` runs on asyncio and on trio. `SyncClient` has the same methods for code without an event loop.
+A *bundle* has one or more *legs*, which take effect together or not at all. Each leg checks *conditions* and then runs
+*operations* on one rollup. Describe the legs with a `BundleBuilder`, and pass it to `Client.transact`. `Client` runs on
+asyncio and on trio, and `SyncClient` has the same methods for code without an event loop.
+
+This program runs against `sequencer devnet`. It swaps gold for silver, provided that Bob has at least 1,000 silver.
 
 Example:
-    async with Client("http://127.0.0.1:8600") as client:
-        genesis = await client.fetch_genesis(trusted_genesis_hash)
-        alice = Account(seed)
-        builder = BundleBuilder(genesis).add_leg("gamma", alice, [operation("set", "kv/color", b"blue")])
-        receipt = await client.transact(builder, alice)
+    from sequencer import sdk
+
+    with sdk.SyncClient("http://127.0.0.1:8600") as client:
+        accounts = {entry.name: sdk.Account(entry.seed) for entry in client.get_dev_accounts()}
+        alice = accounts["alice"]
+        bob = accounts["bob"]
+        has_enough = sdk.AtLeast(sdk.make_balance_key("silver", bob.address), 1_000)
+
+        builder = sdk.BundleBuilder(client.fetch_genesis())
+        builder.add_leg("alpha", alice, [sdk.operation("transfer", "gold", bob.address, 7)])
+        builder.add_leg("beta", bob, [sdk.operation("transfer", "silver", alice.address, 9)], [has_enough])
+        receipt = client.transact(builder, payer=alice, signers=[bob])
+    print(receipt.status.name, receipt.reason)
+
+`operation` lists the built-in operations, and `Condition` lists the conditions. A bundle that aborts has a receipt too,
+so check its `status`. All errors of this project derive from `SequencerError`.
+
+The *genesis* lists a network's rollups and first validators, and every proof is verified against it. The *payer* of a
+bundle pays its fee, and numbers its bundles in one of 16 independent sequences, the *nonce keys*. A *tick* is half a
+second. Ids such as (A7) name rules of the specification.
 """
 
 from sequencer.api.errors import explain_abort
@@ -16,7 +35,7 @@ from sequencer.protocol.chain.directory import ExecutorKey, Listing, RollupReque
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.chain.staking import Registration, make_registration
 from sequencer.protocol.codec import U64_MAX
-from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError, VerificationError
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import (
@@ -58,8 +77,12 @@ from sequencer.protocol.light import (
     verify_file,
     verify_receipt,
 )
+from sequencer.protocol.light.committees import VerifiedCommittees
+from sequencer.protocol.light.data import Publication
 from sequencer.protocol.primitives import Address, Digest, Height, RollupId
+from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.security.records import StepStatus
+from sequencer.protocol.version import ProtocolVersionError
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import (
     DEFAULT_DECIDE_WITHIN,
@@ -112,6 +135,7 @@ __all__ = [
     "DecryptionError",
     "Digest",
     "DroppedError",
+    "Ed25519Signer",
     "EncryptedItem",
     "Equals",
     "EvidenceSummary",
@@ -135,6 +159,9 @@ __all__ = [
     "Operation",
     "OutdatedGenesisError",
     "OutputReference",
+    "PrivateKeys",
+    "ProtocolVersionError",
+    "Publication",
     "Reason",
     "Registration",
     "RejectedError",
@@ -157,6 +184,7 @@ __all__ = [
     "VerificationError",
     "VerifiedAbsence",
     "VerifiedCertificate",
+    "VerifiedCommittees",
     "VerifiedEffects",
     "VerifiedFile",
     "VerifiedInclusion",

@@ -27,7 +27,10 @@ _P = ParamSpec("_P")
 
 
 def _refuse_trio_task() -> None:
-    """Fail early, because trio forbids its tasks to wait for another loop, which could then never be stopped."""
+    """Raise `LocalError` if the caller is a trio task.
+
+    trio forbids its tasks to wait for another event loop, so the client's loop could never be stopped.
+    """
     try:
         trio.lowlevel.current_task()
     except RuntimeError:
@@ -102,20 +105,20 @@ class BlockingProxy(Generic[_ClientT]):
             future.cancel()  # The call is still running after a KeyboardInterrupt.
 
     def _iterate(self, items: AsyncGenerator[_T, None]) -> Generator[_T, None, None]:
-        lock = trio.Lock()  # An interrupted step must unwind before the generator can be closed.
+        lock = trio.Lock()  # An interrupted call must unwind before the generator can be closed.
 
-        async def step(function: Callable[[], Awaitable[Any]]) -> Any:
+        async def run_locked(function: Callable[[], Awaitable[Any]]) -> Any:
             async with lock:
                 return await function()
 
         try:
             while True:
-                yield self._wait(partial(step, items.__anext__))
+                yield self._wait(partial(run_locked, items.__anext__))
         except StopAsyncIteration:
             return
         finally:
             if not self._is_closed:  # Otherwise the event loop closed the generator when it stopped.
-                self._wait(partial(step, items.aclose))
+                self._wait(partial(run_locked, items.aclose))
 
 
 def _blocking(method: Callable[Concatenate[Client, _P], Awaitable[_T]]) -> Callable[Concatenate[SyncClient, _P], _T]:
@@ -152,7 +155,7 @@ class SyncClient(BlockingProxy[Client]):
     """
 
     def __init__(self, urls: str | Sequence[str], genesis: Genesis | None = None, **options: Any) -> None:
-        """Take the arguments of `Client`."""
+        """Create a `Client` with these arguments, and start the thread that runs it."""
         super().__init__(Client(urls, genesis, **options))
 
     # Type checkers derive these signatures from `Client`, which they cannot do for `__getattr__`.

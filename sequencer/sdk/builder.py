@@ -62,14 +62,23 @@ DEFAULT_VALID_SECONDS = 600
 PRICE_MARGIN = 4
 """The price of gas takes over 20 s to rise by this factor."""
 DEFAULT_DECIDE_WITHIN = 64
-"""The default number of blocks that a bundle waits for the verdicts of external rollups."""
+"""The default number of ticks that a bundle waits for the verdicts of external rollups."""
 MAX_ENTRY_BYTES = MAX_ITEM_BYTES - 384
 """The largest entry that fits into any bundle with one data leg, no conditions and at most one dependency."""
 _ENTRY_HEADER_BYTES = 3
 
 
+def _get_address(account: Account | Address) -> Address:
+    return account.address if isinstance(account, Account) else account
+
+
 class Account:
-    """An Ed25519 key pair. The public key is the address."""
+    """An Ed25519 key pair. The public key is the address.
+
+    Example:
+        account = Account(secrets.token_bytes(32))
+        await request_funds(client, account.address)  # Only a devnet has this faucet.
+    """
 
     def __init__(self, seed: bytes, name: str = "") -> None:
         """Derive the key pair from a 32-byte seed, or raise `LocalError`."""
@@ -91,7 +100,28 @@ class Account:
 
 
 def operation(name: str, *arguments: Argument) -> Operation:
-    """Return one operation: `operation("transfer", "gold", bob.address, 5)`."""
+    """Return a call to a rollup's VM, such as `operation("transfer", "gold", bob.address, 5)`.
+
+    These are the operations of the built-in VMs. Each VM also has those of the VMs above it. Keys and assets are text,
+    addresses are 32 bytes, and an `OutputReference` can stand for an amount.
+
+    | VM | Operation | Effect | Output |
+    |---|---|---|---|
+    | `key_value` | `set(key, value)`, `delete(key)` | Write an integer or bytes under `kv/`, or remove them. | |
+    | | `add(key, amount)` | Increment a key under `kv/`. | `value` |
+    | | `read(key)` | Read the amount under any key. | `value` |
+    | | `require_at_least(bound, *values)` | Fail if the sum is below the bound. | |
+    | | `require_at_most(bound, *values)` | Fail if the sum is above the bound. | |
+    | | `require_equal(a, b)` | Fail if the integers differ. | |
+    | `transfer` | `transfer(asset, to, amount)` | Pay from the signer's balance. | `amount` |
+    | | `burn(asset, amount)` | Debit the signer, for a `mint` in the same bundle. | `amount` |
+    | | `mint(asset, to, amount)` | Credit what the bundle burns. | |
+    | | `read_balance(asset, address)` | Read a balance. | `balance` |
+    | | `send(rollup_id, asset, to, amount)` | Pay on another rollup after the commit. | `amount` |
+    | | `withdraw(payee, gwei)` | Withdraw ether to a 20-byte L1 address. | `amount` |
+    | `amm` | `swap(asset_in, asset_out, amount_in, min_out)` | Trade against a pool. | `out` |
+    | | `add_liquidity(asset_a, asset_b, amount_a, amount_b)` | Give funds to a pool for good. | |
+    """
     return Operation(name, arguments)
 
 
@@ -119,7 +149,18 @@ def pack_entries(entries: Iterable[bytes]) -> Iterator[list[bytes]]:
 
 
 class BundleBuilder:
-    """Collects legs and dependencies through chainable calls, then builds an unsigned bundle."""
+    """Collects legs and dependencies through chainable calls, then builds an unsigned bundle.
+
+    The bundle below sells gold on `beta` if the pool is deep enough, and moves whatever silver that yields to `alpha`.
+
+    Example:
+        is_deep = AtLeast(make_reserve_key("silver", "gold"), 10_000)
+        builder = BundleBuilder(genesis)
+        builder.add_leg("beta", alice, [operation("swap", "gold", "silver", 100, 1)], conditions=[is_deep])
+        proceeds = builder.get_output("out")
+        builder.add_leg("beta", alice, [operation("burn", "silver", proceeds)])
+        builder.add_leg("alpha", alice, [operation("mint", "silver", alice.address, proceeds)])
+    """
 
     def __init__(self, genesis: Genesis) -> None:
         self._genesis = genesis
@@ -149,12 +190,20 @@ class BundleBuilder:
         conditions: Iterable[Condition] = (),
         access: AccessSet | None = None,
     ) -> BundleBuilder:
-        """Append a leg on the named rollup, or raise `LocalError` if there is no such rollup.
+        """Append a leg, and return this builder.
 
-        `access` declares the keys that the leg may use, in ascending order. By default they are derived by
-        simulating the leg (A7).
+        Args:
+            rollup: The name of the rollup on which the leg runs.
+            signer: The account on whose behalf the leg runs. It must sign the bundle.
+            operations: The calls to the rollup's VM, which run in order. If one fails, the bundle aborts.
+            conditions: The checks that precede the operations. If one is false, the bundle aborts.
+            access: The keys that the leg may use, in ascending order. By default they are derived by simulating the
+                leg (A7).
+
+        Raises:
+            LocalError: The genesis has no such rollup.
         """
-        address = signer.address if isinstance(signer, Account) else signer
+        address = _get_address(signer)
         rollup_id = self._genesis.get_rollup_by_name(rollup).id
         self._legs.append(Leg(rollup_id, address, tuple(conditions), tuple(operations), access))
         return self
@@ -173,9 +222,9 @@ class BundleBuilder:
         The signed bundle must fit into 64 KiB, and `pack_entries` splits a longer list accordingly. The leg declares no
         keys, so it never waits for another bundle, and its `conditions` can only be height and time windows.
         """
-        address = signer.address if isinstance(signer, Account) else signer
+        address = _get_address(signer)
         rollup_id = self._genesis.get_data_rollup(rollup).id
-        self._legs.append(Leg(rollup_id, address, tuple(conditions), (), (), tuple(entries)))
+        self._legs.append(Leg(rollup_id, address, tuple(conditions), operations=(), access=(), entries=tuple(entries)))
         return self
 
     def add_payment(self, payer: Account | Address, to: Address, amount: int) -> BundleBuilder:
@@ -228,8 +277,8 @@ class BundleBuilder:
 
     def add_system_operation(self, payer: Account | Address, call: Operation) -> BundleBuilder:
         """Append a leg on the system state. It must be the only leg and have no dependencies (A27)."""
-        address = payer.address if isinstance(payer, Account) else payer
-        self._legs.append(Leg(SYSTEM_NAMESPACE, address, (), (call,), None))
+        address = _get_address(payer)
+        self._legs.append(Leg(SYSTEM_NAMESPACE, address, conditions=(), operations=(call,), access=None))
         return self
 
     def add_dependency(self, bundle_id: Digest) -> BundleBuilder:
@@ -260,12 +309,15 @@ class BundleBuilder:
             decide_within: The timeout for verdicts, in ticks. The default is 64, or 0 if no rollup is external.
             no_wait: Abort with CONTENDED instead of waiting for a conflicting bundle or an undecided dependency.
             max_price: The highest multiple of the lowest fees to pay. `with_suggested_price` adapts it to congestion.
+
+        Raises:
+            LocalError: The bundle touches an external rollup, and `declare_access` cannot list the keys of a leg.
         """
         rollups = [self._genesis.get_rollup(leg.rollup) for leg in self._legs if leg.rollup != SYSTEM_NAMESPACE]
         default_timeout = DEFAULT_DECIDE_WITHIN if any(rollup.is_external for rollup in rollups) else 0
         bundle = Bundle(
             network_id=self._genesis.network_id,
-            payer=payer.address if isinstance(payer, Account) else payer,
+            payer=_get_address(payer),
             nonce_key=nonce_key,
             sequence=sequence,
             valid_from=valid_from,
@@ -297,10 +349,14 @@ def declare_access(bundle: Bundle, genesis: Genesis) -> Bundle:
         return bundle
     legs = list(bundle.legs)
     for index, leg in enumerate(legs):
-        if leg.access is None and (access := _trace_access(leg, index, genesis)) is not None:
-            if len(access) > MAX_ACCESS_KEYS_PER_LEG:
-                raise LocalError(f"legs[{index}]: uses more than {MAX_ACCESS_KEYS_PER_LEG} keys; split the leg")
-            legs[index] = replace(leg, access=tuple(sorted(access.items())))
+        if leg.access is not None:
+            continue
+        access = _trace_access(leg, index, genesis)
+        if access is None:
+            continue
+        if len(access) > MAX_ACCESS_KEYS_PER_LEG:
+            raise LocalError(f"legs[{index}]: uses more than {MAX_ACCESS_KEYS_PER_LEG} keys; split the leg")
+        legs[index] = replace(leg, access=tuple(sorted(access.items())))
     return replace(bundle, legs=tuple(legs))
 
 
@@ -314,7 +370,8 @@ def _trace_access(leg: Leg, index: int, genesis: Genesis) -> Mapping[str, Access
         if rollup.is_external:
             return None
         raise
-    access = make_vm_factory(definition, rollup, genesis)(StateTree()).trace_access(leg)
+    make_vm = make_vm_factory(definition, rollup, genesis)
+    access = make_vm(StateTree()).trace_access(leg)
     if access is None and not rollup.is_external:
         raise LocalError(f"legs[{index}].access: the VM {rollup.vm!r} cannot predict this leg's keys; declare them")
     return access
@@ -351,6 +408,5 @@ def suggest_max_price(prices: Prices, namespaces: Iterable[str] = ()) -> int:
 def with_suggested_price(bundle: Bundle, genesis: Genesis, prices: Prices) -> Bundle:
     """Return an unsigned bundle with the `max_price` that suits the `prices` of `Client.get_account`."""
     used = {*bundle.rollups, *(destination for _, destination in bundle.sends)}
-    return replace(
-        bundle, max_price=suggest_max_price(prices, (rollup.name for rollup in genesis.rollups if rollup.id in used))
-    )
+    names = [rollup.name for rollup in genesis.rollups if rollup.id in used]
+    return replace(bundle, max_price=suggest_max_price(prices, names))

@@ -99,7 +99,21 @@ _Verified = TypeVar("_Verified", bound=VerifiedFile)
 
 
 class Client(RpcCaller):
-    """A client for one or more nodes of a network. It uses one node at a time and fails over to the next."""
+    """A client for one or more nodes of a network. It uses one node at a time and fails over to the next.
+
+    Any call raises `UnreachableError` if no node answers, and `ResponseError` if a node returns an error. A result
+    whose type starts with `Verified` is proven against the genesis, so its method can also raise `TrustExpiredError`,
+    `ForkError` and `OutdatedGenesisError`. A `*Response` is only the node's report.
+
+    Example:
+        async with Client(["http://127.0.0.1:8600", "http://127.0.0.1:8601"]) as client:
+            builder = BundleBuilder(await client.fetch_genesis(trusted_genesis_hash))
+            builder.add_leg("alpha", alice, [operation("set", "kv/color", b"blue")])
+            try:
+                receipt = await client.transact(builder, alice)
+            except NotFinalError as error:  # The bundle may still commit, so do not sign it again.
+                receipt = await client.wait_for_final(error.bundle_id, seconds=600)
+    """
 
     def __init__(
         self,
@@ -122,7 +136,9 @@ class Client(RpcCaller):
             max_response_bytes: A node that sends a larger response is treated as unreachable.
         """
         self.failover_seconds = failover_seconds
-        self.endpoints = [Endpoint(url, max_response_bytes) for url in ([urls] if isinstance(urls, str) else urls)]
+        if isinstance(urls, str):
+            urls = [urls]
+        self.endpoints = [Endpoint(url, max_response_bytes) for url in urls]
         if not self.endpoints:
             raise LocalError("a client needs at least one URL")
         self._current = 0
@@ -208,7 +224,10 @@ class Client(RpcCaller):
         return await self.request(methods.GET_DIRECTORY, methods.NoParams())
 
     async def sync_epochs(self) -> TrustedEpoch | None:
-        """Follow all committee changes that the node knows, and return the newest as a later client's `trust`."""
+        """Verify all committee changes that the node knows, and return the newest, or None if there is none.
+
+        Pass the result as `trust` to a later client, so that it can start from there.
+        """
         async with detect_upgrade(self.genesis, self.endpoints):
             await sync_epochs(self.light, self)
         newest = self.light.archive.get(self.light.archive.end - 1)
@@ -224,7 +243,7 @@ class Client(RpcCaller):
             )
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
-        """Try each node once and return the first response. A call may reach several nodes, which is harmless."""
+        """Call a JSON-RPC method on one node after another until one answers, and return its result."""
         if method.startswith(SUBMITTING_METHODS):
             await self.check_genesis()
         failure = UnreachableError("no endpoint")
@@ -258,7 +277,12 @@ class Client(RpcCaller):
         return await self.request(methods.SIMULATE_BUNDLE, methods.SimulateParams(draft))
 
     async def send(self, signed: SignedBundle) -> TransactionStatus:
-        """Submit a transaction without waiting for finality. Raise `RejectedError` if the node rejects it."""
+        """Submit a transaction without waiting for finality.
+
+        Raises:
+            RejectedError: The node refused the transaction.
+            UnreachableError: No node answered, although one may have received the transaction.
+        """
         return await self.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(signed.item_bytes)))
 
     async def send_many(self, transactions: Sequence[SignedBundle]) -> tuple[SubmissionResponse, ...]:
@@ -283,7 +307,18 @@ class Client(RpcCaller):
         return receipt
 
     async def get_state_proof(self, /, kind: str, **parameters: object) -> VerifiedState:
-        """Like `get_proof_file`, but only for the kinds `state`, `sequence` and `fee_balance`."""
+        """Fetch one value with its proof, verify the proof, and return a result that has the `value`.
+
+        Args:
+            kind: `state` for a key of a rollup, `fee_balance` for a payer's balance, or `sequence` for its next number.
+            **parameters: `rollup` and `key` for `state`, and otherwise `address`. `sequence` also takes `nonce_key`.
+                Without a `height`, the value can be up to `max_age_seconds` old.
+
+        Raises:
+            DecodeError: A parameter or the response is malformed.
+            ResponseError: The node lacks that state. Only executors have the state of an external rollup.
+            VerificationError: The proof is invalid, is too old or proves something else.
+        """
         request = methods.GET_PROOF.read_params(to_json({"kind": kind, **parameters}))
         if not isinstance(request, methods.ValueProofParams):
             raise DecodeError("$.kind", "must be state, sequence or fee_balance; use get_proof_file for other kinds")
@@ -304,12 +339,10 @@ class Client(RpcCaller):
 
     async def _fetch_proof(self, verify: FileVerifier[_Verified], request: methods.ProofParams) -> _Verified:
         proof = (await self.request(methods.GET_PROOF, request)).proof
+        known_names = {SYSTEM_NAME, *(rollup.name for rollup in self.genesis.rollups)}
         if isinstance(request, methods.VerdictProofParams):
             await sync_directory(self.light, self, self.max_age_seconds)
-        elif getattr(request, "rollup", SYSTEM_NAME) not in (
-            SYSTEM_NAME,
-            *(rollup.name for rollup in self.genesis.rollups),
-        ):
+        elif getattr(request, "rollup", SYSTEM_NAME) not in known_names:
             await self.sync_rollups()
         proven = await self.verify(verify, proof)
         check_matches_request(proven, request, self.genesis)
@@ -325,21 +358,20 @@ class Client(RpcCaller):
         Raises:
             VerificationError: The node returned invalid evidence.
         """
-        page = (await self.request(methods.GET_EVIDENCE, methods.EvidenceParams(start)))[
-            : methods.MAX_EVIDENCE_PER_QUERY
-        ]
+        response = await self.request(methods.GET_EVIDENCE, methods.EvidenceParams(start))
+        page = response[: methods.MAX_EVIDENCE_PER_QUERY]
         if any(evidence.executors for evidence in page):
             await sync_directory(self.light, self, self.max_age_seconds)
-        found = [
-            verify_certificate(evidence.bytes, self.genesis, verify_ed25519)
-            if evidence.executors
-            else await self.verify(verify_evidence, evidence.bytes)
-            for evidence in page
-        ]
+        found: list[EvidenceSummary | VerifiedCertificate] = []
+        for evidence in page:
+            if evidence.executors:
+                found.append(verify_certificate(evidence.bytes, self.genesis, verify_ed25519))
+            else:
+                found.append(await self.verify(verify_evidence, evidence.bytes))
         return tuple(found)
 
     async def pay(self, payer: Account, to: Address, amount: int, *, nonce_key: int = 0) -> VerifiedReceipt:
-        """Transfer fee balance with `transact` (A27)."""
+        """Send `amount` from the payer's fee balance to that of `to` (A27). Errors are those of `transact`."""
         return await self.transact(
             BundleBuilder(self.genesis).add_payment(payer, to, amount), payer, nonce_key=nonce_key
         )
@@ -359,16 +391,19 @@ class Client(RpcCaller):
         return await self.transact(BundleBuilder(self.genesis).add_unjail(account), account, nonce_key=nonce_key)
 
     async def set_keys(self, account: Account, registration: Registration, *, nonce_key: int = 0) -> VerifiedReceipt:
-        """Register the result of `make_registration`. It applies from the epoch after the next one (K2)."""
+        """Register a validator's keys from `make_registration`. They apply from the epoch after the next one (K2)."""
         builder = BundleBuilder(self.genesis).add_registration(account, registration)
         return await self.transact(builder, account, nonce_key=nonce_key)
 
     async def register_rollup(self, payer: Account, request: RollupRequest, *, nonce_key: int = 0) -> VerifiedReceipt:
-        """Pay a new rollup's first rent. It starts with the first epoch in which all its seats have keys (A51)."""
+        """Register a rollup and pay its first rent. It starts in the first epoch with keys for all executors (A51)."""
         return await self.transact(BundleBuilder(self.genesis).add_rollup(payer, request), payer, nonce_key=nonce_key)
 
     async def set_executor(self, account: Account, key: ExecutorKey, *, nonce_key: int = 0) -> VerifiedReceipt:
-        """Give one of the account's seats the result of `make_executor_key`, from the next epoch on (A52)."""
+        """Set the key of an executor that the account controls, from the next epoch on (A52).
+
+        `make_executor_key` creates `key`.
+        """
         return await self.transact(
             BundleBuilder(self.genesis).add_executor_key(account, key), account, nonce_key=nonce_key
         )
@@ -409,7 +444,7 @@ class Client(RpcCaller):
         return await self.transact(builder, account, nonce_key=nonce_key)
 
     async def read_offence(self, data: bytes) -> Offence:
-        """Convert an evidence file, which names the offender by its index in a committee.
+        """Convert an evidence file to an offence for `accuse`, by looking up the offender's public key.
 
         Raises:
             DecodeError: The file is malformed.
@@ -420,7 +455,8 @@ class Client(RpcCaller):
         if not isinstance(evidence, Equivocation):
             raise LocalError("evidence: only equivocations (X1-X6) are slashable, and this is an invalid object (X7)")
         committee = await self.request(methods.VALIDATORS, methods.EpochParams(evidence.epoch))
-        for validator in committee.validators[evidence.signer : evidence.signer + 1]:
+        if evidence.signer < len(committee.validators):
+            validator = committee.validators[evidence.signer]
             offence = make_consensus_offence(evidence, validator.public_key)
             if offence.check("evidence", self.genesis.item_rules, verify_ed25519) is None:
                 return offence
@@ -440,7 +476,7 @@ class Client(RpcCaller):
         return await self.request(methods.GET_SECURITY, methods.NoParams())
 
     async def wait_for_steps(self, item_id: Digest, seconds: float = math.inf) -> dict[str, StepStatus | None]:
-        """Wait until a decided item is provisional on no secured rollup, and return its status on each (W7).
+        """Wait until an item's results on secured rollups are no longer provisional, and return them by rollup (W7).
 
         The result is the node's report. Raise `NotFinalError` after `seconds`.
         """
@@ -465,16 +501,32 @@ class Client(RpcCaller):
         escape: bool = False,
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> VerifiedReceipt:
-        """Build and sign a new transaction, then proceed like `send_and_wait`. `signers` sign in addition to the payer.
+        """Build, sign and send a bundle, and return its verified receipt, whose status is COMMIT or ABORT.
 
         Concurrent calls get consecutive sequence numbers and distinct ids. If another client takes the number, this
         raises instead of signing again, because a node that lied about it could make the payer pay twice.
 
-        `no_wait` defaults to `encrypt`, because a decrypted bundle that waits is public before it has run. With
-        `escape`, a bundle on one secured rollup commits without its executors, and is void if it cannot run (W3).
-        `max_price` limits the multiple of the lowest fees that is paid. By default it accepts the current prices.
+        Args:
+            builder: The legs and dependencies.
+            payer: The account that pays the fee.
+            signers: The legs' signers other than the payer.
+            nonce_key: Which of the payer's 16 independent sequences to use.
+            no_wait: Abort instead of waiting behind another bundle. It defaults to `encrypt`, because a decrypted
+                bundle that waits is public before it has run.
+            max_price: The highest multiple of the lowest fees to pay. The default accepts the current prices.
+            encrypt: Hide the bundle from all nodes until its position is final.
+            escape: Commit a bundle on one secured rollup without its executors. It is void if it cannot run (W3).
+            seconds: How long to wait for the outcome.
+
+        Raises:
+            LocalError: The client has no genesis, or a signer is missing.
+            RejectedError: No node took the bundle.
+            UnreachableError: No node could be reached.
+            NotFinalError: The outcome is unknown, and the bundle may still commit. Call `wait_for_final`.
+            DecryptionError: The encrypted bundle aborted before its contents could run.
         """
-        no_wait = encrypt if no_wait is None else no_wait
+        if no_wait is None:
+            no_wait = encrypt
 
         async def sign(account: AccountResponse) -> SignedBundle | EncryptedItem:
             sequence = account.pending_sequences[nonce_key]
@@ -498,11 +550,15 @@ class Client(RpcCaller):
         nonce_key: int = 0,
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> VerifiedReceipt:
-        """Like `transact`, but `sign` makes the transaction with the nonce key's pending sequence number."""
+        """Send the transaction that `sign` returns, and wait for its receipt as `transact` does.
+
+        `sign` receives the payer's account, and must use its pending sequence number for `nonce_key`.
+        """
         if not 0 <= nonce_key <= MAX_NONCE_KEY:
             raise LocalError(f"nonce_key: must be in 0..{MAX_NONCE_KEY}, not {nonce_key}")
         async with self._nonce_key_locks.setdefault((payer, nonce_key), anyio.Lock()):
-            item = await sign(account := await self.get_account(payer))
+            account = await self.get_account(payer)
+            item = await sign(account)
             if isinstance(item, EncryptedItem):
                 item.check_funds(account)
             submission = Submission(self, item, seconds)
@@ -626,9 +682,10 @@ class Client(RpcCaller):
         except (VerificationError, DecodeError, UnreachableError, ResponseError):
             self.switch_endpoint()
             return False
-        if is_frozen and int(anchored.value or 0) < height:
+        anchored_height = int(anchored.value or 0)
+        if is_frozen and anchored_height < height:
             raise LocalError(f"the L1 contract was frozen before it covered height {height}", check="l1.frozen")
-        return int(anchored.value or 0) >= height
+        return anchored_height >= height
 
     async def _poll_receipt(self, bundle_id: Digest) -> VerifiedReceipt:
         """Poll until a valid proof arrives, switching nodes after any error or invalid proof."""

@@ -43,7 +43,7 @@ class EncryptedItem:
     """The sum of both fees of admission at the lowest prices. Ethereum transactions pay for gas instead."""
 
     def check_funds(self, payer: AccountResponse) -> None:
-        """Raise `RejectedError` unless the balance covers both fees. A node could check only the first."""
+        """Raise `RejectedError` unless the payer can afford both the encrypted bundle and its plaintext."""
         bundle = self.signed.bundle
         may_have_paid = payer.sequences[bundle.nonce_key] > bundle.sequence
         if payer.fee_balance < self.fee and not may_have_paid:
@@ -60,7 +60,10 @@ def make_unfunded_error(path: str, message: str) -> RejectedError:
 
 
 def check_payer_option(encrypt: bool, payer: Account | None) -> None:
-    """Raise `LocalError` unless both or neither are given, so that a forgotten `encrypt` reveals nothing."""
+    """Raise `LocalError` if only one of `encrypt` and `payer` is given.
+
+    Otherwise, a caller who forgot `encrypt` would reveal the transaction.
+    """
     if encrypt and payer is None:
         raise LocalError("payer: pass the account that signs and pays for the encrypted bundle")
     if payer is not None and not encrypt:

@@ -41,7 +41,7 @@ async def sync_epochs(light: LightClient, node: RpcCaller, epoch: Epoch = U64_MA
 
 
 async def _fetch_page(node: RpcCaller, first: Epoch) -> list[EpochChangeInfo]:
-    """Fetch proofs. A long history exceeds the node's rate limit, so a refused request is retried."""
+    """Fetch one page of proofs of epoch changes, and retry if the node's rate limit refuses the request."""
     params = methods.EpochChangesParams(first)
     backoff = Backoff()
     for _ in range(MAX_RETRIES):

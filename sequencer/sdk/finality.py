@@ -222,15 +222,16 @@ def _list_transactions(message: BlockMessage, envelopes: tuple[bytes, ...]) -> t
     transactions = []
     for index, (kind, item_id) in enumerate(items):
         if index in undecided:
-            outcome = undecided[index]
+            status, reason = undecided[index]
         elif kind in _WITHOUT_OUTCOME:
-            outcome = (Status.COMMIT, "")
+            status = Status.COMMIT
+            reason = ""
         elif item_id in outcomes:
-            outcome = outcomes.pop(item_id)
+            status, reason = outcomes.pop(item_id)
         else:
             raise VerificationError(
                 f"outcome: item {index} of height {message.commitment.height} has no outcome", check="results.outcome"
             )
-        transactions.append(FinalTransaction(item_id, index, *outcome, kind))
-    late = [FinalTransaction(item_id, None, *outcome) for item_id, outcome in outcomes.items()]
+        transactions.append(FinalTransaction(item_id, index, status, reason, kind))
+    late = [FinalTransaction(item_id, None, status, reason) for item_id, (status, reason) in outcomes.items()]
     return (*transactions, *late)

@@ -14,14 +14,27 @@ from sequencer.api.encoding import Amount, Hex32, Hex64, ItemHex, StrictStruct, 
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import Address, Data, Hash, Quantity, Quantity64
 from sequencer.api.methods import Method, NoParams
-from sequencer.api.results.state import StateResponse
+from sequencer.api.results.blocks import BlocksResponse
+from sequencer.api.results.bridge import BridgeStatusResponse
+from sequencer.api.results.rollups import DirectoryResponse
+from sequencer.api.results.state import AccountResponse, DevAccount, StateResponse
+from sequencer.api.results.status import StatusResponse
+from sequencer.api.results.submissions import ReceiptResponse, SimulationResponse, SubmissionResponse, TransactionStatus
+from sequencer.api.results.validators import SlashingInfo, StakesResponse
+from sequencer.api.security import SecurityInfo
 from sequencer.protocol.codec import decode, encode
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.transport import Connection, Endpoint
 
 __all__ = [
+    "AccountResponse",
     "Address",
     "Amount",
+    "BlocksResponse",
+    "BridgeStatusResponse",
+    "Connection",
     "Data",
+    "DevAccount",
+    "DirectoryResponse",
     "Endpoint",
     "ErrorCode",
     "Hash",
@@ -32,10 +45,18 @@ __all__ = [
     "NoParams",
     "Quantity",
     "Quantity64",
+    "ReceiptResponse",
     "RpcError",
+    "SecurityInfo",
+    "SimulationResponse",
+    "SlashingInfo",
+    "StakesResponse",
     "StateResponse",
+    "StatusResponse",
     "StrictStruct",
+    "SubmissionResponse",
     "Text",
+    "TransactionStatus",
     "decode",
     "encode",
     "methods",

@@ -130,7 +130,7 @@ class NodeQueue:
 
 
 class SendQueue:
-    """The open transactions of a `Sender`. Times are seconds on a monotonic clock."""
+    """Tracks the transactions of a `Sender` that have not ended yet. Times are seconds on a monotonic clock."""
 
     def __init__(
         self,
@@ -342,7 +342,7 @@ class SendQueue:
         return self._chain_time - node.last_ordered >= self._failover_seconds
 
     def _find_lost(self, node: NodeQueue) -> list[_Transaction]:
-        """Return the transactions without which the chain has advanced for too long."""
+        """Return the sent transactions that count as lost, because new blocks have omitted them for too long."""
         limit = self._chain_time - self._failover_seconds * (1 if self._is_stalled(node) else BUSY_NODE_FACTOR)
         return list(takewhile(lambda transaction: node.sent[transaction] <= limit, node.sent))
 

@@ -108,6 +108,12 @@ class Sender:
     """A bounded queue of transactions on their way to finality. Create it with `open_sender`.
 
     Queue each payer's nonce key in sequence order. After a rejection, continue from the rejected sequence number.
+
+    Example:
+        async with open_sender(client, on_done=print) as sender:
+            for signed in signed_bundles:
+                await sender.send(signed)
+            await sender.drain()
     """
 
     def __init__(
@@ -145,7 +151,7 @@ class Sender:
         return len(self._queue) >= self._max_transactions or self._queue.size_bytes >= self._max_bytes
 
     async def send(self, signed: ClientItem | EncryptedItem, tag: object = None) -> None:
-        """Like `send_nowait`, but wait while the queue is full."""
+        """Queue a transaction as `send_nowait` does, but wait while the queue is full."""
         await anyio.lowlevel.checkpoint()
         while self.is_full:
             await self._completed.wait()
@@ -191,7 +197,15 @@ class Sender:
             raise LocalError("the sender is closed; use it inside `async with open_sender(...)`")
         if self.is_full:
             raise anyio.WouldBlock
-        self._queue.add(item, item_id, (payer, nonce_key), sequence, tag, anyio.current_time(), plaintext_id)
+        self._queue.add(
+            item,
+            item_id,
+            key=(payer, nonce_key),
+            sequence=sequence,
+            tag=tag,
+            now=anyio.current_time(),
+            plaintext_id=plaintext_id,
+        )
 
     async def drain(self) -> None:
         """Wait until every queued transaction has ended."""

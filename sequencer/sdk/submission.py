@@ -72,7 +72,11 @@ def make_timeout(bundle_id: Digest, seconds: float) -> NotFinalError:
 async def follow_plaintext(
     client: FailoverClient, encrypted: VerifiedReceipt, item: EncryptedItem, deadline: float
 ) -> VerifiedReceipt:
-    """Return the plaintext's receipt. Its id can confirm a guess, so it needs proof that the order is final first."""
+    """Wait for the receipt of an encrypted bundle's plaintext, or raise `DecryptionError` if the bundle aborted.
+
+    The request reveals the plaintext's id, with which a node could confirm a guess at the contents. The caller must
+    therefore already have `encrypted`, which proves that the order is final.
+    """
     if encrypted.status is not Status.COMMIT:
         raise DecryptionError(encrypted)
     with anyio.CancelScope(deadline=deadline):
@@ -147,7 +151,8 @@ class Submission:
         failover_at = anyio.current_time() + self._client.failover_seconds
         while True:
             hint_ms = 0
-            was_exposed, self.is_exposed = self.is_exposed, True  # This holds if the call is cancelled.
+            was_exposed = self.is_exposed
+            self.is_exposed = True  # If the call is cancelled, the node may have the transaction.
             try:
                 with anyio.move_on_after(self._client.failover_seconds):
                     await self._endpoint.request(methods.SEND_TRANSACTION, parameters)
@@ -205,7 +210,10 @@ class Submission:
             self._fail_over()
 
     async def _poll(self, heights: dict[Endpoint, Height] | None) -> VerifiedReceipt | None:
-        """Poll one node. Given each node's first observed height, return None once the chain has advanced from it."""
+        """Ask one node for the receipt until it has one.
+
+        If the first height seen on each node is given, return None once the chain has advanced from that height.
+        """
         endpoint = self._endpoint
         bundle_id = self._signed.id
         while True:

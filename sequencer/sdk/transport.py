@@ -69,7 +69,7 @@ class Backoff:
 
 @cache
 def _load_tls_context(file: str | None, directory: str | None) -> ssl.SSLContext:
-    """Trust the given certificates or, by default, those of the system and certifi. Loading them is slow."""
+    """Return a TLS context that trusts the given certificates or, by default, those of the system and certifi."""
     if not (file or directory):
         context = httpx.create_ssl_context(trust_env=False)
         context.load_default_certs()
@@ -206,7 +206,13 @@ class Connection(AsyncResource):
 
 
 class Endpoint(RpcCaller):
-    """A pool of keep-alive connections to one node. Calls may run concurrently."""
+    """A pool of keep-alive connections to one node. Calls may run concurrently.
+
+    Example:
+        async with Endpoint("http://127.0.0.1:8600") as node:
+            state = await node.request(methods.GET_STATE, methods.StateParams(rollup="alpha", key="kv/color"))
+            print(state.value)
+    """
 
     def __init__(
         self,
@@ -217,7 +223,7 @@ class Endpoint(RpcCaller):
         timeout_seconds: float = RESPONSE_TIMEOUT_SECONDS,
         make_token: Callable[[], bytes] | None = None,
     ) -> None:
-        """Take a URL such as `http://[::1]:8600` or `https://example.org/prefix`. `ws` and `wss` are synonyms.
+        """Create an endpoint for a URL such as `http://[::1]:8600`. `ws` and `wss` mean `http` and `https`.
 
         With a `name`, the URL is another kind of server's. It is used exactly as given, and messages show the name.
         `SSL_CERT_FILE` and `SSL_CERT_DIR` select the trusted certificates. Proxy settings are ignored.
@@ -231,8 +237,9 @@ class Endpoint(RpcCaller):
         self._max_response_bytes = max_response_bytes
         self._next_id = 0
         self._is_tls = base.lower().startswith("https:")
-        trusted = os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR")
-        self._tls = _load_tls_context(*trusted) if self._is_tls else _NO_TLS
+        certificate_file = os.environ.get("SSL_CERT_FILE")
+        certificate_directory = os.environ.get("SSL_CERT_DIR")
+        self._tls = _load_tls_context(certificate_file, certificate_directory) if self._is_tls else _NO_TLS
         self._make_token = make_token
         self._timeouts = httpx.Timeout(timeout_seconds, connect=CONNECT_TIMEOUT_SECONDS).as_dict()
         self._is_closed = False
@@ -320,7 +327,10 @@ class Endpoint(RpcCaller):
             raise httpcore.ConnectError("the endpoint has been closed")
 
     async def _post(self, body: bytes, path: str) -> tuple[int, bytearray]:
-        """Return the status and the body, which is never decompressed because that would bypass the size limit."""
+        """Send an HTTP POST request, and return the response's status and body.
+
+        The body is never decompressed, because that would bypass the size limit.
+        """
         url = self._make_url(path)
         headers = [
             (b"host", url.netloc),

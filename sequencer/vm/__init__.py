@@ -3,6 +3,21 @@
 A *VM* defines a rollup's operations. `builtin` and `evm` hold those of this project. Another package publishes a
 `VMDefinition` in the entry point group `sequencer.vms`. Most VMs need only a table of operations, each a function of a
 `LegContext` and a tuple of arguments. Others implement the `VM` protocol.
+
+To run the example of `VMDefinition`, save it as `tally_vm.py` in a directory `tally`, beside this `pyproject.toml`:
+
+    [project]
+    name = "tally-vm"
+    version = "1"
+
+    [project.entry-points."sequencer.vms"]
+    tally = "tally_vm:TALLY"
+
+Then `uv run --with-editable ./tally sequencer devnet --rollups alpha,mine:tally` starts a rollup `mine`, on which a leg
+can run `operation("count", 60)`. Add `TRANSFER_OPERATIONS` to the table to give the rollup balances.
+
+An operation must be deterministic, so it must not use a clock, randomness, files or variables that outlive the call.
+It must also leave the total of each asset unchanged. An unexpected exception fails the leg with `VM_ERROR`.
 """
 
 from sequencer.protocol.items.assets import make_balance_key

@@ -14,7 +14,21 @@ from sequencer.vm.interface import VMFactory
 
 @dataclass(frozen=True, kw_only=True)
 class VMDefinition:
-    """A VM that rollups can name in the genesis. A package publishes one in the entry point group `sequencer.vms`."""
+    """A VM that rollups can name in the genesis. A package publishes one in the entry point group `sequencer.vms`.
+
+    Example:
+        from sequencer import vm
+
+        def count(context: vm.LegContext, arguments: tuple[vm.Value, ...]) -> None:
+            vm.expect_count(arguments, 1)
+            total = context.get_amount("total") + vm.parse_amount(arguments, 0)
+            if total > 100:
+                context.fail("FULL", expected="at most 100", actual=str(total))
+            context.set("total", total)
+            context.outputs["total"] = total
+
+        TALLY = vm.VMDefinition(operations={"count": count})
+    """
 
     version: str = "1"
     """Identifies the VM's behaviour in 1 to 32 characters. A node refuses a genesis that records another version."""

@@ -13,13 +13,13 @@ A *journal* holds the signed transactions of one operation, so that the operatio
 """
 
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, ClaimProof
+from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, Claim, ClaimProof
 from sequencer.sdk.bridge.client import Bridge, PartialCollectionError, collect_claims
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, ContractStatus, InboxRecord, SettlementContract
-from sequencer.sdk.bridge.journal import PaymentJournal
-from sequencer.sdk.bridge.l1 import L1Client, L1Error
-from sequencer.sdk.bridge.relayer import FeeBudget, Relayer
-from sequencer.sdk.bridge.transactions import UnconfirmedError
+from sequencer.sdk.bridge.journal import PaymentJournal, Signed
+from sequencer.sdk.bridge.l1 import L1Block, L1Client, L1Error, L1Receipt
+from sequencer.sdk.bridge.relayer import FeeBudget, PostedCheckpoint, Relayer, Turns
+from sequencer.sdk.bridge.transactions import Fees, UnconfirmedError, wait_for_receipt
 
 __all__ = [
     "DEFAULT_FREEZE_DELAY_SECONDS",
@@ -27,16 +27,24 @@ __all__ = [
     "WEI_PER_GWEI",
     "WITHDRAWALS_ADDRESS",
     "Bridge",
+    "Claim",
     "ClaimProof",
     "ContractStatus",
     "FeeBudget",
+    "Fees",
     "InboxRecord",
+    "L1Block",
     "L1Client",
     "L1Error",
+    "L1Receipt",
     "PartialCollectionError",
     "PaymentJournal",
+    "PostedCheckpoint",
     "Relayer",
     "SettlementContract",
+    "Signed",
+    "Turns",
     "UnconfirmedError",
     "collect_claims",
+    "wait_for_receipt",
 ]

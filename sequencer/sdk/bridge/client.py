@@ -50,7 +50,7 @@ ClaimSource: TypeAlias = Callable[[Epoch, bytes], Awaitable[Sequence[ClaimProof]
 
 
 class PartialCollectionError(L1Error):
-    """The contract has paid `gwei`, but more may be due."""
+    """Collecting claims failed after the contract had paid `gwei`. More may be due."""
 
     def __init__(self, gwei: int, cause: SequencerError) -> None:
         super().__init__(f"{gwei} gwei were paid, but more may be due: {cause}", "partly_paid")
@@ -62,6 +62,11 @@ class Bridge:
 
     A `key` is the secp256k1 private key of the L1 account that sends the transaction and pays for its gas.
     `SettlementContract` describes the errors after which a payment may still happen.
+
+    Example:
+        bridge = await Bridge.connect(client, l1)
+        entry = await bridge.deposit(key, "alpha", alice, gwei=10**9)
+        receipt = await bridge.wait_for_entry(entry)
     """
 
     def __init__(self, client: Client, contract: SettlementContract) -> None:
@@ -75,11 +80,14 @@ class Bridge:
 
     @property
     def journal(self) -> PaymentJournal:
-        """The contract's journal, or else an empty one."""
+        """The record of the signed payments, or an empty one if the bridge was connected without a journal."""
         return self.contract.journal or PaymentJournal()
 
     async def check_trust(self) -> None:
-        """Raise `VerificationError` before a payment whose receipt could not be verified. No node has to answer."""
+        """Raise `VerificationError` if the light client could not verify a new receipt.
+
+        This check precedes a payment, and works even if no node answers.
+        """
         with suppress(UnreachableError, ResponseError):
             await self.client.sync_epochs()
         self.client.light.check_trust(get_time_ms())
@@ -123,7 +131,7 @@ class Bridge:
             vault.escrow.id,
             get_address(key),
             gwei + GAS_ALLOWANCE_GWEI,
-            step=f"deposit/{rollup.id}/{recipient.hex()}/{gwei}",
+            action=f"deposit/{rollup.id}/{recipient.hex()}/{gwei}",
         )
         await self._wait_until_executed(record, seconds)
         await vault.deposit(key, recipient, gwei, self.get_entry_id(record))
@@ -183,8 +191,8 @@ class Bridge:
 
         return await self.force_once(key, f"bundle/{build(0).id.hex()}", sign)
 
-    async def force_once(self, key: bytes, step: str, sign: Callable[[], Awaitable[bytes]]) -> InboxRecord:
-        """Force the item that `sign` returns, or the one that the journal has for `step` from an earlier call."""
+    async def force_once(self, key: bytes, action: str, sign: Callable[[], Awaitable[bytes]]) -> InboxRecord:
+        """Force the item that `sign` returns, or the one that the journal has for `action` from an earlier call."""
 
         async def identify() -> Signed:
             item = await sign()
@@ -192,12 +200,12 @@ class Bridge:
             return Signed(compute_item_id(item, check_forced_item(item, rules, verify_ed25519)), item)
 
         journal = self.journal
-        item = await journal.remember(step, identify)
+        item = await journal.remember(action, identify)
         try:
             return await self.force(key, item)
         except SequencerError as error:
             if not isinstance(error, UnconfirmedError):
-                journal.discard(step)
+                journal.discard(action)
             raise
 
     def get_entry_id(self, record: InboxRecord) -> Digest:
@@ -231,32 +239,32 @@ class Bridge:
             target.require("escapes")
         journal = self.journal
         sender = owner.address if isinstance(owner, Account) else get_address(owner)
-        step = f"withdraw/{rollup}/{sender.hex()}/{payee.hex()}/{gwei}"
-        if not journal.get(step):
+        action = f"withdraw/{rollup}/{sender.hex()}/{payee.hex()}/{gwei}"
+        if not journal.get(action):
             await self.check_trust()
             if await self.contract.read("isFrozen()(bool)"):
                 raise L1Error(
                     "the settlement contract is frozen, so a withdrawal would be void; exit instead", "Frozen"
                 )
         if target.has_vault and not isinstance(owner, Account):
-            return await VaultClient.for_rollup(self.client, target, journal).withdraw(owner, payee, gwei, step)
+            return await VaultClient.for_rollup(self.client, target, journal).withdraw(owner, payee, gwei, action)
         try:
             if isinstance(owner, Account):
                 receipt = await self._withdraw_asset(
-                    journal=journal, step=step, owner=owner, rollup=rollup, payee=payee, gwei=gwei, escape=escape
+                    journal=journal, action=action, owner=owner, rollup=rollup, payee=payee, gwei=gwei, escape=escape
                 )
             else:
-                return await self._withdraw_from_evm(journal, step, owner, rollup, payee, gwei)
+                return await self._withdraw_from_evm(journal, action, owner, rollup, payee, gwei)
         except (RejectedError, DroppedError, RevertedError):
-            journal.discard(step)
+            journal.discard(action)
             raise
         if receipt.status is not Status.COMMIT:
-            journal.discard(step)
+            journal.discard(action)
         remedy = " If the executors are silent or wrong, send it again with `bridge withdraw --escape`."
         return _require_commit(receipt, remedy if target.supports.escapes else "").decided_height
 
     async def _withdraw_asset(
-        self, journal: PaymentJournal, step: str, owner: Account, rollup: str, payee: bytes, gwei: int, escape: bool
+        self, journal: PaymentJournal, action: str, owner: Account, rollup: str, payee: bytes, gwei: int, escape: bool
     ) -> VerifiedReceipt:
         def decode(item: bytes) -> SignedBundle:
             signed = check_item(item, self.client.genesis.item_rules, verify_ed25519)
@@ -269,28 +277,28 @@ class Bridge:
             bundle = builder.build(owner, account.pending_sequences[0], account.height, decide_within=within)
             bundle = with_suggested_price(bundle, self.client.genesis, account.prices)
             signed = sign_bundle(make_unique(bundle), [owner])
-            journal.add(step, Signed(signed.id, signed.item_bytes))
+            journal.add(action, Signed(signed.id, signed.item_bytes))
             return signed
 
-        if not (earlier := journal.get(step)):
+        if not (earlier := journal.get(action)):
             return await self.client.transact_with(sign, owner.address)
         signed = decode(earlier[0])
         if await self._is_known(signed.id):
             return await self.client.wait_for_final(signed.id)
-        with self._reporting_pruned(signed.id, journal, step):
+        with self._reporting_pruned(signed.id, journal, action):
             return await self.client.send_and_wait(signed)
 
     async def _withdraw_from_evm(
-        self, journal: PaymentJournal, step: str, key: bytes, rollup: str, payee: bytes, gwei: int
+        self, journal: PaymentJournal, action: str, key: bytes, rollup: str, payee: bytes, gwei: int
     ) -> Height:
         evm = EvmClient(self.client)
-        is_resumed = bool(journal.get(step))
+        is_resumed = bool(journal.get(action))
 
         async def sign() -> Signed:
             item = await evm.sign_transaction(await evm.make_withdrawal(rollup, gwei, key=key, payee=payee))
             return Signed(item.id, item.transactions[0].raw)
 
-        item = SignedItem((decode_transaction(await journal.remember(step, sign)),))
+        item = SignedItem((decode_transaction(await journal.remember(action, sign)),))
         try:
             await evm.submit(item)
         except ResponseError as error:
@@ -302,7 +310,7 @@ class Bridge:
                 is_known = await self._is_known(item.id)
             if not is_known:
                 refusal = RejectedError(error.code, error.message, error.data)
-                with self._reporting_pruned(item.id, journal, step) if is_resumed else nullcontext():
+                with self._reporting_pruned(item.id, journal, action) if is_resumed else nullcontext():
                     raise refusal from None
         outcome = (await evm.wait(item)).require_commit()
         if outcome.wrapper_id is None:
@@ -313,12 +321,12 @@ class Bridge:
         return (await self.client.get_receipt(item_id)).status not in ("unknown", *DROPPED_STATUSES)
 
     @contextmanager
-    def _reporting_pruned(self, item_id: Digest, journal: PaymentJournal, step: str) -> Iterator[None]:
+    def _reporting_pruned(self, item_id: Digest, journal: PaymentJournal, action: str) -> Iterator[None]:
         """Explain the rejection of an earlier withdrawal, which may have run in a block that the node has pruned."""
         try:
             yield
         except RejectedError as error:
-            journal.discard(step)
+            journal.discard(action)
             problem = f"the earlier withdrawal 0x{item_id.hex()} can no longer run ({error.message}), but may have run"
             raise L1Error(f"{problem}; check the balance before withdrawing again", "outcome_unknown") from None
 
@@ -359,11 +367,11 @@ class Bridge:
         raise L1Error(f"height {height} is not anchored after {seconds:g} s; {problem}", "not_anchored")
 
     async def collect(self, key: bytes, payee: bytes) -> int:
-        """Call `collect_claims` with proofs from the client's nodes."""
+        """Have the contract pay all that `payee` can claim, and return the gwei. See `collect_claims` for errors."""
         return await collect_claims(self.contract, key, payee, self._fetch_claims)
 
     async def _fetch_claims(self, epoch: Epoch, payee: bytes) -> list[ClaimProof]:
-        """Ask the first node that has the epoch. It need not reach any validator."""
+        """Return the proofs of a payee's claims from the first node that has the epoch."""
         for _ in self.client.endpoints[1:]:
             with suppress(ResponseError):
                 return await self.client.get_claims(payee, epoch)
@@ -419,8 +427,10 @@ async def _pay_claims(
 ) -> None:
     for attempts_left in reversed(range(MAX_PAYMENT_ATTEMPTS)):
         epochs = await contract.count_anchored()
+        if epochs == 0:
+            return
         try:
-            for proof in await source(epochs - 1, payee) if epochs else ():
+            for proof in await source(epochs - 1, payee):
                 is_payable = is_frozen or proof.claim.kind is ClaimKind.WITHDRAWAL
                 if is_payable and proof.claim.payee == payee and await contract.get_unpaid(proof.claim):
                     payments.append(await (contract.exit if is_frozen else contract.withdraw)(key, proof))

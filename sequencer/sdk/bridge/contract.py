@@ -226,15 +226,15 @@ class SettlementContract:
         return await self._prepare(key, data, gwei * WEI_PER_GWEI + fee)
 
     async def deposit(
-        self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int, *, step: str = ""
+        self, key: bytes, rollup: RollupId, recipient: bytes, gwei: int, *, action: str = ""
     ) -> InboxRecord:
         """Deposit ether for a 20-byte or 32-byte address (B5). `Bridge.deposit` also registers an exit address.
 
-        `step` names the deposit in the journal, if its other arguments do not identify it.
+        `action` names the deposit in the journal, if its other arguments do not identify it.
         """
         prepare = partial(self.prepare_deposit, key, rollup, recipient, gwei)
-        step = step or f"deposit/{rollup}/{recipient.hex()}/{gwei}"
-        return _read_record((await self._run(key, step, prepare)).logs[0])
+        action = action or f"deposit/{rollup}/{recipient.hex()}/{gwei}"
+        return _read_record((await self._run(key, action, prepare)).logs[0])
 
     async def force(self, key: bytes, item: bytes) -> InboxRecord:
         """Queue an encoded item (B8). The fee is lost if the item is invalid, which `Bridge.force` checks."""
@@ -254,14 +254,21 @@ class SettlementContract:
         commitment = change.commitment
         bridge = certificate.bridge
         checkpoint = (
-            *(commitment.epoch, commitment.height, commitment.digest),
-            *(bridge.ether_root, bridge.ether_total, bridge.inbox_count, bridge.inbox_hash),
+            commitment.epoch,
+            commitment.height,
+            commitment.digest,
+            bridge.ether_root,
+            bridge.ether_total,
+            bridge.inbox_count,
+            bridge.inbox_hash,
             compute_l1_committee_hash(change.next_validators),
         )
         signers = int.from_bytes(certificate.signer_bitmap, "little")
         signatures = b"".join(certificate.signatures)
-        arguments = checkpoint, encode_l1_committee(validators), signers, signatures
-        return await self._prepare(key, encode_call("postCheckpoint" + _CHECKPOINT, *arguments), replacing=replacing)
+        data = encode_call(
+            "postCheckpoint" + _CHECKPOINT, checkpoint, encode_l1_committee(validators), signers, signatures
+        )
+        return await self._prepare(key, data, replacing=replacing)
 
     async def post_checkpoint(self, key: bytes, change: EpochChange, validators: Sequence[Validator]) -> L1Receipt:
         """Post the end of the next epoch (B2). `validators` is the committee of that epoch, which signed it."""
@@ -278,12 +285,16 @@ class SettlementContract:
             VerificationError: The approvals are not those of a quorum for this continuation.
         """
         signatures = verify_approvals(genesis, committee, approvals)
-        arguments = (
-            *(genesis.hash, compute_l1_committee_hash(genesis.committee.validators)),
-            *(encode_l1_committee(committee.validators), sum(1 << index for index in signatures)),
+        signer_bitmap = sum(1 << index for index in signatures)
+        data = encode_call(
+            "handOver(bytes32,bytes32,bytes32[],uint256,bytes)",
+            genesis.hash,
+            compute_l1_committee_hash(genesis.committee.validators),
+            encode_l1_committee(committee.validators),
+            signer_bitmap,
             b"".join(signatures.values()),
         )
-        return await self._transact(key, encode_call("handOver(bytes32,bytes32,bytes32[],uint256,bytes)", *arguments))
+        return await self._transact(key, data)
 
     async def withdraw(self, key: bytes, proof: ClaimProof) -> int:
         """Pay a withdrawal of the latest checkpoint to its payee, who need not be the sender (B6). Return the gwei."""
@@ -302,14 +313,14 @@ class SettlementContract:
         return await self._pay(key, encode_call("refund(uint64,bytes)", deposit.position, deposit.entry.to_bytes()))
 
     async def _pay(self, key: bytes, data: bytes) -> int:
-        """The amount is the only unindexed field of the first event."""
+        """Send a call that makes the contract pay out, and return the gwei that its first event reports."""
         return int.from_bytes((await self._transact(key, data)).logs[0].data)
 
     async def _transact(self, key: bytes, data: bytes, value: int = 0) -> L1Receipt:
         return await self._run(key, f"call/{keccak(data).hex()}", partial(self._prepare, key, data, value))
 
-    async def _run(self, key: bytes, step: str, prepare: Callable[[], Awaitable[Transaction]]) -> L1Receipt:
-        return await transact(self.l1, key, prepare, self.journal or PaymentJournal(), step, self.mining_seconds)
+    async def _run(self, key: bytes, action: str, prepare: Callable[[], Awaitable[Transaction]]) -> L1Receipt:
+        return await transact(self.l1, key, prepare, self.journal or PaymentJournal(), action, self.mining_seconds)
 
     async def _prepare(self, key: bytes, data: bytes, value: int = 0, replacing: Fees | None = None) -> Transaction:
         try:

@@ -23,9 +23,11 @@ class Signed(NamedTuple):
 
 
 class PaymentJournal:
-    """The transactions of one operation, by step. A step has several if later ones have raised the fee.
+    """The transactions of one operation, grouped by *action*, such as one deposit.
 
-    An operation that finds a step in its journal sends those bytes again instead of signing new ones. Two deposits
+    An action has several transactions if later ones have raised the fee.
+
+    An operation that finds an action in its journal sends those bytes again instead of signing new ones. Two deposits
     that are both meant to be paid therefore need different journals, or a call to `clear` in between.
     """
 
@@ -33,7 +35,7 @@ class PaymentJournal:
         """Keep the journal in memory. `announce` gets each id before it is sent, and whether it was signed earlier."""
         self._announce = announce
         self._path: Path | None = None
-        self._steps: dict[str, list[Signed]] = {}
+        self._actions: dict[str, list[Signed]] = {}
         self._announced: set[bytes] = set()
 
     @classmethod
@@ -63,38 +65,38 @@ class PaymentJournal:
     @property
     def ids(self) -> list[bytes]:
         """The ids of all recorded transactions, oldest first."""
-        return [signed.id for versions in self._steps.values() for signed in versions]
+        return [signed.id for versions in self._actions.values() for signed in versions]
 
-    def get(self, step: str) -> list[bytes]:
-        """Return the transactions that were recorded for a step."""
-        for signed in self._steps.get(step, ()):
+    def get(self, action: str) -> list[bytes]:
+        """Return the transactions that were recorded for an action."""
+        for signed in self._actions.get(action, ()):
             if signed.id not in self._announced:
                 self._announced.add(signed.id)
                 self._announce(signed.id, True)
-        return [signed.data for signed in self._steps.get(step, ())]
+        return [signed.data for signed in self._actions.get(action, ())]
 
-    def add(self, step: str, signed: Signed) -> None:
+    def add(self, action: str, signed: Signed) -> None:
         """Record a transaction durably. Call this before sending it."""
-        self._save({**self._steps, step: [*self._steps.get(step, ()), signed]})
+        self._save({**self._actions, action: [*self._actions.get(action, ()), signed]})
         self._announced.add(signed.id)
         self._announce(signed.id, False)
 
-    def replace(self, step: str, signed: Signed) -> None:
-        """Like `add`, but forget the step's earlier transactions."""
-        self._save({**self._steps, step: [signed]})
+    def replace(self, action: str, signed: Signed) -> None:
+        """Like `add`, but forget the action's earlier transactions."""
+        self._save({**self._actions, action: [signed]})
         if signed.id not in self._announced:
             self._announced.add(signed.id)
             self._announce(signed.id, False)
 
-    async def remember(self, step: str, sign: Callable[[], Awaitable[Signed]]) -> bytes:
-        """Return the transaction of a step, after calling `sign` and recording the result if there is none yet."""
-        if step not in self._steps:
-            self.add(step, await sign())
-        return self.get(step)[0]
+    async def remember(self, action: str, sign: Callable[[], Awaitable[Signed]]) -> bytes:
+        """Return the transaction of an action, after calling `sign` and recording the result if there is none yet."""
+        if action not in self._actions:
+            self.add(action, await sign())
+        return self.get(action)[0]
 
-    def discard(self, step: str) -> None:
-        """Forget a step whose transactions can no longer take effect."""
-        self._save({name: versions for name, versions in self._steps.items() if name != step})
+    def discard(self, action: str) -> None:
+        """Forget an action whose transactions can no longer take effect."""
+        self._save({name: versions for name, versions in self._actions.items() if name != action})
 
     def clear(self) -> None:
         """Forget everything, once the operation's result has been reported."""
@@ -103,18 +105,18 @@ class PaymentJournal:
     def _load(self, path: Path) -> None:
         self._path = path
         try:
-            self._steps = msgspec.json.decode(path.read_bytes(), type=dict[str, list[Signed]])
+            self._actions = msgspec.json.decode(path.read_bytes(), type=dict[str, list[Signed]])
         except FileNotFoundError:
             pass
         except msgspec.DecodeError:
             raise LocalError(f"{path} is damaged; check the account's transactions, and then delete it") from None
 
-    def _save(self, steps: dict[str, list[Signed]]) -> None:
-        if self._path is not None and not steps:
+    def _save(self, actions: dict[str, list[Signed]]) -> None:
+        if self._path is not None and not actions:
             self._path.unlink(missing_ok=True)
         elif self._path is not None:
             with (temporary := self._path.with_suffix(".tmp")).open("wb") as file:
-                file.write(msgspec.json.encode(steps))
+                file.write(msgspec.json.encode(actions))
                 file.flush()
                 os.fsync(file.fileno())
             temporary.replace(self._path)
@@ -123,4 +125,4 @@ class PaymentJournal:
                 os.fsync(directory)
             finally:
                 os.close(directory)
-        self._steps = steps
+        self._actions = actions

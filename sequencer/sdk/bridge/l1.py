@@ -51,7 +51,7 @@ class L1Error(ClientError):
 
 
 class Failure(enum.Enum):
-    """What a failed call says about the next attempt."""
+    """The kind of a failed L1 call, which determines whether and how the call is repeated."""
 
     RATE_LIMIT = enum.auto()
     """The endpoint has not processed the call, and wants fewer of them."""
@@ -140,7 +140,10 @@ class L1Client(AsyncResource):
     """
 
     def __init__(self, urls: str | Sequence[str], *, attempts: int = DEFAULT_ATTEMPTS) -> None:
-        """Take URLs as in `sequencer.api.l1_urls`, or raise `LocalError`. A call is tried `attempts` times."""
+        """Create a client that tries each call `attempts` times, or raise `LocalError` for a malformed URL.
+
+        An endpoint is an http(s) URL, or `env:NAME` or `file:PATH` for a list that is stored there.
+        """
         self._urls = resolve_urls(urls if isinstance(urls, str) else ",".join(urls))
         self._endpoints = [Endpoint(url, MAX_RESPONSE_BYTES, name=redact_urls(url)) for url in self._urls]
         self._attempts = max(attempts, len(self._urls))

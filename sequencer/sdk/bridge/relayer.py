@@ -1,7 +1,7 @@
 """Post the checkpoints of a network to its settlement contract (B2).
 
 Anyone can run a relayer, and it needs no trust, because the contract verifies what it posts. It stores nothing: each
-step asks the contract for the epoch that it expects. That makes it recover from restarts, outages, reorganizations and
+attempt asks the contract for the epoch that it expects. That makes it recover from restarts, outages, reorganizations and
 competing relayers in the same way.
 """
 
@@ -52,7 +52,7 @@ class FeeBudget:
             raise LocalError("the fee cap must be positive, and the urgent fee cap must not be lower")
 
     def get_cap(self, waited: float) -> int:
-        """Return the cap in wei once the oldest inbox entry has waited for this part of the freeze delay."""
+        """Return the highest fee per gas in wei, given how much of the contract's freeze delay has passed."""
         progress = min(max(0.0, (waited - FEE_RISE[0]) / (FEE_RISE[1] - FEE_RISE[0])), 1.0)
         return round(
             WEI_PER_GWEI * self.max_fee_gwei * math.pow(self.urgent_max_fee_gwei / self.max_fee_gwei, progress)
@@ -71,7 +71,10 @@ class Turns(NamedTuple):
     """The time that each has before the next one steps in."""
 
     def get_delay(self, epoch: Epoch, validators: Sequence[Validator]) -> float:
-        """Return the seconds to wait. Even the first waits a little, for a relayer that is posting a backlog."""
+        """Return the seconds that this relayer waits before it posts a checkpoint.
+
+        Even the first in turn waits a little, in case another relayer is posting a series of overdue checkpoints.
+        """
         names = [validator.name for validator in validators]
         if names == [self.name]:
             return 0.0
@@ -102,7 +105,9 @@ class Relayer:
         turns: Turns | None = None,
         founders: Sequence[Validator] = (),
     ) -> None:
-        """A transaction that is not mined within `replace_seconds` is replaced, as far as the budget allows.
+        """Create a relayer for one contract.
+
+        A transaction that is not mined within `replace_seconds` is replaced, as far as the budget allows.
 
         With the `founders` of its genesis, the relayer can post every checkpoint that an upgrade has left unposted.
         """
@@ -119,7 +124,7 @@ class Relayer:
         self._turn: tuple[Epoch, float] | None = None
         """The epoch that is due, and the time from which this relayer may post it."""
         self.problem: str | None = None
-        """Why the latest step of `run` failed, if it did."""
+        """Why the latest attempt of `run` failed, if it did."""
 
     @classmethod
     def for_client(
@@ -151,7 +156,7 @@ class Relayer:
             founders=client.genesis.founders.validators,
         )
 
-    async def step(self) -> PostedCheckpoint | None:
+    async def post_next(self) -> PostedCheckpoint | None:
         """Post the next checkpoint and wait until it is mined. Return None if there is nothing to post yet.
 
         Raises:
@@ -207,7 +212,7 @@ class Relayer:
         nonce = await l1.get_nonce(get_address(self._key), head.number)
         self._offers = [offer for offer in self._offers[-MAX_VERSIONS:] if offer.nonce == nonce]
         suggested = await suggest_fees(l1, head.base_fee_per_gas)
-        fees = Fees(min(suggested.max_fee, cap), min(suggested.tip, cap))
+        fees = Fees(min(suggested.max_fee, cap), min(suggested.priority_fee, cap))
         if self._offers:
             fees = fees.outbid(get_fees(self._offers[-1]))
         if is_capped := fees.max_fee > cap:
@@ -218,7 +223,7 @@ class Relayer:
         except L1Error as error:
             if error.reason != "underpriced":
                 raise
-            self._offers.append(offer)  # A transaction from before a restart offers more, so the next step goes higher.
+            self._offers.append(offer)  # A transaction from before a restart offers more, so the next attempt goes higher.
             raise _make_budget_error("a pending transaction cannot be replaced", cap) if is_capped else error from None
         if offer not in self._offers:
             self._offers.append(offer)
@@ -252,7 +257,7 @@ class Relayer:
         delay = poll_seconds
         while True:
             try:
-                posted = await self.step()
+                posted = await self.post_next()
                 self.problem = None
                 delay = poll_seconds
             except SequencerError as error:

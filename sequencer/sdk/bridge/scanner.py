@@ -25,7 +25,7 @@ class InboxScanner:
     """Fetches pages of entries, and learns how many blocks the endpoints search in one query."""
 
     def __init__(self, l1: L1Client, address: bytes, read: Callable[..., Awaitable[Any]]) -> None:
-        """`read` is the method of the `SettlementContract` at `address`."""
+        """Create a scanner for the contract at `address`, whose view functions `read` calls."""
         self._l1 = l1
         self._address = address
         self._read = read

@@ -54,12 +54,12 @@ class Fees(NamedTuple):
     """The fees of an EIP-1559 transaction, in wei per gas."""
 
     max_fee: int
-    tip: int
+    priority_fee: int
 
     def outbid(self, pending: Fees) -> Fees:
         """Raise both fees above those of `pending`, by more than the tenth that nodes demand of a replacement."""
-        tip = max(self.tip, pending.tip * 9 // 8 + 1)
-        return Fees(max(self.max_fee, pending.max_fee * 9 // 8 + 1, tip), tip)
+        priority_fee = max(self.priority_fee, pending.priority_fee * 9 // 8 + 1)
+        return Fees(max(self.max_fee, pending.max_fee * 9 // 8 + 1, priority_fee), priority_fee)
 
 
 def get_fees(transaction: Transaction) -> Fees:
@@ -69,13 +69,13 @@ def get_fees(transaction: Transaction) -> Fees:
 
 def sign_with_fees(transaction: Transaction, fees: Fees, key: bytes) -> Transaction:
     """Return the transaction with other fees and a new signature."""
-    return sign_transaction(replace(transaction, max_fee_per_gas=fees.max_fee, max_priority_fee_per_gas=fees.tip), key)
+    return sign_transaction(replace(transaction, max_fee_per_gas=fees.max_fee, max_priority_fee_per_gas=fees.priority_fee), key)
 
 
 async def suggest_fees(l1: L1Client, base_fee: int) -> Fees:
     """Return fees that survive a doubling of the base fee."""
-    tip = await l1.query(Quantity, "eth_maxPriorityFeePerGas")
-    return Fees(2 * base_fee + tip, tip)
+    priority_fee = await l1.query(Quantity, "eth_maxPriorityFeePerGas")
+    return Fees(2 * base_fee + priority_fee, priority_fee)
 
 
 async def prepare_transaction(
@@ -196,7 +196,10 @@ async def find_receipt(l1: L1Client, transactions: Sequence[Transaction]) -> L1R
 
 
 async def _check_nonce(l1: L1Client, transactions: Sequence[Transaction]) -> str | None:
-    """Return a key of `_LOSSES` if no receipt will appear. A missing receipt alone may be due to a server's lag."""
+    """Check by the sender's nonce whether a transaction is lost, and if so return why, as a key of `_LOSSES`.
+
+    A missing receipt alone proves nothing, because the server may lag.
+    """
     sender = transactions[0].sender
     nonce = transactions[0].nonce
     used = (await l1.get_head()).number
@@ -223,10 +226,10 @@ async def transact(
     key: bytes,
     prepare: Callable[[], Awaitable[Transaction]],
     journal: PaymentJournal,
-    step: str,
+    action: str,
     seconds: float = DEFAULT_MINING_SECONDS,
 ) -> L1Receipt:
-    """Send the transaction that `prepare` returns and wait for it, unless the journal has an earlier one for the step.
+    """Send the transaction that `prepare` returns and wait for it, unless the journal has an earlier one for the action.
 
     Raises:
         UnconfirmedError: The transaction may still be mined, and stays in the journal.
@@ -235,24 +238,24 @@ async def transact(
     """
     signings = 0
     while True:
-        versions = [decode_transaction(raw) for raw in journal.get(step)]
+        versions = [decode_transaction(raw) for raw in journal.get(action)]
         is_stale = False
         try:
             if versions:
                 with suppress(SequencerError):
-                    await _resume(l1, key, versions, journal, step)
+                    await _resume(l1, key, versions, journal, action)
             else:
                 versions = [await prepare()]
                 signings = signings + 1
                 if await _is_mined(l1, versions[0]):
                     raise L1Error(f"{l1.url} lags behind and reports a nonce that is used; try again", "stale_nonce")
-                journal.add(step, Signed(versions[0].hash, versions[0].raw))
+                journal.add(action, Signed(versions[0].hash, versions[0].raw))
                 is_stale = not await broadcast(l1, versions[0])
             return await wait_for_receipt(l1, versions, seconds)
         except UnconfirmedError:
             raise
         except L1Error as error:
-            journal.discard(step)
+            journal.discard(action)
             # A server that lags reports a nonce that is taken. A later replacement may be the user's own payment.
             has_wrong_nonce = error.reason in ("underpriced", "stale_nonce") or (
                 is_stale and error.reason == "replaced"
@@ -262,13 +265,16 @@ async def transact(
 
 
 async def _is_mined(l1: L1Client, transaction: Transaction) -> bool:
-    """With the nonce of a server that lags, a new payment can have the same bytes as an earlier, equal one."""
+    """Return whether the L1 already has a receipt for the transaction.
+
+    If a lagging server supplied the nonce, a new payment can have the same bytes as an earlier, equal one.
+    """
     with suppress(SequencerError):  # While geth builds its index, it answers with an error instead of null.
         return await l1.get_receipt(transaction.hash) is not None
     return False
 
 
-async def _resume(l1: L1Client, key: bytes, versions: list[Transaction], journal: PaymentJournal, step: str) -> None:
+async def _resume(l1: L1Client, key: bytes, versions: list[Transaction], journal: PaymentJournal, action: str) -> None:
     """Send a recorded transaction again. Append a replacement to `versions` if the base fee has outgrown it."""
     head = await l1.get_head()
     last = versions[-1]
@@ -276,6 +282,6 @@ async def _resume(l1: L1Client, key: bytes, versions: list[Transaction], journal
         return
     if last.max_fee_per_gas < head.base_fee_per_gas:
         last = sign_with_fees(last, (await suggest_fees(l1, head.base_fee_per_gas)).outbid(get_fees(last)), key)
-        journal.add(step, Signed(last.hash, last.raw))
+        journal.add(action, Signed(last.hash, last.raw))
         versions.append(last)
     await broadcast(l1, last)

@@ -114,21 +114,21 @@ class VaultClient:
         transfer = _Transfer(entry_id, source=self.escrow, destination=self.rollup, recipient=recipient, gwei=gwei)
         return await self._complete(transfer, key, f"vault/{entry_id.hex()}")
 
-    async def withdraw(self, key: bytes, payee: bytes, gwei: int, step: str) -> Height:
-        """Withdraw to an L1 address unless this step of the journal has done so, and return a height after that."""
-        earlier = self._journal.get(step)
+    async def withdraw(self, key: bytes, payee: bytes, gwei: int, action: str) -> Height:
+        """Withdraw to an L1 address unless this action of the journal has done so, and return a height after that."""
+        earlier = self._journal.get(action)
         if not earlier:
             if not gwei or not any(payee):
                 raise LocalError("a withdrawal needs a positive amount, and a payee other than the zero address")
             await self.check_executor()
         transfer_id = earlier[0] if earlier else secrets.token_bytes(32)
         transfer = _Transfer(transfer_id, source=self.rollup, destination=self.escrow, recipient=payee, gwei=gwei)
-        return await self._complete(transfer, key, step)
+        return await self._complete(transfer, key, action)
 
-    async def _complete(self, transfer: _Transfer, key: bytes, step: str) -> Height:
+    async def _complete(self, transfer: _Transfer, key: bytes, action: str) -> Height:
         """Send bundles until the escrow chain proves the transfer.
 
-        The step stays in the journal after any failure, because anyone can resubmit a bundle that has aborted.
+        The action stays in the journal after any failure, because anyone can resubmit a bundle that has aborted.
         """
         record_key = make_storage_key(VAULT_ADDRESS, compute_transfer_slot(get_address(key), transfer.id))
         deadline = anyio.current_time() + RETRY_SECONDS
@@ -139,11 +139,11 @@ class VaultClient:
                 return record.height
             try:
                 item = await self._sign(transfer, key)
-                self._journal.replace(step, Signed(item.id, transfer.id))
+                self._journal.replace(action, Signed(item.id, transfer.id))
                 await self._evm.submit(item)
                 (await self._evm.wait(item)).require_commit()
             except ClientError:
-                if not self._journal.get(step) or anyio.current_time() > deadline:
+                if not self._journal.get(action) or anyio.current_time() > deadline:
                     raise
                 await poller.sleep()
 

@@ -14,16 +14,21 @@ the nodes must execute that rollup or relay to its executors, as every node of a
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, Contract, compute_create2_address, load_contract
 from sequencer.api.mnemonic import derive_key
+from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import recover_address, sign_digest
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
+from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.native import explain_missing_rollups
 from sequencer.sdk.evm.client import EvmClient, SyncEvmClient
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign, verify_proof
-from sequencer.sdk.evm.types import Call, LegResult, Outcome, RevertedError, SignedItem
+from sequencer.sdk.evm.types import BundleReport, Call, LegResult, Outcome, RevertedError, SignedItem
 
 __all__ = [
     "CREATE2_DEPLOYER",
+    "Authorization",
+    "BundleHeader",
+    "BundleReport",
     "Call",
     "Contract",
     "EvmClient",

@@ -94,10 +94,17 @@ class _TransactionLink(Struct, rename="camel"):
 
 
 class EvmClient(AsyncResource):
-    """A client for all EVM rollups of a network. Use it with `async with`."""
+    """A client for all EVM rollups of a network. Use it with `async with`.
+
+    Example:
+        key = derive_key(0)  # A devnet funds this account.
+        async with EvmClient("http://127.0.0.1:8600") as client:
+            payments = [Call(rollup, recipient, value=10**18, key=key) for rollup in ("evm-a", "evm-b")]
+            await client.send_bundle(payments)
+    """
 
     def __init__(self, urls: str | Sequence[str] | Client, genesis: Genesis | None = None) -> None:
-        """Take the root URLs of one or more nodes, or a `Client` that has a genesis.
+        """Create a client from the root URLs of one or more nodes, or from a `Client` that has a genesis.
 
         With URLs and no `genesis`, the client trusts that of the first node.
         """
@@ -163,7 +170,10 @@ class EvmClient(AsyncResource):
         raise failures[0]
 
     def _list_endpoints(self, path: str) -> list[Endpoint]:
-        """Start with the executor that answered last, because only it knows the submissions that are in flight."""
+        """Return the nodes to ask about a rollup, starting with the executor that answered last.
+
+        Only that executor knows the submissions that are in flight.
+        """
         return sorted(self.client.endpoints, key=lambda endpoint: endpoint is not self._executors.get(path))
 
     async def get_balance(self, rollup: str | int, address: bytes) -> int:
@@ -214,7 +224,7 @@ class EvmClient(AsyncResource):
     async def sign_bundle(
         self, calls: Sequence[Call], *, valid_until: int | None = None, conditions: Conditions = ()
     ) -> SignedItem:
-        """Bind the calls to each other and sign them (A30).
+        """Sign the calls as a bundle, so that each transaction is valid only together with the others (A30).
 
         Args:
             calls: The legs in order. Unless each has a gas limit, the bundle is simulated first.
@@ -234,10 +244,14 @@ class EvmClient(AsyncResource):
         return bind_and_sign(self.client.genesis.network_id, transactions, keys, valid_until, conditions)
 
     async def _choose_deadline(self, calls: Sequence[Call]) -> int:
-        """A test control can set the clock of embedded rollups ahead, and their block 0 can be much older."""
+        """Return a bundle's default `valid_until`, counted from the later of the local time and the latest block.
+
+        Neither suffices alone: a test control can set a chain's clock ahead, and its latest block can be old.
+        """
         timestamp = 0
-        for call in [call for call in calls if not self.get_rollup(call.rollup).executors][:1]:
-            block = await self.request(call.rollup, "eth_getBlockByNumber", "latest", False)
+        embedded = [call.rollup for call in calls if not self.get_rollup(call.rollup).executors]
+        if embedded:
+            block = await self.request(embedded[0], "eth_getBlockByNumber", "latest", False)
             timestamp = read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$")
         return max(timestamp, int(time.time())) + DEFAULT_VALID_SECONDS
 
@@ -396,7 +410,10 @@ class EvmClient(AsyncResource):
         raise NotFinalError(item.id, f"is not final after {seconds:g} s; {state}")
 
     async def find_report(self, item: SignedItem) -> BundleReport | None:
-        """Ask the executors about an item. A failed wrapper counts only if none knows a pending or committed one."""
+        """Ask the executors for the status of an item, and return the most relevant report.
+
+        A report of a failed wrapper counts only if no executor knows a pending or committed one.
+        """
         path = f"evm/{self.get_rollup(item.transactions[0].chain_id or 0).name}"
         reports: list[BundleReport] = []
         failures: list[ClientError] = []
@@ -432,7 +449,8 @@ class EvmClient(AsyncResource):
         if payer is not None:
             return await self._send_encrypted([call], payer, seconds, is_bundle=False)
         async with self._lock_senders([call]):
-            await self.submit(item := await self.sign_transaction(call))
+            item = await self.sign_transaction(call)
+            await self.submit(item)
         return (await self.wait(item, seconds)).require_commit()
 
     async def send_bundle(
@@ -446,7 +464,7 @@ class EvmClient(AsyncResource):
         signers: Sequence[Account] = (),
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> Outcome:
-        """Sign and send a bundle, and wait for it. Raise `RevertedError` if it or its simulation aborts.
+        """Sign and send a bundle, and return its outcome once it has committed.
 
         A bundle that touches an external rollup goes to a gateway, which refuses it if its simulation aborts. With a
         `payer`, it is signed by `sign_wrapper` instead, and only then can it have builders among its parts.
@@ -457,6 +475,12 @@ class EvmClient(AsyncResource):
         the encrypted bundle (`choose_valid_until`). This may also raise `RejectedError` and `DecryptionError`. On
         external rollups, encrypted calls cannot send mailbox messages, and abort instead of waiting behind another
         bundle.
+
+        Raises:
+            RevertedError: The bundle or its simulation aborted.
+            LocalError: A rollup is unknown, or the options do not suit the rollups.
+            ResponseError: The node refused the bundle.
+            NotFinalError: The outcome is unknown after `seconds`, and the bundle may still commit.
         """
         calls = [part for part in parts if isinstance(part, Call)]
         has_builders = len(calls) < len(parts)
@@ -471,7 +495,8 @@ class EvmClient(AsyncResource):
         if payer is not None:
             return await self._send_encrypted(calls, payer, seconds, valid_until, conditions)
         async with self._lock_senders(calls):
-            await self.submit(item := await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions))
+            item = await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions)
+            await self.submit(item)
             if is_external:  # An abort uses no nonce, so the sender's next one is unknown until the outcome.
                 return (await self.wait(item, seconds)).require_commit()
         return (await self.wait(item, seconds)).require_commit()
@@ -484,7 +509,7 @@ class EvmClient(AsyncResource):
         encrypt: bool,
         seconds: float,
     ) -> Outcome:
-        """The first signer pays."""
+        """Send the parts in a wrapper for which the first signer pays, and wait for the outcome."""
         sent: list[SignedItem] = []
 
         async def sign(account: AccountResponse) -> SignedBundle | EncryptedItem:
@@ -521,8 +546,14 @@ class EvmClient(AsyncResource):
             # The window is the plaintext's only deadline by default, so the node must not choose its start.
             height = (await self.client.get_state_proof("fee_balance", address=payer.address)).height
             verified = await self.client.get_committees()
-            window = (height, choose_valid_until())
-            header = BundleHeader(network_id, payer.address, 0, account.pending_sequences[0], *window)
+            header = BundleHeader(
+                network_id=network_id,
+                payer=payer.address,
+                nonce_key=0,
+                sequence=account.pending_sequences[0],
+                valid_from=height,
+                valid_until=choose_valid_until(),
+            )
             marked = [add_payer_marker(transaction, header) for transaction in transactions]
             if is_bundle:
                 item = bind_and_sign(network_id, marked, keys, valid_until, conditions)
@@ -676,20 +707,20 @@ class EvmClient(AsyncResource):
                 nonce = await self.get_nonce(chain_id, sender)
             following[chain_id, sender] = nonce + 1
             fee = call.max_fee_per_gas
-            tip = call.max_priority_fee_per_gas
+            priority_fee = call.max_priority_fee_per_gas
             if fee is None:
                 if chain_id not in suggested:
                     priority_fee = read_quantity(await self.request(chain_id, "eth_maxPriorityFeePerGas"), "$")
                     suggested[chain_id] = await self.suggest_max_fee(chain_id), priority_fee
-                fee = suggested[chain_id][0] + tip
-                tip = tip or min(fee, suggested[chain_id][1])
+                fee = suggested[chain_id][0] + priority_fee
+                priority_fee = priority_fee or min(fee, suggested[chain_id][1])
             transactions.append(
                 Transaction(
                     type=SET_CODE if call.authorizations else DYNAMIC_FEE,
                     chain_id=chain_id,
                     sender=sender,
                     nonce=nonce,
-                    max_priority_fee_per_gas=tip,
+                    max_priority_fee_per_gas=priority_fee,
                     max_fee_per_gas=fee,
                     gas=gas,
                     to=call.to,

@@ -48,7 +48,10 @@ def bind_and_sign(
 
 
 def add_payer_marker(transaction: Transaction, header: BundleHeader) -> Transaction:
-    """Return an unsigned transaction that is valid only in the encrypted bundle of `header`, for `MARKER_GAS` (H5)."""
+    """Return a copy of an unsigned transaction that is valid only in the encrypted bundle of `header` (H5).
+
+    The marker that restricts it costs `MARKER_GAS`.
+    """
     entry = (PAYER_MARKER_ADDRESS, (compute_payer_marker(header),))
     return structs.replace(transaction, access_list=(*transaction.access_list, entry))
 

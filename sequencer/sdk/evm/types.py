@@ -48,9 +48,9 @@ class Call:
     gas: int | None = None
     nonce: int | None = None
     max_fee_per_gas: int | None = None
-    """The sender pays only the base fee and the tip, but must be able to afford this."""
+    """The sender pays only the base fee and the priority fee, but must be able to afford this."""
     max_priority_fee_per_gas: int = 0
-    """A tip buys priority in the mempool while the rollup is congested."""
+    """A higher value buys priority in the mempool while the rollup is congested."""
     authorizations: tuple[Authorization, ...] = ()
     """Signed EIP-7702 authorizations. A leg of a bundle cannot have any."""
 
@@ -87,7 +87,7 @@ class SignedItem:
 
     @property
     def item_bytes(self) -> bytes:
-        """The encoding as an item."""
+        """The canonical bytes in which the sequencer orders this bundle or transaction."""
         if self.wrapper is not None:
             return self.wrapper.item_bytes
         raws = [transaction.raw for transaction in self.transactions]

@@ -37,8 +37,17 @@ class WrapperDraft:
         rules = self.genesis.item_rules
         is_external = any(leg.rollup in rules.executor_sets for leg in self.legs)
         within = max(DEFAULT_DECIDE_WITHIN, rules.min_decide_within) if is_external else 0
-        window = height, choose_valid_until()
-        return Bundle(rules.network_id, self.payer, nonce_key, sequence, *window, within, self.deps, self.legs)
+        return Bundle(
+            network_id=rules.network_id,
+            payer=self.payer,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            valid_from=height,
+            valid_until=choose_valid_until(),
+            decide_within=within,
+            deps=self.deps,
+            legs=self.legs,
+        )
 
 
 def draft_wrapper(
@@ -98,7 +107,7 @@ def draft_wrapper(
 
 
 def _shift_references(leg: Leg, offset: int) -> Leg:
-    """Return a builder's leg for a bundle in which `offset` legs precede that builder's."""
+    """Return a copy of a leg whose output references allow for `offset` further legs at the start of the bundle."""
     operations = []
     for operation in leg.operations:
         arguments = (

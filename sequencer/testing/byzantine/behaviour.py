@@ -30,7 +30,15 @@ MessageT = TypeVar("MessageT", bound=PeerMessage)
 
 
 class Behaviour:
-    """Honest behaviour. Subclasses override the hooks in order to deviate from the protocol."""
+    """Honest behaviour. Subclasses override the hooks in order to deviate from the protocol.
+
+    Example:
+        class SilentVoter(Behaviour):
+            def on_effect(self, effect):
+                if get_own_vote(effect) is not None:
+                    return ()  # Drop the broadcast.
+                return (effect,)
+    """
 
     name = "honest"
     needs_epochs = False

@@ -102,6 +102,12 @@ class Checker:
         byzantine: The nodes that get no load and whose answers are not checked. Those of `devnet.byzantine` are always
             among them.
         recovery_seconds: The time that the network has for each step of its recovery.
+
+    Example:
+        with Devnet(validators=4) as devnet, Checker(devnet) as checker:
+            devnet.partition(["val0", "val1", "val2"], ["val3"])
+            checker.wait_for_commits()
+            checker.heal()
     """
 
     def __init__(

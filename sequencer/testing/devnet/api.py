@@ -39,6 +39,7 @@ MAX_STOP_SECONDS = 15.0
 class Devnet:
     """A context manager that starts a devnet in a temporary directory, and stops all its processes on exit.
 
+    Example:
         with Devnet(validators=4) as devnet:
             devnet.partition(["val0", "val1"], ["val2", "val3"])
             devnet.heal()

@@ -23,7 +23,7 @@ class BuiltinVM(JournalVM):
     """Interprets legs on a journal. `VM` documents the methods."""
 
     def __init__(self, operations: OperationTable, destinations: Mapping[RollupId, Height], state: StateTree) -> None:
-        """Start from `state`. `destinations` is explained in `LegContext`."""
+        """Create a VM that runs `operations` on `state`. `destinations` lists the rollups that accept transfers."""
         super().__init__(state)
         self._operations = operations
         self._destinations = destinations
@@ -33,12 +33,12 @@ class BuiltinVM(JournalVM):
     ) -> Outputs | LegFailure:
         leg = bundle.legs[index]
         context = LegContext(self.journal, leg.signer, self._get_access(leg), self._destinations, block)
-        for step, condition in enumerate(leg.conditions):
+        for position, condition in enumerate(leg.conditions):
             try:
                 check_condition(condition, context, block)
             except Revert as revert:
-                return _make_failure(leg, f"legs[{index}].conditions[{step}]", revert)
-        for step, operation in enumerate(leg.operations):
+                return _make_failure(leg, f"legs[{index}].conditions[{position}]", revert)
+        for position, operation in enumerate(leg.operations):
             try:
                 run = self._operations.get(operation.name)
                 if run is None:
@@ -46,7 +46,7 @@ class BuiltinVM(JournalVM):
                 arguments: tuple[Any, ...] = operation.arguments
                 run(context, _resolve_all(arguments, earlier_outputs) if bundle.has_references else arguments)
             except Revert as revert:
-                return _make_failure(leg, f"legs[{index}].operations[{step}]", revert)
+                return _make_failure(leg, f"legs[{index}].operations[{position}]", revert)
         return context.outputs
 
     def _get_access(self, leg: Leg) -> Mapping[str, AccessMode] | None:

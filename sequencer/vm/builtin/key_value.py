@@ -102,3 +102,4 @@ OPERATIONS = {
     "require_equal": require_equal,
     "set": set_value,
 }
+"""The operations `set`, `delete`, `add`, `read` and `require_*`. Any signer can write the keys under `kv/`."""

@@ -21,7 +21,7 @@ def withdraw(context: LegContext, arguments: tuple[Value, ...]) -> None:
 
 
 def refuse_withdrawal(context: LegContext, arguments: tuple[Value, ...]) -> None:
-    """Replace `withdraw` where the L1 could never pay it. Validators cannot read an attested rollup's state."""
+    """Fail the leg. This operation replaces `withdraw` on a rollup whose withdrawals the L1 could never pay."""
     context.fail("NO_BRIDGE", "an embedded or secured rollup in a network with an L1", "another rollup, or no L1")
     withdraw(context, arguments)  # Only access tracing gets here, so a leg's keys are the same on every rollup (A7).
 

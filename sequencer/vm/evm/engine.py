@@ -1,4 +1,12 @@
-"""Run one Ethereum transaction on revm, which `native/` binds. `native/src/messages.rs` defines the same messages."""
+"""Run one Ethereum transaction on revm, which `native/` binds. `native/src/messages.rs` defines the same messages.
+
+A transaction runs in *slices* of about `GAS_PER_SLICE` gas, so that the node can vote between them. `Engine.execute` is
+therefore a generator, which yields after each slice but the last. revm reads the state through a `_StateReader`, keeps
+its changes to itself, and returns them all at the end.
+
+For example, a plain transfer of 21,000 gas ends in its first slice, and the generator returns without yielding. A loop
+that burns a million gas yields about ten times, and the journal is still unchanged at each of those pauses.
+"""
 
 from __future__ import annotations
 
@@ -120,14 +128,21 @@ class _StateReader:
 
     def open_chain(self, chain_id: int) -> bytes:
         """Return the block and the `tx.origin` of another chain."""
-        if self._find_journal is None or (found := self._find_journal(chain_id)) is None:
+        if self._find_journal is None:
             return b""
-        self.journals[chain_id], environment = found
+        found = self._find_journal(chain_id)
+        if found is None:
+            return b""
+        journal, environment = found
+        self.journals[chain_id] = journal
         return _encode((environment, compute_alias(*self._signer)))
 
 
 class _RecordingReader(_StateReader):
-    """Also remembers the reads, because the engine's tracers report only those on the transaction's own chain."""
+    """A state reader that records the accounts and slots that it reads.
+
+    revm's tracers report only the reads on the transaction's own chain.
+    """
 
     def __init__(self, chain_id: int, sender: bytes, journal: Journal, find_journal: JournalFinder | None) -> None:
         super().__init__(chain_id, sender, journal, find_journal)
@@ -160,7 +175,7 @@ class _RecordingReader(_StateReader):
 
 
 class Engine(NamedTuple):
-    """The EVM and its settings, none of which but the fork affects a result."""
+    """Runs Ethereum transactions on revm. Of its settings, only the hard fork affects a result."""
 
     fork: Fork = Fork.OSAKA
     wait_seconds: float | None = None
@@ -194,9 +209,19 @@ class Engine(NamedTuple):
             NotLoadedError: A journal lacks a value of its upstream, and the caller has not loaded it when asked.
         """
         slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
-        request = self.fork, environment, _list_fields(transaction), _CROSSING_RULES, slots
         console = _CONSOLE_OPTIONS if self.records_console else None
-        run = native.extension.Run(_encode((*request, GAS_PER_SLICE, self.shares_code, tracer, console)))
+        request = (
+            self.fork,
+            environment,
+            _list_fields(transaction),
+            _CROSSING_RULES,
+            slots,
+            GAS_PER_SLICE,
+            self.shares_code,
+            tracer,
+            console,
+        )
+        run = native.extension.Run(_encode(request))
         make_reader = _StateReader if tracer is None else _RecordingReader
         reader = make_reader(environment.chain_id, transaction.sender, journal, find_journal)
         try:
@@ -211,26 +236,30 @@ class Engine(NamedTuple):
             raise InvariantViolation(f"the EVM refused transaction 0x{transaction.hash.hex()}: {error}") from None
         finally:
             del run  # A traceback could otherwise keep it alive until another thread collects it.
-        response = _decode(encoded)
-        for change in response.changes:
-            _apply_change(journal, change)
-        failure = response.error and _GETH_ERRORS.get(response.error.partition("(")[0], "exceptional halt")
-        gas_spent = max(response.gas_spent, response.gas_used)  # The calldata floor can exceed what the code spent.
-        execution = Execution(failure, response.output, gas_spent, response.gas_used, response.logs, response.trace)
-        if response.console and any(response.console):
-            execution = execution._replace(console=response.console)
-        if not response.called:
-            return execution
-        if isinstance(reader, _RecordingReader):
-            accounts = {chain.chain_id: reader.list_accounts(chain) for chain in response.called}
-            execution = execution._replace(remote_accounts=accounts)
-        for chain in response.called:
-            for change in chain.changes:
-                _apply_change(reader.journals[chain.chain_id], change)
-        return execution._replace(
-            called_chains=tuple(chain.chain_id for chain in response.called),
-            remote_logs=tuple((chain.chain_id, chain.logs) for chain in response.called if chain.logs or chain.changes),
-        )
+        return _apply_response(_decode(encoded), journal, reader)
+
+
+def _apply_response(response: _Response, journal: Journal, reader: _StateReader) -> Execution:
+    """Write a finished transaction's changes to the journals of all its chains, and return its result."""
+    for change in response.changes:
+        _apply_change(journal, change)
+    failure = response.error and _GETH_ERRORS.get(response.error.partition("(")[0], "exceptional halt")
+    gas_spent = max(response.gas_spent, response.gas_used)  # The calldata floor can exceed what the code spent.
+    execution = Execution(failure, response.output, gas_spent, response.gas_used, response.logs, response.trace)
+    if response.console and any(response.console):
+        execution = execution._replace(console=response.console)
+    if not response.called:
+        return execution
+    if isinstance(reader, _RecordingReader):
+        accounts = {chain.chain_id: reader.list_accounts(chain) for chain in response.called}
+        execution = execution._replace(remote_accounts=accounts)
+    for chain in response.called:
+        for change in chain.changes:
+            _apply_change(reader.journals[chain.chain_id], change)
+    return execution._replace(
+        called_chains=tuple(chain.chain_id for chain in response.called),
+        remote_logs=tuple((chain.chain_id, chain.logs) for chain in response.called if chain.logs or chain.changes),
+    )
 
 
 def _list_fields(transaction: Transaction) -> tuple[object, ...]:

@@ -46,8 +46,15 @@ class Environment(NamedTuple):
     @staticmethod
     def from_header(chain_id: int, header: Header) -> Environment:
         """Return the environment in which the transactions of a sealed block ran."""
-        fields = header.number, header.timestamp, header.gas_limit, header.base_fee_per_gas, header.coinbase
-        return Environment(chain_id, *fields, header.prev_randao)
+        return Environment(
+            chain_id=chain_id,
+            number=header.number,
+            timestamp=header.timestamp,
+            gas_limit=header.gas_limit,
+            base_fee=header.base_fee_per_gas,
+            coinbase=header.coinbase,
+            prev_randao=header.prev_randao,
+        )
 
 
 class Tracer(NamedTuple):

@@ -24,7 +24,7 @@ from sequencer.vm.versioned_journal import SealedBlock, VersionedJournal
 
 
 class ExternalEvmVM(JournalVM):
-    """Runs wrappers. A bundle's first leg on the rollup stands for all its legs there."""
+    """Executes an external EVM rollup. All of a bundle's legs on the rollup run when the first one is executed."""
 
     def __init__(
         self, rollup: RollupId, make_vm: Callable[[StateTree], EvmVM], wrappers: WrapperCache, state: StateTree
@@ -47,7 +47,7 @@ class ExternalEvmVM(JournalVM):
         return {}
 
     def run_bundle(self, item_id: Digest, wrapper: Wrapper, block: BlockContext) -> Sliced[LegFailure | None]:
-        """Give the rollup's legs of a wrapper that is not plain one block, or return a failure and change nothing."""
+        """Run a bundle's legs on this rollup as one new block, or return a failure and change nothing."""
         transactions = [leg.transaction for leg in wrapper.legs if leg.rollup == self._rollup]
         vm = self._make_vm(self.journal.compute_state())
         executions = list[Execution]()
@@ -61,7 +61,7 @@ class ExternalEvmVM(JournalVM):
         return None
 
     def run_plain(self, item_id: Digest, transaction: Transaction, block: BlockContext) -> Sliced[str | None]:
-        """Give a transaction a block as an embedded rollup would, or return why it is invalid and change nothing."""
+        """Run a single transaction as one new block, or return why it is invalid and change nothing."""
         vm = self._make_vm(self.journal.compute_state())
         executions = list[Execution]()
         if problem := check_sender(vm, transaction):

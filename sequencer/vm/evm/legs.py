@@ -28,7 +28,7 @@ def run_legs(
     executions: list[Execution],
     find_chain: ChainFinder | None,
 ) -> Sliced[LegFailure | None]:
-    """Run all legs of an admitted item of kind 7, whose messages are found as they are sent.
+    """Run the legs of an admitted bundle on embedded EVM rollups, and pass their mailbox messages to later legs.
 
     The result of each leg that runs is appended to `executions`. After a failure, the caller must revert the writes.
     """
@@ -94,7 +94,10 @@ def check_sent(leg: EthereumLeg, logs: Iterable[Log]) -> Problem | None:
 
 
 def check_sender(vm: EvmVM, transaction: Transaction) -> Problem | None:
-    """Apply the checks that admission applies to an item of kind 7, and that nobody has applied to a wrapper."""
+    """Return a failure if the sender's account does not permit a transaction in a wrapper.
+
+    Bundles on embedded EVM rollups get these checks at admission, but wrappers do not.
+    """
     account = read_account(vm.state, transaction.sender)
     problem = admission.check_eoa(is_contract(vm.state, account))
     return problem or admission.check_fee(transaction.max_fee_per_gas, vm.base_fee)

@@ -26,7 +26,10 @@ class Mailbox:
         self._sent = 0
 
     def make_transient_storage(self) -> TransientStorage:
-        """Return slot `key` with the payload's length plus one, and the payload's words in the following slots."""
+        """Return the transient storage from which the contract reads the waiting messages.
+
+        The slot at a message's key holds the payload's length plus one, and the following slots hold the payload.
+        """
         storage = {}
         for key, (_, payload) in self.open.items():
             words = [payload[start : start + 32].ljust(32, b"\0") for start in range(0, len(payload), 32)]

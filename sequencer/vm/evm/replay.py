@@ -48,8 +48,8 @@ class Replay:
 
     def __init__(self, chains: Sequence[ReplayedChain]) -> None:
         self._chains = {chain.environment.chain_id: chain for chain in chains}
-        steps = (pair for chain in chains for pair in zip(chain.inputs.steps, _list_steps(chain), strict=True))
-        self._steps = deque(step for _, step in sorted(steps, key=lambda pair: pair[0]))
+        actions = (pair for chain in chains for pair in zip(chain.inputs.steps, _list_actions(chain), strict=True))
+        self._actions = deque(action for _, action in sorted(actions, key=lambda pair: pair[0]))
         self._savepoints: dict[EvmVM, int] = {}
         """The states before the current bundle, if it aborted."""
         self._charges: list[tuple[EvmVM, Transaction, int]] = []
@@ -59,8 +59,8 @@ class Replay:
     @property
     def next_leg(self) -> Leg | None:
         """The transaction that `run_next` applies, or None at the end."""
-        if self._steps and isinstance(self._steps[0], Leg):
-            return self._steps[0]
+        if self._actions and isinstance(self._actions[0], Leg):
+            return self._actions[0]
         return None
 
     def run_next(self, tracer: Tracer | None = None) -> Sliced[Execution | None]:
@@ -70,7 +70,7 @@ class Replay:
             InvariantViolation: The gas differs from that in the receipt.
             LocalError: The tracer's options are invalid, or the trace exceeds its limit.
         """
-        leg = self._steps.popleft()
+        leg = self._actions.popleft()
         assert isinstance(leg, Leg)
         (vm, _, _, inputs), included = leg
         transaction = decode_transaction(included.raw, included.sender)
@@ -114,9 +114,9 @@ class Replay:
         return None if chain is None else (chain.vm, chain.environment)
 
     def _apply_deposits(self) -> None:
-        while self._steps and isinstance(deposit := self._steps[0], _Deposit):
+        while self._actions and isinstance(deposit := self._actions[0], _Deposit):
             deposit.chain.vm.deposit(deposit.address, deposit.wei)
-            self._steps.popleft()
+            self._actions.popleft()
 
     def _abort(self) -> None:
         for vm, savepoint in self._savepoints.items():
@@ -126,7 +126,7 @@ class Replay:
         self._charges.clear()
 
 
-def _list_steps(chain: ReplayedChain) -> Iterator[Leg | _Deposit]:
+def _list_actions(chain: ReplayedChain) -> Iterator[Leg | _Deposit]:
     for index in range(len(chain.transactions) + 1):
         yield from (_Deposit(chain, *deposit) for deposit in chain.inputs.deposits.get(index, ()))
         if index < len(chain.transactions) and SystemTransaction.parse(chain.transactions[index].raw) is None:

@@ -20,7 +20,7 @@ _TOMBSTONES = {"a/": bytes(40) + EMPTY_CODE_HASH, "s/": b"\0"}
 
 
 def encode_write(key: str, value: bytes) -> bytes:
-    """Return the form in which a fork stores a value. Empty accounts and zero slots must hide the upstream's."""
+    """Return the form in which a forked rollup stores a value, so that even an empty value hides the upstream's."""
     return value or _TOMBSTONES.get(key[:2], b"")
 
 
@@ -37,7 +37,9 @@ class Upstream:
     """The part of a rollup's upstream that has been loaded."""
 
     def __init__(self, rollup: Rollup, look_up: Callable[[str], bytes | None] = lambda key: None) -> None:
-        """`look_up` returns empty bytes for an absent key, and None for one that is not loaded.
+        """Create a view of the upstream state that reads through `look_up`.
+
+        `look_up` returns empty bytes for an absent key, and None for one that is not loaded.
 
         It must give the same value on all nodes, and must have an account's code as soon as it has the account.
         """

@@ -1,4 +1,12 @@
-"""The `VM` of an embedded EVM rollup, which executes Ethereum transactions and seals them into blocks (A33)."""
+"""The `VM` of an embedded EVM rollup, which executes Ethereum transactions and seals them into blocks (A33).
+
+The *open block* collects transactions until it is *sealed*, which gives it a header. Running a transaction and
+including it are separate calls, because a later leg of its bundle can still fail.
+
+For example, take a bundle whose first leg is on this rollup. `execute_transaction` writes that leg's changes to the
+journal. If the second leg then reverts, the caller undoes those writes, and calls `charge` so that the sender still
+pays for the gas. In either case, `include` adds the leg to the open block, and `end_block` seals that block.
+"""
 
 from __future__ import annotations
 
@@ -61,9 +69,10 @@ def seal_genesis(state: StateTree, rollup: Rollup, genesis: Genesis) -> StateTre
     if genesis.has_controls(rollup):
         _, base_fee = read_chain_settings(state, True).base_fee or (0, header.base_fee_per_gas)
         header = header._replace(base_fee_per_gas=base_fee)
-        if (time_ms := genesis.pinned_time_ms) is not None:
-            header = header._replace(timestamp=time_ms // 1_000)
-        if (pin := genesis.pins.get(rollup.id)) is not None:
+        if genesis.pinned_time_ms is not None:
+            header = header._replace(timestamp=genesis.pinned_time_ms // 1_000)
+        pin = genesis.pins.get(rollup.id)
+        if pin is not None:
             header = pin.make_header(state.root, header.timestamp)
             return state.update({layout.HEAD_KEY: header.to_bytes(), layout.make_block_hash_key(pin.number): pin.hash})
     return state.update(dict(layout.list_head_entries(header)))
@@ -82,7 +91,10 @@ class EvmVM(JournalVM):
         gas_limit: int = 0,
         upstream: Upstream | None = None,
     ) -> None:
-        """Without a `gas_limit`, each block has that of its parent. Only a forked rollup has an `upstream`."""
+        """Create a VM on `state`, with an empty open block.
+
+        Without a `gas_limit`, each block has the limit of its parent. Only a forked rollup has an `upstream`.
+        """
         super().__init__(state)
         if upstream is not None:
             self.journal = ForkedJournal(state, upstream)
@@ -102,27 +114,35 @@ class EvmVM(JournalVM):
         self._engine = engine
         self._transactions: list[IncludedTransaction] = []
         self._receipts: list[bytes] = []
-        self._bloom = self._gas_used = 0
+        self._bloom = 0
+        self._gas_used = 0
 
     def execute_leg(
         self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
     ) -> None:
-        """Give no result, because the legs of a mixed bundle run only at its decision (A48)."""
+        """Return None without running the leg. An Ethereum leg of a wrapper runs only when it is decided (A48)."""
 
     @cached_property
     def settings(self) -> ChainSettings:
-        """Those with which the VM began. A height that changes them runs no transaction."""
+        """The chain's settings, which are read once, because a height that changes them runs no transaction."""
         return read_chain_settings(self.state, self._has_controls)
 
     @cached_property
     def _open_block(self) -> Environment:
-        """What the parent determines about the next block."""
+        """The environment of the next block. Its timestamp is still the parent's, which `get_environment` replaces."""
         parent = layout.read_head(self.state)
         base_fee = self.settings.compute_base_fee(parent, self._parameters)
         gas_limit = self.settings.gas_limit or self._gas_limit or parent.gas_limit
         randomness = keccak(layout.read_bytes(self.state, layout.make_block_hash_key(parent.number)))
-        fields = parent.number + 1, parent.timestamp, gas_limit, base_fee, self.settings.coinbase, randomness
-        return Environment(self.rollup.chain_id, *fields)
+        return Environment(
+            chain_id=self.rollup.chain_id,
+            number=parent.number + 1,
+            timestamp=parent.timestamp,
+            gas_limit=gas_limit,
+            base_fee=base_fee,
+            coinbase=self.settings.coinbase,
+            prev_randao=randomness,
+        )
 
     @property
     def base_fee(self) -> int:
@@ -131,12 +151,12 @@ class EvmVM(JournalVM):
 
     @property
     def gas_limit(self) -> int:
-        """That of the rollup's next block."""
+        """The gas limit of the rollup's next block."""
         return self._open_block.gas_limit
 
     @property
     def gas_left(self) -> int:
-        """The part of that limit that the included transactions have not used."""
+        """The gas that is still available in the open block."""
         return self.gas_limit - self._gas_used
 
     def get_environment(self, block: BlockContext) -> Environment:
@@ -162,13 +182,17 @@ class EvmVM(JournalVM):
             environment = environment._replace(base_fee=transaction.max_fee_per_gas)
         if self._has_controls:
             environment = environment._replace(max_code_bytes=self.settings.max_code_bytes)
-        find_journal = find_chain and partial(self._find_journal, find_chain)
+        find_journal = None if find_chain is None else partial(self._find_journal, find_chain)
         return self._engine.execute(self.journal, environment, transaction, transient, tracer, find_journal)
 
     def _find_journal(self, find_chain: ChainFinder, chain_id: int) -> tuple[Journal, Environment] | None:
-        if (found := find_chain(chain_id)) is None or not self.rollup.can_call(found[0].rollup):
+        found = find_chain(chain_id)
+        if found is None:
             return None
-        return found[0].journal, found[1]
+        callee, environment = found
+        if not self.rollup.can_call(callee.rollup):
+            return None
+        return callee.journal, environment
 
     def charge(self, transaction: Transaction, gas: int) -> None:
         """Consume the nonce of a transaction that has no other effect, and make its sender pay for `gas` (A32)."""

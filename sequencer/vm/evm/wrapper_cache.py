@@ -22,7 +22,7 @@ class WrapperCache:
         self._bytes = 0
 
     def read(self, bundle: Bundle) -> Wrapper:
-        """Return the result of `read_wrapper` for a bundle that has passed its checks."""
+        """Return the decoded Ethereum legs of a bundle that has passed its checks, from the cache if possible."""
         if bundle.id in self._wrappers:
             self._wrappers.move_to_end(bundle.id)
             return self._wrappers[bundle.id]

@@ -30,7 +30,7 @@ _CURSOR_KEY = "geth/cursor"
 
 
 class Cursor(WireStruct, frozen=True):
-    """How far the rollup has come."""
+    """The counters that record a geth rollup's progress through its items and blocks."""
 
     last_item: U64 = 0
     last_taken: U64 = 0
@@ -59,7 +59,7 @@ class Block(WireStruct, frozen=True):
 
 
 class Item(WireStruct, frozen=True):
-    """A wrapper that did not abort at its position."""
+    """A wrapper that is queued for a geth block. A wrapper that aborts as soon as it is ordered is never queued."""
 
     id: Digest
     height: Height
@@ -108,7 +108,7 @@ def is_at_rest(state: State) -> bool:
 
 
 def add_item(state: Journal, item: Item) -> None:
-    """Make an undecided item wait behind the others."""
+    """Append an undecided wrapper to the items that wait for a block."""
     cursor = read_cursor(state)
     number = cursor.last_item + 1
     state.set(f"geth/item/{number}", encode(item))

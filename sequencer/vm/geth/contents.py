@@ -45,7 +45,7 @@ class BlockContents:
     """The valid transactions of the wrappers that were added so far."""
 
     def __init__(self, rollup: RollupId, accounts: Mapping[bytes, GethAccount], base_fee: int, timestamp: int) -> None:
-        """`accounts` has the state at the parent. `base_fee` and `timestamp` are those of the block."""
+        """Start an empty block with this `base_fee` and `timestamp`. `accounts` has the state after its parent."""
         self.transactions: list[Transaction] = []
         self._rollup = rollup
         self._base_fee = base_fee
@@ -64,7 +64,7 @@ class BlockContents:
             return failure
         accounts = {sender: self._accounts[sender] for sender in list_senders(wrapper, self._rollup)}
         transactions = []
-        for leg, transaction in self._list_steps(wrapper):
+        for leg, transaction in self._list_transactions(wrapper):
             if transaction.sender == COURIER:
                 fields = {"chain_id": leg.transaction.chain_id, "max_fee_per_gas": self._base_fee}
                 unsigned = structs.replace(transaction, nonce=accounts[COURIER].nonce, **fields)
@@ -79,7 +79,7 @@ class BlockContents:
         self.transactions += transactions
         return None
 
-    def _list_steps(self, wrapper: Wrapper) -> Iterator[tuple[EthereumLeg, Transaction]]:
+    def _list_transactions(self, wrapper: Wrapper) -> Iterator[tuple[EthereumLeg, Transaction]]:
         """Yield this rollup's transactions, each after those of the courier that it needs."""
         chain_id = _get_chain_id(wrapper, self._rollup)
         deliveries = list[Transaction]()
@@ -88,7 +88,7 @@ class BlockContents:
                 permits = [make_permit(len(leg.messages))] if leg.messages else []
                 # An advance declares no gas, so only the gas of a delivery makes room for it in the block.
                 advances = self._list_advances(leg.transaction) if deliveries else []
-                yield from ((leg, step) for step in (*deliveries, *permits, *advances, leg.transaction))
+                yield from ((leg, transaction) for transaction in (*deliveries, *permits, *advances, leg.transaction))
                 deliveries = []
             deliveries += [
                 make_delivery(*message) for message in leg.list_keyed_messages() if message[1].chain_id == chain_id

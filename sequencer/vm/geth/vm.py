@@ -35,12 +35,12 @@ def get_block_gas_limit(rollup: Rollup) -> int:
 
 
 def read_history(state: State) -> bytes:
-    """Return the history after the last committed item."""
+    """Return the running hash of the ids of all committed items."""
     return read_bytes(state, _HISTORY_KEY)
 
 
 def extend_history(history: bytes, item_id: Digest) -> bytes:
-    """Return the history after one more item has committed."""
+    """Return the running hash of the committed items' ids, extended by one more id."""
     return keccak(history + item_id)
 
 

@@ -49,7 +49,7 @@ def record_leaves(state: StateTree, writes: Writes) -> Writes:
 
 
 def count_balances(rollup: Rollup, state: StateTree) -> int:
-    """Return the number of positions that `iterate_balances` has."""
+    """Return the number of balances that `iterate_balances` can list."""
     return len(rollup.state) + _read_amount(state.get(LEAF_COUNT_KEY))
 
 

@@ -248,28 +248,28 @@ async def test_member_refuses_a_contract_that_the_coordinator_did_not_create_for
 
 async def test_relayer_posts_in_order_and_again_after_a_reorganization(network: Network) -> None:
     relayer = network.make_relayer()
-    assert await relayer.step() is None
+    assert await relayer.post_next() is None
     for _ in range(3):
         network.end_epoch()
-    assert [posted and posted.epoch for posted in [await relayer.step() for _ in range(4)]] == [0, 1, 2, None]
+    assert [posted and posted.epoch for posted in [await relayer.post_next() for _ in range(4)]] == [0, 1, 2, None]
     await network.call("anvil_reorg", 2, [])
     assert await network.count_anchored() == 1
-    assert [posted and posted.epoch for posted in [await relayer.step() for _ in range(3)]] == [1, 2, None]
+    assert [posted and posted.epoch for posted in [await relayer.post_next() for _ in range(3)]] == [1, 2, None]
 
 
 async def test_relayer_abandons_a_transaction_whose_predecessor_was_reorganized(network: Network) -> None:
     relayer = network.make_relayer(replace_seconds=math.inf)
     network.end_epoch()
     network.end_epoch()
-    await relayer.step()
+    await relayer.post_next()
     await network.call("evm_setAutomine", False)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(relayer.step)
+        nursery.start_soon(relayer.post_next)
         await network.wait_for_pending(1)
         await network.call("anvil_dropAllTransactions")
         await network.call("anvil_reorg", 1, [])
     await network.call("evm_setAutomine", True)
-    assert [posted and posted.epoch for posted in [await relayer.step() for _ in range(2)]] == [0, 1]
+    assert [posted and posted.epoch for posted in [await relayer.post_next() for _ in range(2)]] == [0, 1]
 
 
 async def test_relayer_that_loses_a_race_continues_with_the_next_epoch(network: Network) -> None:
@@ -277,7 +277,7 @@ async def test_relayer_that_loses_a_race_continues_with_the_next_epoch(network: 
     results: list[PostedCheckpoint | None] = []
 
     async def step(key: bytes) -> None:
-        results.append(await network.make_relayer(key).step())
+        results.append(await network.make_relayer(key).post_next())
 
     await network.call("evm_setAutomine", False)
     async with trio.open_nursery() as nursery:
@@ -293,11 +293,11 @@ async def test_relayer_replaces_a_stuck_transaction_even_after_a_restart(network
     await network.call("evm_setAutomine", False)
 
     with pytest.raises(L1Error):
-        await network.make_relayer(replace_seconds=0).step()
+        await network.make_relayer(replace_seconds=0).post_next()
     first, restarted = await network.get_offer(), network.make_relayer(replace_seconds=0)
     for _ in range(2):
         with pytest.raises(SequencerError):
-            await restarted.step()
+            await restarted.post_next()
     assert all(new > 1.1 * old for new, old in zip(await network.get_offer(), first, strict=True))
     await network.call("evm_mine")
     assert await network.count_anchored() == 1
@@ -331,11 +331,11 @@ async def test_relayer_waits_while_fees_exceed_its_cap_until_the_freeze_nears(ne
     relayer = network.make_relayer(budget=FeeBudget(50, 500))
     await network.set_base_fee(300)
     with pytest.raises(L1Error) as refusal:
-        await relayer.step()
+        await relayer.post_next()
     assert (refusal.value.reason, await network.count_anchored()) == ("fee_budget", 0)
     await network.call("evm_increaseTime", DEFAULT_FREEZE_DELAY_SECONDS * 3 // 4)
     await network.set_base_fee(300)
-    posted = await relayer.step()
+    posted = await relayer.post_next()
     assert posted is not None
     sent = await network.contract.l1.call("eth_getTransactionByHash", [posted.receipt.transaction_hash])
     assert int(sent["maxFeePerGas"], 16) == 500 * WEI_PER_GWEI
@@ -347,7 +347,7 @@ async def test_relayer_never_replaces_a_transaction_above_its_cap(network: Netwo
     relayer, reasons = network.make_relayer(replace_seconds=0, budget=FeeBudget(4, 4)), []
     for _ in range(6):
         with pytest.raises(L1Error) as refusal:
-            await relayer.step()
+            await relayer.post_next()
         reasons.append(refusal.value.reason)
     assert (reasons[0], reasons[-1]) == ("not_mined", "fee_budget")
     assert 3.5 * WEI_PER_GWEI < (await network.get_offer()).max_fee <= 4 * WEI_PER_GWEI
@@ -359,10 +359,10 @@ async def test_relayer_waits_for_its_turn_but_then_posts_a_whole_backlog(
     network.end_epoch()
     network.end_epoch()
     waiting = network.make_relayer(RIVAL_KEY, turns=Turns("late", 10**6))
-    assert [await waiting.step() for _ in range(2)] == [None, None]
+    assert [await waiting.post_next() for _ in range(2)] == [None, None]
     monkeypatch.setattr(Turns, "get_delay", lambda _self, epoch, _validators: 10**6 * epoch)
     first = network.make_relayer(turns=Turns("first", 10**6))
-    assert [posted and posted.epoch for posted in [await first.step() for _ in range(2)]] == [0, 1]
+    assert [posted and posted.epoch for posted in [await first.post_next() for _ in range(2)]] == [0, 1]
 
 
 async def test_B8_contract_admits_forced_gas_far_below_the_gas_budget(network: Network) -> None:
