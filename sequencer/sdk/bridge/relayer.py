@@ -1,8 +1,8 @@
 """Post the checkpoints of a network to its settlement contract (B2).
 
 Anyone can run a relayer, and it needs no trust, because the contract verifies what it posts. It stores nothing: each
-attempt asks the contract for the epoch that it expects. That makes it recover from restarts, outages, reorganizations and
-competing relayers in the same way.
+attempt asks the contract for the epoch that it expects. That makes it recover from restarts, outages, reorganizations
+and competing relayers in the same way.
 """
 
 from __future__ import annotations
@@ -223,7 +223,9 @@ class Relayer:
         except L1Error as error:
             if error.reason != "underpriced":
                 raise
-            self._offers.append(offer)  # A transaction from before a restart offers more, so the next attempt goes higher.
+            self._offers.append(
+                offer
+            )  # A transaction from before a restart offers more, so the next attempt goes higher.
             raise _make_budget_error("a pending transaction cannot be replaced", cap) if is_capped else error from None
         if offer not in self._offers:
             self._offers.append(offer)

@@ -69,7 +69,9 @@ def get_fees(transaction: Transaction) -> Fees:
 
 def sign_with_fees(transaction: Transaction, fees: Fees, key: bytes) -> Transaction:
     """Return the transaction with other fees and a new signature."""
-    return sign_transaction(replace(transaction, max_fee_per_gas=fees.max_fee, max_priority_fee_per_gas=fees.priority_fee), key)
+    return sign_transaction(
+        replace(transaction, max_fee_per_gas=fees.max_fee, max_priority_fee_per_gas=fees.priority_fee), key
+    )
 
 
 async def suggest_fees(l1: L1Client, base_fee: int) -> Fees:
@@ -229,7 +231,7 @@ async def transact(
     action: str,
     seconds: float = DEFAULT_MINING_SECONDS,
 ) -> L1Receipt:
-    """Send the transaction that `prepare` returns and wait for it, unless the journal has an earlier one for the action.
+    """Send the transaction that `prepare` returns and wait for it, unless the journal already has one for the action.
 
     Raises:
         UnconfirmedError: The transaction may still be mined, and stays in the journal.
