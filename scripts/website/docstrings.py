@@ -22,6 +22,6 @@ class HiddenValues(griffe.Extension):
     """Hide the value of an attribute if it is an implementation detail. Type aliases and plain defaults remain."""
 
     def on_attribute_instance(self, *, attr: griffe.Attribute, **_: Any) -> None:
-        is_set_by_constructor = attr.labels == {"instance-attribute"}
+        is_set_by_constructor = attr.labels == {"instance-attribute"}  # A field is a class attribute too.
         if is_set_by_constructor or isinstance(attr.value, griffe.ExprDict | griffe.ExprIfExp):
             attr.value = None

@@ -27,7 +27,7 @@ COPIED_SUFFIXES = {".json", ".svg", ".png", ".jpg", ".gif", ".webp", ".html"}
 LANGUAGES = {".mjs": "javascript", ".sol": "solidity", ".service": "ini", ".yml": "yaml"}
 """The names of the Pygments lexers that differ from the file's suffix."""
 CODE_OR_LINK = re.compile(r"(?P<ticks>`+).+?(?P=ticks)|(?<=\]\()(?P<target>[^\s():#]+)(?=[#)])", re.DOTALL)
-UNLINKED_TYPE = re.compile(r'<span title="(sequencer\.[\w.]+)">')
+UNLINKED_TYPE = re.compile(r'<span title="((?:sequencer|p2p)[\w.]*\._?[A-Z]\w*)">')
 UNSEARCHABLE = "---\nsearch:\n  exclude: true\n---\n"
 
 

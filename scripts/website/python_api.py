@@ -31,11 +31,13 @@ PROTOCOL_METHODS = {
 
 def render_python_api(root: Path) -> dict[str, Iterator[str]]:
     """Return the Markdown blocks of each page by the page's name."""
-    package = griffe.load("sequencer", search_paths=[root], extensions=griffe.load_extensions(HiddenValues))
+    loader = griffe.GriffeLoader(search_paths=[root], extensions=griffe.load_extensions(HiddenValues))
+    loader.load("sequencer")
+    loader.load("p2p")
     pages = {}
     exported: list[griffe.Object] = []
     for path in PUBLIC_MODULES:
-        module = package.modules_collection[path]
+        module = loader.modules_collection[path]
         exports = {str(name): resolve(module[str(name)]) for name in module.exports}
         pages[path] = render_module(module, exports)
         exported += exports.values()
@@ -148,6 +150,8 @@ def list_named_definitions(entry: griffe.Object) -> Iterator[griffe.Object]:
     elif isinstance(entry, griffe.Attribute):
         expressions += [entry.annotation, entry.value]
     elif isinstance(entry, griffe.Function):
+        for overload in entry.overloads or ():
+            yield from list_named_definitions(overload)
         expressions.append(entry.returns)
         for parameter in entry.parameters:
             expressions += [parameter.annotation, parameter.default]
@@ -155,7 +159,7 @@ def list_named_definitions(entry: griffe.Object) -> Iterator[griffe.Object]:
         if not isinstance(expression, griffe.Expr):
             continue
         for name in expression.iterate(flat=True):
-            if not isinstance(name, griffe.ExprName) or not name.canonical_path.startswith("sequencer."):
+            if not isinstance(name, griffe.ExprName) or not name.canonical_path.startswith(("sequencer.", "p2p.")):
                 continue
             scope = resolve(entry.modules_collection[name.canonical_path.rpartition(".")[0]])
             if scope.is_module:

@@ -97,7 +97,8 @@ class Checker:
     signal becomes a note of that exception. Within the block, SIGTERM acts like Ctrl-C.
 
     Args:
-        devnet: A running devnet. Nothing else may spend from the accounts that `Workload` and `BridgeWorkload` use.
+        devnet: A running devnet. The checker spends from `hot`, the `load` accounts and Ethereum accounts of its own,
+            so send your transactions from others, such as `alice`.
         rate: Bundles per second.
         byzantine: The nodes that get no load and whose answers are not checked. Those of `devnet.byzantine` are always
             among them.
