@@ -13,8 +13,6 @@ import sys
 from pathlib import Path
 from typing import Literal, TypeAlias
 
-from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
-
 from sequencer.protocol.errors import LocalError
 
 KeyType: TypeAlias = Literal["Ed25519", "secp256k1"]
@@ -66,7 +64,7 @@ def write_key(path: Path, seed: bytes, passphrase: bytes | None = None, key_type
 
 
 def _encode(seed: bytes, key_type: KeyType, passphrase: bytes | None) -> bytes:
-    from cryptography.hazmat.primitives.asymmetric.ec import SECP256K1, derive_private_key
+    from cryptography.hazmat.primitives.asymmetric.ec import SECP256K1, EllipticCurvePrivateKey, derive_private_key
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 

@@ -72,8 +72,8 @@ class TimeoutBackoff:
         catch-up have no effect. `latency_ms` runs from the block's arrival to its finalization, and is 0 if unknown.
         """
         leaders = committee.max_faulty_leader_run + 1
-        # mutant: runaway_backoff.1
         before = self.exponent
+        # mutant: runaway_backoff.1
         growth = abandoned_views // compute_growth_views(committee)
         while self.exponent < min(before + growth, _MAX_EXPONENT):
             # mutant: runaway_backoff.2
