@@ -1,1 +1,0 @@
-"""Check the Helm chart without a container engine."""

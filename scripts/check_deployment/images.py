@@ -1,0 +1,117 @@
+"""Build the container images on the host, without an image registry, and write them to a disk for the guest.
+
+buildah builds the real Dockerfile. Debian's packages and the host's programs replace the images of Docker Hub.
+
+An emulated engine takes minutes to hash and unpack a layer. Each archive that the engines import therefore has the
+image's real configuration, but a layer with only a marker file. `guest.link_image` then replaces the unpacked layer by
+a link to the image's files on this disk.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import runpy
+import shlex
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from scripts.check_deployment.shell import ROOT, run
+
+COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
+DEBOOTSTRAP = "mmdebstrap --mode=root --variant=apt --dpkgopt=force-unsafe-io"
+
+# The cache of the Dockerfile's build lies under TMPDIR.
+_BUILDAH = "TMPDIR=$PWD buildah --root $PWD/buildah/store --runroot $PWD/buildah/run --storage-driver overlay"
+_PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+def get_image_name(name: str) -> str:
+    """Return the name under which the guest's engines know one of the images."""
+    return f"localhost/{name}:1"
+
+
+def build_image_disk() -> None:
+    """Write `images.disk` with `deploy/` and, for each image, the directory `NAME` and the archive `NAME.tar`."""
+    _build_base_images()
+    run("rm -rf images images.disk && mkdir images")
+    configuration = _build_dockerfile()
+    _write_archive("sequencer", configuration)
+    _copy_as_next_release()
+    _write_archive("next-release", configuration)
+    for name in ("pause", "geth", "prometheus"):
+        run(f"cp -al base images/{name}")
+    _write_archive("pause", {"Entrypoint": ["/bin/sleep", "infinity"]})
+    run('strip -o images/geth/usr/local/bin/geth "$(command -v geth)"')
+    _write_archive("geth", {"Env": [_PATH]})
+    run("cp system/usr/bin/prometheus images/prometheus/bin/")
+    _write_archive("prometheus", {"Entrypoint": ["/bin/prometheus"]})
+    run("cp -rL deploy images/ && mke2fs -q -t ext4 -O ^has_journal -d images images.disk 3G")
+
+
+def _build_base_images() -> None:
+    """Create the substitutes for the Debian and Rust images, unless an earlier run has done so."""
+    if "localhost/rust " in run(f"{_BUILDAH} images"):
+        return
+    run(f"rm -rf base && {DEBOOTSTRAP} --include=ca-certificates bookworm base")
+    container = run(f"{_BUILDAH} from scratch")
+    run(f"{_BUILDAH} copy {container} base /")
+    # A package mirror may need the host's certificate authorities.
+    run(f"{_BUILDAH} copy {container} /etc/ssl/certs/ca-certificates.crt /etc/ssl/host.crt")
+    for variable in ("SSL_CERT_FILE", "PIP_CERT", "CARGO_HTTP_CAINFO"):
+        run(f"{_BUILDAH} config --env {variable}=/etc/ssl/host.crt {container}")
+    run(f"{_BUILDAH} config --env {_PATH} {container}")
+    run(f"{_BUILDAH} commit {container} base")
+    for directory in ("bin", "lib"):
+        run(f'{_BUILDAH} copy {container} "$(rustc --print sysroot)/{directory}" /usr/local/{directory}')
+    run(f"{_BUILDAH} commit --rm {container} rust")
+
+
+def _build_dockerfile() -> Any:
+    """Build the Compose file's image, copy its files to `images/sequencer`, and return its configuration."""
+    build = yaml.safe_load(COMPOSE_FILE.read_text())["services"]["a"]["build"]
+    context = shlex.quote(str((COMPOSE_FILE.parent / build["context"]).resolve()))
+    dockerfile = f"{context}/{build['dockerfile']}"
+    run(
+        f"{_BUILDAH} bud --layers --isolation chroot --file {dockerfile} --ignorefile {dockerfile}.dockerignore"
+        f" --build-arg BASE_IMAGE=localhost/base --build-arg RUST_IMAGE=localhost/rust --tag sequencer {context}"
+    )
+    container = run(f"{_BUILDAH} from localhost/sequencer")
+    run(f'cp -a "$({_BUILDAH} mount {container})" images/sequencer')
+    run(f"{_BUILDAH} rm {container}")
+    return json.loads(run(f"{_BUILDAH} inspect --type image sequencer"))["OCIv1"]["config"]
+
+
+def reuse_compiled_engine() -> None:
+    """Put the host's build of the EVM engine into the Dockerfile's cache, so that the image need not compile it."""
+    _build_base_images()
+    library: Path = runpy.run_path(str(ROOT / "native/build_hook.py"))["build"]()
+    run(f"mkdir -p engine && cp {shlex.quote(str(library))} engine/")
+    Path("engine/Dockerfile").write_text(
+        "FROM localhost/base\n"
+        f"COPY {library.name} /\n"
+        f"RUN --mount=type=cache,target=/cache install -Dt /cache/{library.parent.name} /{library.name}\n"
+    )
+    run(f"{_BUILDAH} bud --isolation chroot engine")
+
+
+def _copy_as_next_release() -> None:
+    """Create `images/next-release`, a copy of the image whose program has the next protocol version."""
+    run("cp -al images/sequencer images/next-release")
+    (module,) = Path("images/next-release/opt/sequencer/lib").glob("*/site-packages/sequencer/protocol/version.py")
+    source = module.read_text()
+    module.unlink()  # The two images share their files through hard links.
+    module.write_text(f"{source}\nPROTOCOL_VERSION += 1\n")
+
+
+def _write_archive(name: str, configuration: Any) -> None:
+    run(f"rm -rf archive && mkdir archive && cd archive && touch marker-{name} && tar -cf layer marker-{name}")
+    digest = hashlib.sha256(Path("archive/layer").read_bytes()).hexdigest()
+    layers = {"type": "layers", "diff_ids": [f"sha256:{digest}"]}
+    image = {"architecture": "amd64", "os": "linux", "config": configuration, "rootfs": layers}
+    manifest = {"Config": "config.json", "RepoTags": [get_image_name(name)], "Layers": ["layer"]}
+    Path("archive/config.json").write_text(json.dumps(image))
+    Path("archive/manifest.json").write_text(json.dumps([manifest]))
+    run(f"tar -C archive -cf images/{name}.tar manifest.json config.json layer")
