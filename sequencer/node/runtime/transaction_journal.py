@@ -1,6 +1,6 @@
 """Keep the waiting transactions of this node's clients on disk, as geth's journal does (O5).
 
-A `held` transaction is appended before its client gets the response, so it survives a crash of the process. The file is
+A `held` transaction is appended and synced before its client gets the response, so it survives a power cut. The file is
 regularly replaced by a synced one with the local transactions that still wait for a batch. These include accepted ones
 whose batch an epoch has left unordered (E5). After a restart, the node submits them all again.
 """
@@ -56,15 +56,21 @@ class TransactionJournal:
         self._written: list[bytes] | None = None if self._path.exists() else []
         """The contents of the file, unless something was appended."""
         self._appended_bytes = 0
+        self._unwritten: list[bytes] = []
+        """The transactions whose clients wait for the next append."""
         self._lock = trio.Lock()
         self._error: StoreError | None = None
         self._replace(list(self._unsent))  # Records behind a damaged one would be unreadable.
 
     async def record(self, items: Collection[bytes]) -> None:
-        """Append transactions that the pool has admitted."""
+        """Durably append transactions that the pool has admitted. Concurrent calls share one sync."""
+        self._unwritten.extend(items)
         try:
             async with self._lock:
-                await trio.to_thread.run_sync(self._append, items)
+                if unwritten := self._unwritten:
+                    self._unwritten = []
+                    with trio.CancelScope(shield=True):  # Other clients depend on this write.
+                        await trio.to_thread.run_sync(self._append, unwritten)
             if self._appended_bytes > MAX_BYTES:
                 await self.rotate()
         except StoreError as error:
@@ -109,6 +115,7 @@ class TransactionJournal:
         self._written = None
         with closing(AppendFile(self._path, self._disk)) as file:
             file.write(data := _encode(items))
+            file.sync()
         self._appended_bytes += len(data)
 
 
