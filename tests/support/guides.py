@@ -25,6 +25,7 @@ EXEMPTIONS = {
     ("operations", "Growing a volume"): _NEEDS_CLUSTER,
     ("upgrades", "kubectl "): _NEEDS_CLUSTER,
     ("upgrades", "helm "): _NEEDS_CLUSTER,
+    ("upgrades", "Changing the image"): _NEEDS_CLUSTER,
 }
 """Why no test runs a part of a guide."""
 

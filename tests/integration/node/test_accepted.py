@@ -21,9 +21,9 @@ pytestmark = pytest.mark.slow
 
 SKIP_LANE_CONFIRMATION = """
 from dataclasses import replace
-from sequencer.node import node
-ReplicaConfig = node.ReplicaConfig
-node.ReplicaConfig = lambda *args, **options: replace(ReplicaConfig(*args, **options), is_rollback_checked=False)
+from sequencer.node.home import replica_config
+create = replica_config.ReplicaConfig
+replica_config.ReplicaConfig = lambda *args, **options: replace(create(*args, **options), is_rollback_checked=False)
 """
 """Makes a validator that has never had peers behave like one that has lost them (D3)."""
 
