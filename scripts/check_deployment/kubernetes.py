@@ -123,7 +123,8 @@ def send_bundle() -> None:
 
     node.wait_until_healthy()
     expected = get_balance() + 10**18
-    run(_adapt_guide(OPERATIONS, "-c node -- sequencer bundle send"))
+    # The command waits for only 30 seconds, and the guest can take longer.
+    run(_adapt_guide(OPERATIONS, "-c node -- sequencer bundle send").rstrip() + " --no-wait")
     wait_for("the bundle's payment", lambda: get_balance() == expected)
 
 
