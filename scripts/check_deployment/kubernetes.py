@@ -19,7 +19,7 @@ import yaml
 from scripts.check_deployment import cluster, guest
 from scripts.check_deployment.client import Node, keep_sending
 from scripts.check_deployment.images import get_image_name
-from scripts.check_deployment.shell import read_guide, report, require, run, wait_for
+from scripts.check_deployment.shell import CheckError, read_guide, report, require, run, wait_for
 
 OPERATIONS = "operations.md"
 UPGRADES = "guides/upgrades.md"
@@ -123,8 +123,12 @@ def send_bundle() -> None:
 
     node.wait_until_healthy()
     expected = get_balance() + 10**18
-    # The command waits for only 30 seconds, and the guest can take longer.
-    run(_adapt_guide(OPERATIONS, "-c node -- sequencer bundle send").rstrip() + " --no-wait")
+    try:
+        run(_adapt_guide(OPERATIONS, "-c node -- sequencer bundle send"))
+    except CheckError as error:
+        if not re.search("is not final after|max_request_seconds", str(error)):
+            raise
+        report("the command has stopped waiting for the bundle, because the guest is slow")
     wait_for("the bundle's payment", lambda: get_balance() == expected)
 
 
