@@ -404,7 +404,7 @@ class EvmClient(AsyncResource):
             is_committed &= bool(item.valid_until) or report.status == "committed"
             legs = tuple(map(LegReport.to_result, report.legs))
             return Outcome(is_committed, receipt.reason, legs, item, receipt.height, wrapper_id=receipt.bundle_id)
-        state = "no available executor knows it, so its gateway may have failed; submit it again"
+        state = "no executor has reported it, but it may still execute; send it again only with the same nonces"
         if report is not None:
             state = f"its gateway reports it as {report.status}"
         raise NotFinalError(item.id, f"is not final after {seconds:g} s; {state}")
