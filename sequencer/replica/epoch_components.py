@@ -26,7 +26,7 @@ from sequencer.protocol.host.effects import BanPeer, Effect, Send
 from sequencer.protocol.host.peer_messages import GetBatches
 from sequencer.protocol.host.recovery import RecordKind, RecoveredState
 from sequencer.protocol.light.follower import CommitteeFollower
-from sequencer.protocol.primitives import Instant, Tip, ValidatorIndex
+from sequencer.protocol.primitives import Instant, Tip, ValidatorId, ValidatorIndex
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.signing import SignatureKind, encode_signers
 from sequencer.replica.certification.certifier import CommitmentCertifier
@@ -355,11 +355,23 @@ class EpochComponents:
     def _address(self, effect: Send | BanPeer) -> Effect:
         peer = self.committee.validators[effect.peer].id
         is_fetch = isinstance(effect, Send) and isinstance(effect.message, GetBatches)
-        if is_fetch and self.has_ended and self.services.peers and peer not in self.services.peers:
-            # The members of an old committee may all be gone, and any peer can serve a finalized batch.
+        if is_fetch and peer not in self.services.peers and (substitutes := self._list_substitute_sources()):
             self._redirected_fetches += 1
-            peer = sorted(self.services.peers)[self._redirected_fetches % len(self.services.peers)]
+            peer = substitutes[self._redirected_fetches % len(substitutes)]
         return effect if peer == effect.peer else replace(effect, peer=peer)
+
+    def _list_substitute_sources(self) -> list[ValidatorId]:
+        """Return the peers to ask for batches in place of a member that is not connected.
+
+        Any peer can serve a finalized batch. That matters if the members of an old committee are gone (E6), or if this
+        node is cut off from the members that have the batch (F9).
+        """
+        peers = sorted(self.services.peers)
+        if self.has_ended:
+            return peers
+        if self.delivery.blocked_since_ms is None:
+            return []
+        return [peer for peer in peers if peer not in self.committee.indices]
 
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
         """Return the locally known signatures, possibly unverified, that may conflict with `signed` (X1-X6)."""

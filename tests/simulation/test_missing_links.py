@@ -110,6 +110,11 @@ def test_F9_validator_that_reaches_only_executors_follows_the_chain_and_gets_its
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
 
+def test_F9_validator_that_gets_only_headers_from_executors_fetches_the_batches_from_them() -> None:
+    result = run_seed(1, make_options(VAL3_DOWN, external="always", backward_sync="always"))
+    assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
+
+
 def test_I12_simulator_repairs_only_the_links_without_which_no_progress_is_owed() -> None:
     result = run_seed(1, make_options(list(combinations(range(4), 2))))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)

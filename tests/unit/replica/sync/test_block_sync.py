@@ -74,6 +74,15 @@ def test_I14_block_that_still_lacks_shares_after_a_response_is_not_requested_aga
     assert sync.poll(0, 0, at(MIN_BLOCKED_MS // 4), lacks_shares=True) is not None
 
 
+def test_I14_headers_whose_batches_are_being_fetched_are_not_requested_again_at_once() -> None:
+    sync = make_sync(100)
+    assert poll(sync) == 1
+    headers = tuple(replace(block, batches=()) for block in BLOCKS)
+    assert sync.verify_response(1, SyncResponse(headers, None), GROUP.root)
+    assert poll(sync, now_ms=1, blocked=0) is None
+    assert poll(sync, now_ms=MIN_BLOCKED_MS, blocked=0) == 1
+
+
 def test_R2_response_with_a_gap_switches_peers_without_a_ban() -> None:
     """A correct peer may be responding to a request made before a restart that lost blocks."""
     sync = make_sync(100, 100)
