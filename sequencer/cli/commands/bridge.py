@@ -160,8 +160,11 @@ def withdraw(
         key = _choose_key(bridge, private_key) if collect or owner is None or to is None else b""
         payee = _choose_payee(to, key)
         if rollup is not None and amount is not None:
-            if (owner is None) != bool(bridge.client.genesis.get_rollup_by_name(rollup).chain_id):
-                raise CommandError("--from: a built-in rollup needs it, and an EVM rollup uses --private-key instead")
+            is_evm = bool(bridge.client.genesis.get_rollup_by_name(rollup).chain_id)
+            if is_evm and owner is not None:
+                raise CommandError(f"{rollup} is an EVM rollup. Use --private-key instead of --from.")
+            if not is_evm and owner is None:
+                raise CommandError(f"{rollup} is a built-in rollup. Name the account to withdraw from with --from.")
             wallet = await open_wallet(bridge.client, [owner] if owner else [], read_passphrase(passphrase_file))
             if owner is not None and owner not in wallet.accounts:
                 raise CommandError("--from: expected a key or a devnet account, not an address")

@@ -173,7 +173,8 @@ class BlockSync:
         if has_backlog and not lacks_shares and delivered != self._requested_at:
             # Headers arrive faster than blocks, so a node that knows the newest header can still be far behind.
             return self._request_from_next_peer(delivered, is_blocked, now)
-        if blocked_since_ms is not None and not is_blocked and delivered == self._requested_at:
+        is_fetching = blocked_since_ms is not None and not is_blocked and not lacks_shares
+        if is_fetching and delivered == self._requested_at:
             return None  # A response may hold only headers. Asking again at once would bring the same ones (I14).
         limit = max(delivered, finalized) + MIN_BEHIND_HEIGHTS
         is_behind = self._highest >= limit and max(self._heights.values(), default=0) >= limit
