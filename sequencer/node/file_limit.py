@@ -17,7 +17,10 @@ PREFERRED_LIMIT = 8_192
 
 
 def count_reserved_descriptors(hosts: int, validators: int, other_peers: int) -> int:
-    """Return the most that the store and the peers can use. Two validators may dial each other at the same time."""
+    """Return the most file descriptors that the store and the connections to peers can use.
+
+    The count allows for two validators dialing each other at the same time.
+    """
     return STORE_DESCRIPTORS + hosts * (MAX_HANDSHAKES + 2 * validators) + other_peers
 
 

@@ -97,7 +97,7 @@ class _Sample(NamedTuple):
 
 
 class HealthMonitor(Collector):
-    """Compares a node's heights with those of one window ago."""
+    """Finds a node's health problems, mainly by comparing its heights with those of a short time ago."""
 
     def __init__(
         self,
@@ -109,7 +109,9 @@ class HealthMonitor(Collector):
         checks: Sequence[Callable[[], Iterable[tuple[Problem, str]]]] = (),
         get_warnings: Callable[[], dict[str, str]] = dict,
     ) -> None:
-        """`observe` returns the replica's statistics and the highest height that is executed and stored.
+        """Create the monitor of one node.
+
+        `observe` returns the replica's statistics and the highest height that is executed and stored.
 
         Each of the further `checks` returns the problems that it finds, with their descriptions. `get_warnings` returns
         descriptions by code. A warning leaves the node healthy, because every other node has the same one and a load

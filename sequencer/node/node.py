@@ -437,7 +437,7 @@ async def _maintain_store(store: NodeStore, replica: Replica, log: FilteringBoun
 
 @contextmanager
 def _listening_on(setting: str) -> Iterator[None]:
-    """Attribute a failed bind to the setting that holds the address."""
+    """Turn a failure to open a port into a `ConfigError` that names the setting with the address."""
     try:
         yield
     except ListenError as error:

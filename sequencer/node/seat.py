@@ -17,7 +17,7 @@ from sequencer.replica.replica import Replica
 
 
 class SeatChecker:
-    """Compares a node's name, hosts and keys with the executed state."""
+    """Finds out why a validator does not serve, by comparing its name, hosts and keys with those on the chain."""
 
     def __init__(self, home: Home, replica: Replica) -> None:
         self._name = home.config.name

@@ -56,7 +56,10 @@ def handle_node_signals() -> Iterator[None]:
 
 
 def _print_stacks(number: int, frame: FrameType | None) -> None:
-    """Unlike `faulthandler`, which often prints no stack at all on Python 3.13, this reads the frames under the GIL."""
+    """Print the stack of every thread.
+
+    Unlike `faulthandler`, which often prints no stack at all on Python 3.13, this reads the frames under the GIL.
+    """
     names = {thread.ident: thread.name for thread in threading.enumerate()}
     stacks = [
         f"Thread {names.get(ident, ident)} (most recent call last):\n{''.join(traceback.format_stack(top))}\n"

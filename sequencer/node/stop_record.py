@@ -46,7 +46,7 @@ _CAUSES = (
 
 
 class StopRecord(Collector):
-    """The end of the previous run in a locked home, and the means to record that of this one."""
+    """Reads why a node's previous run ended, and records why this one ends. The home must be locked."""
 
     def __init__(self, home: Path, log: FilteringBoundLogger) -> None:
         self._path = home / STOP_FILE
@@ -60,7 +60,7 @@ class StopRecord(Collector):
 
     @contextmanager
     def record(self, describe_request: Callable[[], str]) -> Iterator[None]:
-        """Log the cause with which the block ends. `describe_request` explains a cancellation."""
+        """Log and save the reason why the enclosed code ends. `describe_request` explains a cancellation."""
         if self.previous is StopCause.UNCLEAN:
             remedy = "look for an out-of-memory kill or a reboot in the system's log"
             self._log.warning("unclean_stop", reason="the previous run ended without recording why", remedy=remedy)

@@ -19,7 +19,7 @@ MAX_NAMES = 8
 
 
 class Anchoring(NamedTuple):
-    """What the log says about the checkpoints."""
+    """The network's record of its checkpoints: how many epochs the L1 has anchored, and whether it is frozen."""
 
     epoch: int
     anchored_epochs: int

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator
-from typing import NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 import trio
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
@@ -34,7 +34,7 @@ Deliver: TypeAlias = Callable[[L1EntriesFinalized | L1FinalityViolated], None]
 
 
 class FinalizedState(NamedTuple):
-    """The contract in a finalized L1 block."""
+    """The state of the settlement contract in a finalized L1 block."""
 
     block: L1Block
     seen_at: float
@@ -46,11 +46,11 @@ class FinalizedState(NamedTuple):
 
 
 class FinalityViolationError(Exception):
-    """The endpoint contradicts what it, or a quorum of validators, reported as final."""
+    """The L1 endpoint contradicts what it, or a quorum of validators, has reported as final."""
 
 
 class L1Reader(Collector):
-    """Polls the L1. No response can stop the node."""
+    """Polls the L1 for new inbox entries and passes them to the replica. No response can stop the node."""
 
     def __init__(self, contract: SettlementContract, inbox: InboxRelay, log: FilteringBoundLogger) -> None:
         self._contract = contract
@@ -78,11 +78,17 @@ class L1Reader(Collector):
         return max(0, state.freezable_at - state.block.timestamp - int(trio.current_time() - state.seen_at))
 
     def get_status(self) -> L1ReaderStatus:
-        """Return the state of the connection."""
+        """Return the state of the connection to the L1, and the latest finalized block that it has reported."""
         state = self.finalized
-        is_halted = self._inbox.halt_reason is not None
+        status: Literal["connected", "unavailable", "halted"]
+        if self._inbox.halt_reason is not None:
+            status = "halted"
+        elif self.error is not None:
+            status = "unavailable"
+        else:
+            status = "connected"
         return L1ReaderStatus(
-            "halted" if is_halted else "connected" if self.error is None else "unavailable",
+            status,
             None if state is None else state.block.number,
             None if state is None else state.inbox_count,
             self.error,
@@ -101,16 +107,16 @@ class L1Reader(Collector):
         yield CounterMetricFamily("sequencer_l1_failures", "Failed polls of the L1.", self._failures)
 
     async def run(self, poll_seconds: float, deliver: Deliver) -> None:
-        """Poll until cancelled or until the replica has stopped signing ranges."""
+        """Poll the L1 until cancelled, or until the replica has stopped signing ranges of inbox entries."""
         delay = poll_seconds
         while self._inbox.halt_reason is None:
-            if not await self.step(deliver):
+            if not await self.poll_once(deliver):
                 delay = max(poll_seconds, min(2 * delay, MAX_RETRY_SECONDS))
                 await trio.sleep(random.uniform(delay / 2, delay))
                 continue
             delay = poll_seconds
             with trio.move_on_after(poll_seconds):
-                while True:  # A backlog is read as soon as the replica has room. Looking at that costs no call.
+                while True:  # Read further entries as soon as the replica has room. Checking that costs no call.
                     await trio.sleep(ROOM_POLL_SECONDS)
                     if self._inbox.room and self._has_unread():
                         break
@@ -119,7 +125,7 @@ class L1Reader(Collector):
     def _has_unread(self) -> bool:
         return self.finalized is not None and self.finalized.inbox_count > self._inbox.position.entry_count
 
-    async def step(self, deliver: Deliver) -> bool:
+    async def poll_once(self, deliver: Deliver) -> bool:
         """Deliver the entries that the replica needs next, and return whether the L1 answered."""
         try:
             await self._poll_and_confirm(deliver)

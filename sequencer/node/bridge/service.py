@@ -27,12 +27,12 @@ from sequencer.sdk.bridge.relayer import FeeBudget, PostedCheckpoint, Relayer, T
 
 
 class BridgeService:
-    """The parts that the genesis and the `[l1]` settings call for, which may be none."""
+    """Runs the L1 reader, the relayer and the monitor, as far as the genesis and the settings call for them."""
 
     def __init__(
         self, home: Home, replica: Replica, store: NodeStore, registry: CollectorRegistry, log: FilteringBoundLogger
     ) -> None:
-        """Raise `ConfigError` if the URLs or the relayer's key cannot be read."""
+        """Set up the bridge from a home's settings, or raise `ConfigError` if a URL or the relayer's key is unreadable."""
         genesis = home.genesis
         settings = home.config.l1
         self._settings = settings
@@ -105,7 +105,7 @@ class BridgeService:
         return iter(()) if self._monitor is None else self._monitor.check()
 
     async def run(self, deliver: Deliver) -> None:
-        """Read and relay until cancelled."""
+        """Run the L1 reader and the relayer, if the node has them, until cancelled."""
         if self._l1 is None or self.reader is None:
             return
         async with self._l1, trio.open_nursery() as nursery:

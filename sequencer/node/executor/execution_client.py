@@ -1,4 +1,13 @@
-"""Perform the replica's calls on an unmodified geth (A37)."""
+"""Perform the replica's calls on an unmodified geth (A37).
+
+The replica decides what a rollup's blocks contain, but cannot do I/O. It asks this module to read accounts, to simulate
+transactions and to seal blocks. geth loses its latest blocks in a crash, so each block is saved in the `PayloadStore`
+before geth imports it.
+
+For example, the store has the blocks up to 10 when geth is killed and falls back to block 7. The next call or periodic
+check fails, and the replica responds with `OpenGeth`. That call imports blocks 8 to 10 again and returns block 10 as
+the head.
+"""
 
 from __future__ import annotations
 
@@ -49,11 +58,13 @@ MIN_RETRY_SECONDS = 0.05
 MAX_RETRY_SECONDS = 2.0
 MAX_MESSAGE_CHARACTERS = 512
 ACCOUNTS_PER_BATCH = 300
-"""Each takes three of the 1,000 calls that geth allows in a batch."""
+"""Each account takes three of the 1,000 calls that geth allows in a batch."""
 _ACCOUNT_METHODS = "eth_getTransactionCount", "eth_getBalance", "eth_getCode"
 _PROBE_ADDRESS = to_hex((0xB0DF).to_bytes(20))
-_PROBE_CODE, _PROBE_GAS = "0x5a5f5260205ff3", 21_002
-"""Code that returns the gas that it has left, and the gas that a transaction has spent by then."""
+_PROBE_CODE = "0x5a5f5260205ff3"
+"""EVM code that returns the gas that it has left."""
+_PROBE_GAS = 21_002
+"""The gas that a transaction has spent when `_PROBE_CODE` reads the remainder."""
 _INITIALIZE = "empty its data directory and run `geth init` on the output of `sequencer rollup genesis`"
 
 Downloader: TypeAlias = Callable[[int, Digest], Awaitable[None]]
@@ -61,7 +72,7 @@ Downloader: TypeAlias = Callable[[int, Digest], Awaitable[None]]
 
 
 class ExecutionClient:
-    """Makes one call at a time, and turns every failure of geth into an `ExecutionCallError`."""
+    """Performs the replica's calls on geth one at a time, and reports each failure as an `ExecutionCallError`."""
 
     def __init__(
         self,
@@ -72,7 +83,10 @@ class ExecutionClient:
         download: Downloader,
         log: FilteringBoundLogger,
     ) -> None:
-        """`process` is None if the operator runs geth, in which case `geth` must be connected."""
+        """Create the client of one rollup's geth.
+
+        `process` is None if the operator runs geth, in which case `geth` must be connected.
+        """
         self._geth = geth
         self._chain_id = chain_id
         self._store = store
@@ -87,7 +101,10 @@ class ExecutionClient:
         self._sender.send_nowait(call)
 
     async def run(self, respond: Callable[[ExecutionClientResponded], None]) -> None:
-        """Run until cancelled. Raise `StoreError` if a block cannot be stored."""
+        """Perform the queued calls and pass their results to `respond`, until cancelled.
+
+        Raises `StoreError` if a block cannot be stored.
+        """
         delay = 0.0
         reported = ""
         probe_seconds = math.inf  # The first call opens geth, and comes only once the rollup has started.
@@ -111,13 +128,17 @@ class ExecutionClient:
                 respond(ExecutionClientResponded(call, result))
 
     async def perform(self, call: ExecutionCall | None) -> ExecutionCallResult | None:
-        """Return the result of a call. Without one, check that geth still has its head."""
+        """Perform a call on geth, and return its result or an `ExecutionCallError`.
+
+        If `call` is None, only check that geth has not lost any blocks, and return None if it has not.
+        """
         try:
             match call:
                 case OpenGeth():
                     if self._process is not None:
                         await self._process.start()
-                    await self._check_identity()
+                    await self._check_version()
+                    await self._check_genesis()
                     head = await self._restore()
                     await self._check_flags(head.hash)
                     return head
@@ -142,7 +163,8 @@ class ExecutionClient:
         except (LookupError, TypeError, ValueError, AttributeError, OverflowError) as error:
             return ExecutionCallError(f"geth sent an unexpected response: {error!r}"[:MAX_MESSAGE_CHARACTERS])
 
-    async def _check_identity(self) -> None:
+    async def _check_version(self) -> None:
+        """Raise `LocalError` unless the Engine API accepts our secret and belongs to the expected version of geth."""
         geth = self._geth
         identity = {"code": "SS", "name": "sequencer", "version": "", "commit": "0x00000000"}
         try:
@@ -158,13 +180,17 @@ class ExecutionClient:
             raise LocalError(f"executor.engine_url has no Engine API; {remedy}") from None
         if client["code"] != "GE":
             raise LocalError(f"executor.engine_url leads to {client['name']}; only geth is supported")
-        if (version := client["version"].partition("-")[0]) != geth.version:
+        version = client["version"].partition("-")[0]
+        if version != geth.version:
             remedy = f"run `{make_install_command(geth.version)}`, or set executor.geth_version to {version}"
             raise LocalError(
                 f"geth has the version {version}, not {geth.version}; {remedy}, and restart geth and the node"
             )
+
+    async def _check_genesis(self) -> None:
+        """Raise `LocalError` unless both of geth's ports serve the rollup's chain under the Cancun rules."""
         (expected,) = await trio.to_thread.run_sync(self._store.list_hashes, 0, 0)
-        for endpoint in (geth.engine, geth.rpc):
+        for endpoint in (self._geth.engine, self._geth.rpc):
             calls = [("eth_getBlockByNumber", ["0x0", False]), ("eth_config", list[Any]())]
             block, forks = await endpoint.call_batch(calls)
             is_cancun = not forks["next"] and not forks["current"]["activationTime"]
@@ -174,9 +200,13 @@ class ExecutionClient:
                 raise LocalError(f"geth's genesis schedules a fork after Cancun; {_INITIALIZE}")
 
     async def _check_flags(self, head: Digest) -> None:
-        """Try what the largest block needs, so that a wrong flag shows before this executor signs anything."""
+        """Raise `LocalError` if geth's command-line flags would not allow the largest block.
+
+        Trying this at the start reveals a wrong flag before the executor signs anything.
+        """
         rpc = self._geth.rpc
-        timestamp = int((await rpc.call("eth_getHeaderByHash", [head]))["timestamp"], 16) + 1
+        header = await rpc.call("eth_getHeaderByHash", [head])
+        timestamp = int(header["timestamp"], 16) + 1
         await self._build(SealBlock(head, timestamp, b"", (), False))
         await self._simulate(head, timestamp, ())
         try:
@@ -190,13 +220,15 @@ class ExecutionClient:
         latest = await self._geth.rpc.call("eth_getHeaderByNumber", ["latest"])
         last = self._store.last_number
         number = int(latest["number"], 16)
-        if await trio.to_thread.run_sync(self._store.list_hashes, number, number) != [read_hex(latest["hash"], "hash")]:
+        stored_hashes = await trio.to_thread.run_sync(self._store.list_hashes, number, number)
+        if stored_hashes != [read_hex(latest["hash"], "hash")]:
             raise LocalError(f"geth's block {number} is not one that this executor has stored; {_INITIALIZE}")
         # A crash can rewind geth's state below blocks that it still lists. It ignores a request to move to such a block
         # until one update of the fork choice has succeeded.
         await self._set_head(latest["hash"])
         for missing in range(number + 1, last + 1):
-            await self._import(await trio.to_thread.run_sync(self._store.get, missing))
+            payload = await trio.to_thread.run_sync(self._store.get, missing)
+            await self._import(payload)
         self._log.info("execution_client_opened", block=last, imported=last - number)
         hashes = await trio.to_thread.run_sync(self._store.list_hashes, last + 1 - RECENT_HASHES, last)
         return await self._read_head(hashes, needs_receipts=True)
@@ -210,20 +242,26 @@ class ExecutionClient:
         else:
             found = []
         receipts = tuple(read_result(read_hex(receipt["transactionHash"], "hash"), receipt) for receipt in found)
-        base_fee, used, limit = (int(header[name], 16) for name in ("baseFeePerGas", "gasUsed", "gasLimit"))
-        return GethHead(int(header["number"], 16), tuple(hashes), adjust_base_fee(base_fee, used, limit), receipts)
+        base_fee = int(header["baseFeePerGas"], 16)
+        next_base_fee = adjust_base_fee(base_fee, int(header["gasUsed"], 16), int(header["gasLimit"], 16))
+        return GethHead(int(header["number"], 16), tuple(hashes), next_base_fee, receipts)
 
     async def _read_accounts(self, head: Digest, addresses: Sequence[bytes]) -> GethAccounts:
         accounts = {}
         for start in range(0, len(addresses), ACCOUNTS_PER_BATCH):
             part = addresses[start : start + ACCOUNTS_PER_BATCH]
-            values = await self._geth.rpc.call_batch([(name, [a, head]) for a in part for name in _ACCOUNT_METHODS])
+            calls = [(method, [address, head]) for address in part for method in _ACCOUNT_METHODS]
+            values = await self._geth.rpc.call_batch(calls)
             for address, nonce, balance, code in zip(part, values[::3], values[1::3], values[2::3], strict=True):
                 accounts[address] = GethAccount(int(nonce, 16), int(balance, 16), bool(read_hex(code, "code")))
         return GethAccounts(accounts)
 
     async def _simulate(self, head: Digest, timestamp: int, transactions: Sequence[Transaction]) -> SimulatedBlock:
-        """geth's gas cap silently lowers gas limits, so a further block of each request shows that there is none."""
+        """Simulate the transactions on geth, in a block that follows `head`.
+
+        A gas cap would change their results without an error. The request therefore ends with a call that reports its
+        own gas, and this method raises `LocalError` if that call got too little.
+        """
         overrides = {"time": hex(timestamp), "feeRecipient": ZERO_ADDRESS, "prevRandao": ZERO_HASH}
         block = {
             "blockOverrides": overrides,
@@ -243,6 +281,7 @@ class ExecutionClient:
         return SimulatedBlock(tuple(read_result(transaction.hash, result) for transaction, result in results))
 
     async def _seal(self, call: SealBlock) -> GethHead:
+        """Build a block, store it durably, and then make it geth's head."""
         payload = await self._build(call)
         block_hash = payload.compute_hash()
         await trio.to_thread.run_sync(self._store.append, payload, block_hash)
@@ -250,9 +289,17 @@ class ExecutionClient:
         return await self._read_head([block_hash], call.needs_receipts)
 
     async def _build(self, call: SealBlock) -> Payload:
-        """Return the block without storing it. This is the only use of a method that is not standard."""
-        attributes = {"timestamp": hex(call.timestamp), "suggestedFeeRecipient": ZERO_ADDRESS, "withdrawals": []}
-        attributes |= {"prevRandao": ZERO_HASH, "parentBeaconBlockRoot": ZERO_HASH}
+        """Have geth build a block, and return it without storing or importing it.
+
+        This needs `testing_buildBlockV1`, the only method in use that is not standard.
+        """
+        attributes = {
+            "timestamp": hex(call.timestamp),
+            "suggestedFeeRecipient": ZERO_ADDRESS,
+            "withdrawals": [],
+            "prevRandao": ZERO_HASH,
+            "parentBeaconBlockRoot": ZERO_HASH,
+        }
         parameters = [call.head, attributes, call.transactions, call.extra_data]
         try:
             built = (await self._geth.rpc.call("testing_buildBlockV1", parameters))["executionPayload"]
@@ -265,7 +312,8 @@ class ExecutionClient:
         if payload.gas_limit != gas_limit:
             raise LocalError(f"geth builds blocks with another gas limit; restart it with --miner.gaslimit {gas_limit}")
         found = payload.parent_hash, payload.timestamp, payload.extra_data, payload.transactions, built["blockHash"]
-        if found != (call.head, call.timestamp, call.extra_data, call.transactions, to_hex(payload.compute_hash())):
+        expected = call.head, call.timestamp, call.extra_data, call.transactions, to_hex(payload.compute_hash())
+        if found != expected:
             raise UnreachableError("geth has built another block than it was asked to")
         return payload
 
@@ -274,6 +322,7 @@ class ExecutionClient:
         return (await self._geth.engine.call("engine_forkchoiceUpdatedV3", [heads, None]))["payloadStatus"]
 
     async def _import(self, payload: Payload) -> None:
+        """Have geth execute a block and make it the head."""
         block = payload.to_json()
         status = await self._geth.engine.call("engine_newPayloadV3", [block, [], ZERO_HASH])
         if status["status"] == "SYNCING":

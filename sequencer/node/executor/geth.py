@@ -95,12 +95,12 @@ class Geth(RpcCaller):
 
     @property
     def rpc(self) -> Endpoint:
-        """The ordinary port, for the executor's own calls."""
+        """The connection to geth's ordinary JSON-RPC port, for the executor's own calls."""
         return self._get_endpoint(1)
 
     @property
     def engine(self) -> Endpoint:
-        """The port of the Engine API."""
+        """The connection to geth's Engine API."""
         return self._get_endpoint(2)
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
@@ -127,7 +127,8 @@ def format_call(transaction: Transaction, is_exact: bool) -> dict[str, Any]:
         call["accessList"] = [{"address": address, "storageKeys": keys} for address, keys in transaction.access_list]
     if not is_exact:
         return call
-    call["nonce"], max_fee = hex(transaction.nonce), hex(transaction.max_fee_per_gas)
+    call["nonce"] = hex(transaction.nonce)
+    max_fee = hex(transaction.max_fee_per_gas)
     if transaction.type < DYNAMIC_FEE:
         return call | {"gasPrice": max_fee}
     return call | {"maxFeePerGas": max_fee, "maxPriorityFeePerGas": hex(transaction.max_priority_fee_per_gas)}

@@ -20,8 +20,10 @@ from sequencer.protocol.errors import LocalError
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
-GETH_DIRECTORY, PID_FILE = "geth", "pid"
-"""geth's data directory in a home, and the file in it that has the id of the running process."""
+GETH_DIRECTORY = "geth"
+"""geth's data directory in a home."""
+PID_FILE = "pid"
+"""The file in geth's data directory that has the id of the running process."""
 STOP_SECONDS = 3.0
 """A geth that is killed only loses blocks, which it gets again after a restart."""
 _FLAGS = """--http.addr 127.0.0.1 --http.port 0 --authrpc.addr 127.0.0.1 --authrpc.port 0 --nat none --ipcdisable
@@ -42,7 +44,7 @@ class GethProcess:
     """A geth that listens only on loopback, has no peers, and cannot outlive this process."""
 
     def __init__(self, nursery: trio.Nursery, directory: Path, genesis: dict[str, Any], geth: Geth) -> None:
-        """The process runs in `nursery`. `geth` is connected to it whenever it starts."""
+        """Prepare to run geth in `nursery`. The connections in `geth` are pointed at the process whenever it starts."""
         self._nursery = nursery
         self._directory = directory
         self._genesis = genesis
@@ -51,7 +53,7 @@ class GethProcess:
         self._scope = trio.CancelScope()
 
     async def start(self) -> None:
-        """Return once geth listens, which it may do already. Raise `LocalError` if it exits before that."""
+        """Start geth unless it is running, and wait until it listens. Raise `LocalError` if it exits before that."""
         if not self._is_running:
             (self._directory / PID_FILE).unlink(missing_ok=True)
             await self._initialize()

@@ -30,7 +30,7 @@ _SETTINGS = "rpc_url", "engine_url", "jwt_secret_file"
 
 
 class RunningGeth(NamedTuple):
-    """What the other services of an executor may use."""
+    """The connections to an executor's geth and the store of its blocks, for use by the node's other services."""
 
     geth: Geth
     payloads: PayloadStore

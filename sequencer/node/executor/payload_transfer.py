@@ -40,7 +40,7 @@ async def download_payloads(
                     page = (await source(first, number))[: min(MAX_PAGE_PAYLOADS, number + 1 - first)]
                 blocks = await trio.to_thread.run_sync(_verify, page, block_hash)
                 await trio.to_thread.run_sync(store.stage, blocks)
-                number = number - len(blocks)
+                number -= len(blocks)
                 block_hash = blocks[-1][0].parent_hash
         except (ClientError, DecodeError, trio.TooSlowError) as error:
             problems.append(f"; {name}: {str(error)[:100] or 'timed out'}")

@@ -39,7 +39,7 @@ def check_payloads_format(home: Path) -> None:
 
 
 class Payload(WireStruct, frozen=True):
-    """The fields of an Engine API payload that the block rule does not fix, without the block's hash."""
+    """A block of a geth rollup: its Engine API payload without the hash and the fields that never vary."""
 
     parent_hash: Digest
     state_root: Digest
@@ -55,21 +55,23 @@ class Payload(WireStruct, frozen=True):
 
     @staticmethod
     def from_json(value: dict[str, Any]) -> Payload:
-        """Convert an `ExecutionPayloadV3`."""
-        parent_hash, state_root, receipts_root, logs_bloom, extra_data = (
-            read_hex(value[name], name)
-            for name in ("parentHash", "stateRoot", "receiptsRoot", "logsBloom", "extraData")
+        """Return the payload that the Engine API's JSON object `ExecutionPayloadV3` describes."""
+        return Payload(
+            parent_hash=read_hex(value["parentHash"], "parentHash"),
+            state_root=read_hex(value["stateRoot"], "stateRoot"),
+            receipts_root=read_hex(value["receiptsRoot"], "receiptsRoot"),
+            logs_bloom=read_hex(value["logsBloom"], "logsBloom"),
+            number=int(value["blockNumber"], 16),
+            gas_limit=int(value["gasLimit"], 16),
+            gas_used=int(value["gasUsed"], 16),
+            timestamp=int(value["timestamp"], 16),
+            extra_data=read_hex(value["extraData"], "extraData"),
+            base_fee=int(value["baseFeePerGas"], 16).to_bytes(32),
+            transactions=tuple(bytes.fromhex(transaction[2:]) for transaction in value["transactions"]),
         )
-        number, gas_limit, gas_used, timestamp, base_fee = (
-            int(value[name], 16) for name in ("blockNumber", "gasLimit", "gasUsed", "timestamp", "baseFeePerGas")
-        )
-        raws = tuple(bytes.fromhex(transaction[2:]) for transaction in value["transactions"])
-        roots = (parent_hash, state_root, receipts_root)
-        amounts = (number, gas_limit, gas_used, timestamp)
-        return Payload(*roots, logs_bloom, *amounts, extra_data, base_fee.to_bytes(32), raws)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the `ExecutionPayloadV3`."""
+        """Return the payload as the Engine API's JSON object `ExecutionPayloadV3`."""
         return {
             "blockHash": to_hex(self.compute_hash()),
             "parentHash": to_hex(self.parent_hash),
@@ -109,7 +111,9 @@ class Payload(WireStruct, frozen=True):
 
 
 class PayloadStore:
-    """The blocks from 1 to `last_number`. The methods block, are thread-safe and raise `StoreError`.
+    """Stores a geth rollup's blocks, from 1 to `last_number`.
+
+    The methods block, are thread-safe and may raise `StoreError`.
 
     Downloaded blocks are verified from the newest to the oldest. They are *staged* until they reach the stored ones.
     """

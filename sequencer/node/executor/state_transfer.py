@@ -60,17 +60,25 @@ class StateServer:
     def get(
         self, height: Height, retained: StateTree | None, heads: Sequence[EvmBlock], paths: Sequence[bytes]
     ) -> RollupStateResponse | None:
-        """Return an offer, and the preimages at the first paths of its tree that have a node and fit one response.
+        """Answer another executor's request for the rollup's state at or near a height, or return None without one.
+
+        The response identifies the state on offer, and has its encoded tree nodes at `paths`. These end before the
+        first path that has no node or whose node does not fit.
 
         Without paths, an EVM rollup's response has the state's latest block. `heads` are those that the engine holds.
         """
         if (found := self._find(height, retained)) is None:
             return None
-        self._latest = offer, state = found
+        self._latest = found
+        offer, state = found
         preimages = []
         size = 0
         for node in map(state.get_node, paths):
-            if node is EMPTY or (size := size + len(preimage := encode_node(node))) > MAX_STATE_NODES_BYTES:
+            if node is EMPTY:
+                break
+            preimage = encode_node(node)
+            size += len(preimage)
+            if size > MAX_STATE_NODES_BYTES:
                 break
             preimages.append(preimage)
         head = self._find_head(offer.height, state, heads) if heads and not paths else None
@@ -189,7 +197,10 @@ def select_head(candidates: Sequence[bytes], rollup: RollupId, state: StateTree)
 
 
 def _has_valid_annotations(included: IncludedTransaction) -> bool:
-    """Check the fields that the header does not cover. Of the item id and the revert data, only the size is known."""
+    """Return whether the fields of a transaction that its block's header does not cover are plausible.
+
+    Only the size of the item id and of the revert data can be checked.
+    """
     is_bounded = len(included.item_id) == 32 and len(included.revert_data) <= MAX_REVERT_DATA_BYTES
     return (
         is_bounded and not included.remote_transactions and decode_transaction(included.raw).sender == included.sender

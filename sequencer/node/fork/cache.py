@@ -25,12 +25,12 @@ _INSERT = "INSERT OR IGNORE INTO entries VALUES (?, ?)"
 
 
 def get_cache_path(directory: Path, pin: Pin) -> Path:
-    """Return the file of a pinned block."""
+    """Return the path of the file that caches the upstream's state at a pinned block."""
     return directory / f"{pin.chain_id}-{pin.number}-{pin.hash.hex()}.sqlite"
 
 
 def create_cache(directory: Path, pin: Pin) -> None:
-    """Create the file of a pinned block unless it exists, or raise `StoreError`."""
+    """Create the cache file for a pinned block unless it exists, or raise `StoreError`."""
     with _wrap_errors(path := get_cache_path(directory, pin)):
         directory.mkdir(parents=True, exist_ok=True)
         with closing(sqlite3.connect(path, timeout=LOCK_SECONDS)) as db, db:
@@ -49,10 +49,13 @@ def _wrap_errors(path: Path) -> Iterator[None]:
 
 
 class UpstreamCache:
-    """One process's connections to the file. Any thread may use them, and each method may raise `StoreError`."""
+    """Reads and writes the file in which a devnet's nodes cache the state of an upstream chain.
+
+    Any thread may use it, and each method may raise `StoreError`.
+    """
 
     def __init__(self, directory: Path, pin: Pin, is_synced: bool = True) -> None:
-        """Raise `LocalError` if the file is missing. If it `is_synced`, its entries survive a power loss."""
+        """Open the cache file, or raise `LocalError` if it is missing. With `is_synced`, entries survive a power loss."""
         self._path = path = get_cache_path(directory, pin).resolve()
         if not path.is_file():
             raise LocalError(f"the fork's cache {path} is missing; restore it, or start a new devnet in another --home")

@@ -35,7 +35,10 @@ class RemoteUpstream(Upstream):
 
     @property
     def provider(self) -> Provider:
-        """Raises `ProviderError` on a node without a URL, which can use only what the others have loaded."""
+        """The client of the upstream's JSON-RPC endpoints.
+
+        Raises `ProviderError` on a node without a URL, which can use only the values that other nodes have loaded.
+        """
         if self._provider is None:
             raise ProviderError(self.rollup.name, f"this node has no provider; set fork.urls.{self.rollup.name}")
         return self._provider
@@ -80,7 +83,10 @@ async def load_missing(missing: NotLoadedError) -> None:
 
 
 async def run_loading(attempt: Callable[[], Awaitable[_T]]) -> _T:
-    """Repeat `attempt` until it misses no value, or raise `ProviderError`. It must have no effect before a miss."""
+    """Return the result of `attempt`, loading each upstream value that it lacks and then running it again.
+
+    `attempt` must have no side effect before it misses a value. Raises `ProviderError` if a value cannot be loaded.
+    """
     while True:
         try:
             return await attempt()
@@ -94,14 +100,17 @@ async def run_loading(attempt: Callable[[], Awaitable[_T]]) -> _T:
 
 
 class BlockLoader:
-    """Loads what the block in progress has missed. A block never gives up, because validators would then disagree."""
+    """Loads the upstream values that the block in execution needs.
+
+    It retries forever, because validators would disagree if some of them gave up.
+    """
 
     def __init__(self, get_missing: Callable[[], NotLoadedError | None]) -> None:
         self._get_missing = get_missing
         self._problem: str | None = None
 
     def find_wait(self) -> Callable[[], Awaitable[None]] | None:
-        """Return what must happen before the next slice of execution, if anything."""
+        """Return a function that loads the value for which execution waits, or None if execution can continue."""
         return None if self._get_missing() is None else self._load
 
     async def _load(self) -> None:

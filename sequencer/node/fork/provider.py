@@ -46,7 +46,7 @@ class ProviderError(RpcError):
 
 
 class UpstreamBlock(Struct):
-    """The fields that the blocks of every chain have."""
+    """A block of the upstream, reduced to the fields that the blocks of every chain have."""
 
     number: Quantity64
     hash: Hash
@@ -54,7 +54,7 @@ class UpstreamBlock(Struct):
 
 
 class _Location(Struct, rename="camel"):
-    """A block has the first field, and a mined transaction the second."""
+    """The block number in a provider's answer: `number` for a block, and `block_number` for a mined transaction."""
 
     number: Quantity64 | None = None
     block_number: Quantity64 | None = None
@@ -71,7 +71,7 @@ class Provider:
     """The JSON-RPC endpoints of one rollup's upstream. Each method may raise `ProviderError`."""
 
     def __init__(self, rollup: str, urls: Sequence[str], chain_id: int | None = None) -> None:
-        """With a `chain_id`, an endpoint of another chain counts as faulty."""
+        """Create a client of these endpoints. With a `chain_id`, an endpoint of another chain counts as faulty."""
         self.rollup = rollup
         self._client = L1Client(urls, attempts=ATTEMPTS)
         resolved = resolve_urls(",".join(urls))
@@ -100,7 +100,7 @@ class Provider:
             raise self._explain(error) from None
 
     async def query_state(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> _T:
-        """Like `query`, for a method whose last parameter is a block. This appends the pin as that parameter."""
+        """Call a method on the state at the pinned block, which is appended as its last parameter."""
         try:
             async with self._limiter:
                 value, is_by_number = await self._client.retry(
@@ -148,7 +148,7 @@ class Provider:
         return results
 
     async def forward(self, pin: Pin, result: type[_T], method: str, *parameters: object) -> _T:
-        """Like `query`, for a client's call about the blocks up to the pin. It may also raise `RevertError`.
+        """Pass on a client's call about the blocks up to the pin, and return the result or raise `RevertError`.
 
         `result` must consist of plain JSON types. A repeated call is answered from memory.
         """
@@ -229,7 +229,7 @@ class Provider:
         return False
 
     async def fetch(self, pin: Pin, key: str) -> dict[str, bytes]:
-        """Return the state entry of a slot, a block hash or an account, the last together with those of its code."""
+        """Download the state entry of a storage slot, a block hash or an account. An account comes with its code."""
         kind, name, *slot = key.split("/")
         address = f"0x{name}"
         if kind == "s":

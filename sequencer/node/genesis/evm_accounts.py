@@ -51,7 +51,7 @@ def make_standard_contracts() -> dict[str, bytes]:
 
 
 def parse_genesis_accounts(data: bytes, is_forked: bool = False) -> dict[bytes, DumpedAccount]:
-    """Like `parse_accounts`, but also refuse the accounts that no transaction could have produced."""
+    """Parse the Ethereum accounts of a state dump, and refuse any that no transaction could have produced."""
     accounts = parse_accounts(data)
     for address, source in accounts.items():
         # On a fork, a file may give only the storage of an account that the upstream has.

@@ -41,7 +41,7 @@ class ExecutorSpec:
 
     @property
     def member(self) -> ExecutorMember:
-        """Its public description."""
+        """The executor's public description, from which its entry in the genesis is made."""
         return describe_executor(
             self.config.name, self.config.listen, self.keys, self.config.rollup, self.owner.address
         )

@@ -37,7 +37,11 @@ def make_member_configs(addresses: Mapping[str, HostPort], executors: Sequence[E
 
 
 def choose_listen_address(advertised: HostPort) -> HostPort:
-    """Bind all interfaces, because behind NAT none has the advertised address. A loopback network stays private."""
+    """Return the address on which a node listens, given the one that it advertises.
+
+    A node listens on all interfaces, because behind NAT none of them has the advertised address. A node that advertises
+    a loopback address listens only there.
+    """
     if advertised.is_loopback:
         return advertised
     return HostPort("0.0.0.0" if advertised.ip and advertised.ip.version == 4 else "::", advertised.port)

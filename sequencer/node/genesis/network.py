@@ -43,7 +43,7 @@ TOTAL_GAS_PER_SECOND = 10_000_000
 
 @dataclass(frozen=True, slots=True)
 class NetworkConfig:
-    """What determines a genesis without a predecessor, apart from its members."""
+    """The options from which a new network's genesis is made, apart from its validators and executors."""
 
     name: str
     rollups: Sequence[RollupConfig]
@@ -151,9 +151,20 @@ def _make_rollups(
         entries = override_state(entries, files[config.name], config.is_ethereum)
         state = tuple(sorted((key, value) for key, value in entries.items() if value))
         quota = config.state_quota or DEFAULT_STATE_QUOTA * config.has_state_quota
-        plugin = describe_plugin(config.vm)
-        fields = config.chain_id, plugin, b"", quota, config.call_group, config.gas_per_second, config.security
-        yield Rollup(number, config.name, config.vm, kind, state, executors, *fields)
+        yield Rollup(
+            id=number,
+            name=config.name,
+            vm=config.vm,
+            kind=kind,
+            state=state,
+            executors=executors,
+            chain_id=config.chain_id,
+            plugin=describe_plugin(config.vm),
+            state_quota=quota,
+            call_group=config.call_group,
+            gas_per_second=config.gas_per_second,
+            security=config.security,
+        )
 
 
 def draw_chain_ids() -> Iterator[int]:

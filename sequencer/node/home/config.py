@@ -39,7 +39,7 @@ ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
 
 @dataclass(frozen=True, slots=True)
 class P2pConfig:
-    """The `[p2p]` table."""
+    """The `[p2p]` table, which sets the node's addresses and peers."""
 
     listen: HostPort = ANY_LOOPBACK_PORT
     """The local address to bind. A validator binds PORT for votes, PORT+1 for data and PORT+2 for public peers.
@@ -84,7 +84,7 @@ class P2pConfig:
 
 @dataclass(frozen=True, slots=True)
 class SyncConfig:
-    """The `[sync]` table (E13)."""
+    """The `[sync]` table, which controls how the node catches up with the chain (E13)."""
 
     trust: str = ""
     """A recent "EPOCH:0xDIGEST", from `sequencer proof sync`. A new node needs it in order to sync once the
@@ -103,7 +103,7 @@ class SyncConfig:
 
 @dataclass(frozen=True, slots=True)
 class HealthConfig:
-    """The `[health]` table."""
+    """The `[health]` table, which sets when the node counts as unhealthy."""
 
     max_lag_seconds: Annotated[float, Meta(ge=1, le=3600)] = 10.0
     """How long a new block, its execution or its certificate may be overdue before the node is unhealthy."""
@@ -111,7 +111,7 @@ class HealthConfig:
 
 @dataclass(frozen=True, slots=True)
 class StorageConfig:
-    """The `[storage]` table (D2, L7)."""
+    """The `[storage]` table, which sets how durably and for how long data is kept (D2, L7)."""
 
     durability: DurabilityName = "fsync"
     """With "fsync", the node survives a power loss. With "os", it skips syncs and survives only a process crash."""
@@ -178,7 +178,7 @@ class ExecutionConfig:
 
 @dataclass(frozen=True, slots=True)
 class L1Settings:
-    """The `[l1]` table (B2, B4)."""
+    """The `[l1]` table, which connects the node to the settlement chain (B2, B4)."""
 
     url: str = field(default="", repr=False)
     """The Ethereum JSON-RPC endpoints from which a validator reads deposits and forced items, if the genesis names an
@@ -222,7 +222,7 @@ class L1Settings:
 
 @dataclass(frozen=True, slots=True)
 class ForkConfig:
-    """The `[fork]` table (A56)."""
+    """The `[fork]` table, which says where forked rollups get their upstream state (A56)."""
 
     cache_directory: str = f"../{FORK_CACHE_NAME}"
     """The directory, relative to the home, with the values that have been loaded. All nodes must use the same one."""

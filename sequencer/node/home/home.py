@@ -139,9 +139,14 @@ def write_home(
     snapshot: EngineSnapshot | None = None,
     seat: SeatFile | None = None,
 ) -> None:
-    """Create a home by `write_keys` and `complete_home`. Nothing is written if the settings are invalid."""
-    role: Role = "validator" if keys.is_validator else "executor" if keys.executor else "full node"
-    genesis = genesis if seat is None else seat.add_rollup(genesis)
+    """Create a home with its keys, genesis and settings. Nothing is written if the settings are invalid."""
+    role: Role = "full node"
+    if keys.is_validator:
+        role = "validator"
+    elif keys.executor:
+        role = "executor"
+    if seat is not None:
+        genesis = seat.add_rollup(genesis)
     _render_checked(config, role, genesis, is_devnet=accounts is not None)
     write_keys(path, keys, passphrase)
     if seat is not None:
@@ -150,7 +155,7 @@ def write_home(
 
 
 def write_keys(path: Path, keys: NodeKeys, passphrase: bytes | None) -> None:
-    """Start a home that only the current user can access. A passphrase encrypts its key files.
+    """Create a home directory that has only keys and is private to the user. A passphrase encrypts the keys.
 
     Raises:
         LocalError: `path` already contains a home.
@@ -164,7 +169,8 @@ def write_keys(path: Path, keys: NodeKeys, passphrase: bytes | None) -> None:
         if (seed := getattr(keys, key)) is not None:
             write_key(get_key_path(path, key), seed, passphrase)
     for number, key_set in enumerate(keys.key_sets):
-        (add_key_set if number else write_key_set)(path / KEY_DIRECTORY, key_set, passphrase)
+        write = add_key_set if number else write_key_set
+        write(path / KEY_DIRECTORY, key_set, passphrase)
     Disk().sync_directory(path / KEY_DIRECTORY)
 
 
@@ -223,7 +229,7 @@ def write_config(home: Path, config: NodeConfig) -> None:
 def change_setting(
     home: Path, setting: str, value: str, check: Callable[[NodeConfig], None] = lambda config: None
 ) -> None:
-    """Change one setting, as `change_settings` does."""
+    """Change one setting in `config.toml`, or raise `ConfigError` if the result is invalid."""
     change_settings(home, {setting: value}, check)
 
 

@@ -30,7 +30,7 @@ KEY_SET_FILES: Final[dict[str, KeyType]] = {
 
 @dataclass(frozen=True, slots=True, repr=False)
 class KeySet:
-    """The 32-byte private keys of one registration."""
+    """A validator's consensus, L1 and encryption keys, as private keys of 32 bytes. They are registered together."""
 
     consensus: bytes
     l1: bytes
@@ -51,7 +51,7 @@ class KeySet:
 
     @property
     def encryption_key(self) -> bytes:
-        """The compressed public key."""
+        """The compressed public key to which clients encrypt."""
         return derive_public_key(self.encryption)
 
     def to_private_keys(self) -> PrivateKeys:

@@ -27,7 +27,7 @@ _Name: TypeAlias = Annotated[str, Meta(pattern=NAME_PATTERN.pattern)]
 
 
 class ValidatorMember(StrictStruct, frozen=True, tag="validator", tag_field="role"):
-    """A genesis validator."""
+    """The public description of a genesis validator."""
 
     name: _Name
     address: str
@@ -41,12 +41,22 @@ class ValidatorMember(StrictStruct, frozen=True, tag="validator", tag_field="rol
     """The peer ids of its hosts for votes, data and public peers."""
 
     def to_genesis(self) -> GenesisValidator:
-        """Return its entry in the genesis, with a power of 1."""
-        keys = (self.account, self.l1_address, self.encryption_key)
-        return GenesisValidator(self.name, self.public_key, 1, *self.hosts, *keys)
+        """Return the validator's entry in the genesis, with a voting power of 1."""
+        votes_host, data_host, open_host = self.hosts
+        return GenesisValidator(
+            name=self.name,
+            public_key=self.public_key,
+            power=1,
+            votes=votes_host,
+            data=data_host,
+            open=open_host,
+            account=self.account,
+            l1_address=self.l1_address,
+            encryption_key=self.encryption_key,
+        )
 
     def check(self) -> None:
-        """Raise `ValueError` for a fault that the validation of a genesis would miss."""
+        """Raise `ValueError` if the network address, the L1 address or the encryption key is malformed."""
         HostPort.parse(self.address).check(len(VALIDATOR_HOSTS) + 1, is_dialed=True)
         if len(self.l1_address) != 20:
             raise ValueError("l1_address: expected 20 bytes")
@@ -55,7 +65,7 @@ class ValidatorMember(StrictStruct, frozen=True, tag="validator", tag_field="rol
 
 
 class ExecutorMember(StrictStruct, frozen=True, tag="executor", tag_field="role"):
-    """An executor of an external rollup."""
+    """The public description of an executor of an external rollup."""
 
     name: _Name
     address: str
@@ -70,11 +80,11 @@ class ExecutorMember(StrictStruct, frozen=True, tag="executor", tag_field="role"
     """The account that owns its seat and can replace its key. None stands for the account of that key."""
 
     def to_genesis(self) -> GenesisExecutor:
-        """Return its entry in the genesis."""
+        """Return the executor's entry in the genesis."""
         return GenesisExecutor(self.name, self.public_key, self.stake_account)
 
     def check(self) -> None:
-        """Raise `ValueError` for a fault that the validation of a genesis would miss."""
+        """Raise `ValueError` if the network address is malformed."""
         HostPort.parse(self.address).check(1, is_dialed=False)
 
 
@@ -85,8 +95,15 @@ def describe_validator(name: str, address: HostPort | None, keys: NodeKeys, acco
     """Return the public part of a validator's hosts and of its newest key set."""
     key_set = keys.key_sets[-1]
     ids = compute_peer_ids(keys)
-    public = (account, key_set.public_key, key_set.l1_address, key_set.encryption_key)
-    return ValidatorMember(name, str(address or ""), *public, (ids["votes"], ids["data"], ids["open"]))
+    return ValidatorMember(
+        name=name,
+        address=str(address or ""),
+        account=account,
+        public_key=key_set.public_key,
+        l1_address=key_set.l1_address,
+        encryption_key=key_set.encryption_key,
+        hosts=(ids["votes"], ids["data"], ids["open"]),
+    )
 
 
 def describe_executor(
@@ -94,12 +111,19 @@ def describe_executor(
 ) -> ExecutorMember:
     """Return the public part of an executor's keys."""
     assert keys.executor is not None
-    public = (make_gateway_signer(keys).public_key, Ed25519Signer(keys.executor).public_key)
-    return ExecutorMember(name, str(address), rollup, *public, (compute_peer_ids(keys)["open"],), stake_account)
+    return ExecutorMember(
+        name=name,
+        address=str(address),
+        rollup=rollup,
+        account=make_gateway_signer(keys).public_key,
+        public_key=Ed25519Signer(keys.executor).public_key,
+        hosts=(compute_peer_ids(keys)["open"],),
+        stake_account=stake_account,
+    )
 
 
 def write_members(path: Path, members: Sequence[Member]) -> None:
-    """Write descriptions as a JSON array."""
+    """Write the public descriptions of validators and executors to a file, as a JSON array."""
     path.write_text(json.dumps(to_json(members), indent=1) + "\n")
 
 

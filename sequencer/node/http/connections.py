@@ -49,7 +49,7 @@ class HttpConnection:
 
     @property
     def client(self) -> str:
-        """The address to which limits apply."""
+        """The client's IP address, as the limits per address count it."""
         return self.meter.client
 
     def abort(self) -> None:
@@ -145,7 +145,10 @@ class HttpConnection:
             discarded += len(data)
 
     async def linger(self) -> None:
-        """Close in stages, because closing with unread input would destroy the response (RFC 9112, section 9.6)."""
+        """Stop sending and discard the client's remaining input, so that the socket can be closed safely.
+
+        Closing a socket with unread input would destroy the response (RFC 9112, section 9.6).
+        """
         await self._stream.send_eof()
         with trio.move_on_after(self._limits.max_request_seconds):
             await self.discard_input()

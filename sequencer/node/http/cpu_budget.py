@@ -131,7 +131,7 @@ class CpuBudget:
         return self._subscriptions if meter.is_subscription else self._calls
 
     def _estimate_delay(self, meter: Meter, max_debt: float) -> float:
-        """Return about how many seconds the client needs to repay its excess debt. It has none if this is ≤ 0."""
+        """Return about how many seconds the client must wait until it is within its budget, or at most 0 if it is."""
         self._repay()
         ledger = self._get_ledger(meter)
         return (ledger.debts.get(ledger.get_account(meter.client), 0) * len(ledger.debts) - max_debt) / self._share
@@ -148,7 +148,7 @@ class CpuBudget:
 
 @dataclass
 class Meter:
-    """The client that a connection works for. Behind a proxy, it changes with each request."""
+    """Says which client pays for the CPU time of a connection. Behind a proxy, that changes with each request."""
 
     budget: CpuBudget
     client: str
@@ -203,7 +203,7 @@ async def wait_for_cpu() -> None:
 
 
 async def cpu_checkpoint() -> None:
-    """Let other tasks run, and then wait like `wait_for_cpu`."""
+    """Let other tasks run, and then wait until the current client is within its CPU budget."""
     await trio.lowlevel.checkpoint()
     await wait_for_cpu()
 

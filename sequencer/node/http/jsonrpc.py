@@ -126,7 +126,10 @@ async def _run(request: _Request, invoke: Invoke, deadline: float) -> object:
 
 
 def _is_large(result: object) -> bool:
-    """Count the elements of nested lists and dicts. The handlers that return structs bound their size themselves."""
+    """Return whether a result has too many elements to be encoded on the event loop.
+
+    Only nested lists and dicts count. The handlers that return structs bound their size themselves.
+    """
     values = [result]
     for value in values:
         if isinstance(value, list | dict):

@@ -29,7 +29,10 @@ EVENT_BYTES_PER_UNIT = 64
 
 @dataclass(frozen=True, slots=True)
 class RpcLimits:
-    """Limits on all clients together, unless they name an address. Rate limits apply per IP address."""
+    """The resource limits of the RPC server.
+
+    Rate limits apply per IP address. The others apply to all clients together, unless their name says otherwise.
+    """
 
     cpu_share: float = 0.25
     """The fraction of a core for all clients together. Validating a transaction that is accepted does not count."""

@@ -2,6 +2,10 @@
 
 Consensus messages overtake batches, which overtake new transactions. Events of one priority keep their order. The
 replica handles an event without a pause, so a large request or gossip message is queued as several events.
+
+For example, a client's transactions, a peer's batch and a vote arrive in this order. The replica normally gets the vote
+first, then the batch, and then the transactions. While several priorities are waiting, every eighth event is simply the
+oldest one, so that none of them starves.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ from sequencer.protocol.host.events import (
 MAX_QUEUED_EVENTS = 256
 """The number of events of one priority at which their producers must wait."""
 MAX_QUEUED_EVENT_BYTES = 16 << 20
-"""The same for the size of their payloads."""
+"""The total size of the events of one priority at which their producers must wait."""
 OLDEST_FIRST_INTERVAL = 8
 """One in this many events is taken in arrival order, so that a flood of votes cannot starve the other events."""
 MAX_ENTRIES_PER_EVENT = 100
@@ -97,8 +101,14 @@ class EventQueue:
         return sum(map(len, self._queues))
 
     def has_capacity(self, *, is_bulk: bool) -> bool:
-        """Return whether the network may deliver a message. Batches pause only bulk streams, and transactions none."""
-        return not (self._is_full(_Priority.CONTROL) or (is_bulk and self._is_full(_Priority.DATA)))
+        """Return whether the network may deliver another message.
+
+        Too many queued consensus messages pause all streams, and too many batches pause only the bulk streams. Queued
+        transactions pause no stream.
+        """
+        if self._is_full(_Priority.CONTROL):
+            return False
+        return not (is_bulk and self._is_full(_Priority.DATA))
 
     def _is_full(self, priority: _Priority) -> bool:
         return len(self._queues[priority]) >= MAX_QUEUED_EVENTS or self._bytes[priority] >= MAX_QUEUED_EVENT_BYTES
@@ -119,7 +129,7 @@ class EventQueue:
             await self._producers.park()
 
     def pop(self) -> Event | None:
-        """Return the next event, or None if there is none."""
+        """Remove and return the next event, or return None if there is none."""
         waiting = [priority for priority, queue in enumerate(self._queues) if queue]
         if not waiting:
             return None

@@ -41,7 +41,7 @@ class FallbackRotation:
             self.current = None
 
     def update(self, is_cut_off: bool, progress: int, now: float) -> None:
-        """Start, extend or end the current turn.
+        """Decide whether to keep requesting blocks from the current follower, to try another, or to stop.
 
         `progress` is a number that changes when the node obtains verified data. `now` is a monotonic time in seconds.
         """

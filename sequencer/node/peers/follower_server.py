@@ -8,6 +8,10 @@ it can reach the end of the last epoch and upgrade too.
 
 Responses share one bandwidth limit and are scheduled by start-time fair queuing, so the follower that has
 received the fewest bytes goes next. Allowed peers, which the operator lists in the settings, get a larger share.
+
+For example, followers A and B both start with a *tag* of 0, which counts the bytes charged to them. A receives 1,000
+KiB, so its tag becomes 1,000 KiB. The lowest tag is served first, so B can now receive ten responses of 100 KiB before
+A's next turn. An allowed peer is charged only a sixteenth of its bytes.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import NamedTuple, Protocol
 
 import trio
 
@@ -71,7 +75,7 @@ The peer requests one block at a time, so a weight alone would not put it first.
 MIN_RESPONSE_COST_BYTES = 80 << 10
 """The minimum charge for a response that needs a store read, even if it is empty."""
 MIN_MEMORY_RESPONSE_COST_BYTES = 4 << 10
-"""The same for a response from memory."""
+"""The minimum charge for a response from memory."""
 STATE_NODE_COST_BYTES = 512
 """The minimum charge for each requested tree node."""
 
@@ -81,8 +85,15 @@ REQUEST_NAMES: dict[type, str] = {
     if isinstance(row.limit, Request) and row.stream is Stream.DATA
 }
 """The message types that followers may send, with their names in counters."""
-_RequestKey: TypeAlias = tuple[str, type, int]
-"""Peer id, request type and lane (0 except for `GetBatches`). At most one request per key is queued."""
+
+
+class _RequestKey(NamedTuple):
+    """Identifies a request in the queue, which holds at most one per key."""
+
+    peer_id: str
+    kind: type
+    lane: int
+    """The lane of a `GetBatches` request, and 0 for any other."""
 
 
 class ChainProgress(Protocol):
@@ -170,7 +181,8 @@ class FollowerServer:
         if isinstance(message, SyncRequest):
             lowest = self.lowest_requested.get(peer_id, message.from_height)
             self.lowest_requested[peer_id] = min(lowest, message.from_height)
-        key = (peer_id, type(message), message.lane if isinstance(message, GetBatches) else 0)
+        lane = message.lane if isinstance(message, GetBatches) else 0
+        key = _RequestKey(peer_id, type(message), lane)
         if key not in self._queue and self._is_full(peer_id):
             self.counters["follower_requests_dropped"] += 1
             return
@@ -180,7 +192,7 @@ class FollowerServer:
         self._wake_at(self._get_due_time(pending))
 
     def reject(self, peer_id: str) -> None:
-        """Give a follower a strike for sending a message that is not a request."""
+        """Report a follower to the network as misbehaving, because it has sent a message that is not a request."""
         self.counters["follower_messages_invalid"] += 1
         self._network.report_misbehaviour(peer_id)
 
@@ -190,7 +202,7 @@ class FollowerServer:
 
     def on_disconnected(self, peer_id: str) -> None:
         """Drop a follower's queued requests and state."""
-        for key in [key for key in self._queue if key[0] == peer_id]:
+        for key in [key for key in self._queue if key.peer_id == peer_id]:
             del self._queue[key]
         self._outdated_peers.discard(peer_id)
         self._request_counts.pop(peer_id, None)
@@ -201,7 +213,7 @@ class FollowerServer:
 
     def _enqueue(self, key: _RequestKey, pending: _QueuedRequest) -> None:
         if key not in self._queue:
-            self._request_counts[key[0]] += 1
+            self._request_counts[key.peer_id] += 1
         self._queue[key] = pending
 
     def _wake_at(self, time: float) -> None:
@@ -220,7 +232,10 @@ class FollowerServer:
                 await self._serve_due_requests()
 
     async def _serve_due_requests(self) -> None:
-        """Serve the requests that are due until one has taken time, or else sleep until the next is due."""
+        """Serve the due requests in fair order, or sleep until one is due.
+
+        This returns after an expensive response or when a new request is due, so that the order is computed again.
+        """
         now = trio.current_time()
         due_times = {key: self._get_due_time(pending) for key, pending in self._queue.items()}
         due = [key for key, due_time in due_times.items() if due_time <= now]
@@ -240,7 +255,7 @@ class FollowerServer:
 
     async def _serve(self, key: _RequestKey) -> int:
         """Answer a request, or queue it again if its block is missing. Return the cost in bytes."""
-        peer_id = key[0]
+        peer_id = key.peer_id
         pending = self._queue.pop(key)
         self._request_counts[peer_id] -= 1
         if pending.is_outdated:
@@ -257,7 +272,7 @@ class FollowerServer:
                 self._enqueue(key, pending)
             return cost
         if self._network.send(peer_id, "open", response.payload):
-            self.counters[f"follower_{REQUEST_NAMES[key[1]]}_served"] += 1
+            self.counters[f"follower_{REQUEST_NAMES[key.kind]}_served"] += 1
             self._send_evidence(peer_id)
             if isinstance(request, SyncRequest) and response.uncertified and not self._recent.may_defer(request):
                 self._uncertified[peer_id] = response.uncertified
@@ -269,7 +284,7 @@ class FollowerServer:
 
     async def _serve_outdated(self, key: _RequestKey, pending: _QueuedRequest) -> int:
         """Answer a request about the previous genesis, and return the cost in bytes."""
-        peer_id = key[0]
+        peer_id = key.peer_id
         loaded = await trio.to_thread.run_sync(self._load_outdated, pending.request, limiter=self._limiter)
         if peer_id not in self._outdated_peers:  # It may have upgraded and connected again during the read.
             return MIN_RESPONSE_COST_BYTES
@@ -289,7 +304,7 @@ class FollowerServer:
         return cost
 
     def _send_certificate(self, peer_id: str) -> None:
-        """Send the newest commitment certificate if the follower has its block and lacks it."""
+        """Send the newest commitment certificate to a follower that has the certified block but not the certificate."""
         certificate = self._recent.certificate
         heights = self._uncertified[peer_id]
         if certificate is None or certificate.height < heights.start:
@@ -298,18 +313,21 @@ class FollowerServer:
             payload = encode_message(certificate)
             self._network.send(peer_id, "open", payload)
             self._bandwidth.charge(max(len(payload), MIN_MEMORY_RESPONSE_COST_BYTES), trio.current_time())
-        if remaining := range(certificate.height + 1, heights.stop):
+        remaining = range(certificate.height + 1, heights.stop)
+        if remaining:
             self._uncertified[peer_id] = remaining
         else:
             del self._uncertified[peer_id]
 
     def _charge(self, key: _RequestKey, cost: int) -> None:
+        """Charge a response's cost in bytes to the shared bandwidth and to its follower's tag."""
         self._bandwidth.charge(cost, trio.current_time())
-        peer_id = key[0]
+        peer_id = key.peer_id
         if peer_id in self._finish_tags:  # The follower may have disconnected during the read.
             start = self._get_start_tag(key)
             self._virtual_time = max(self._virtual_time, start)
-            self._finish_tags[peer_id] = start + (cost // ALLOWED_PEER_WEIGHT if peer_id in self._allowed else cost)
+            weight = ALLOWED_PEER_WEIGHT if peer_id in self._allowed else 1
+            self._finish_tags[peer_id] = start + cost // weight
 
     def _send_evidence(self, peer_id: str) -> None:
         """Send the next few pieces of evidence that the follower has not received, skipping oversized ones (X1-X7)."""
@@ -317,7 +335,8 @@ class FollowerServer:
         start = 0
         if peer_id in self._evidence_sent:
             index, last = self._evidence_sent[peer_id]
-            start = index + 1 if last in held[index : index + 1] else 0  # Indices shift when evidence expires.
+            if last in held[index : index + 1]:  # Otherwise evidence has expired, which has shifted the indices.
+                start = index + 1
         for index, evidence in enumerate(held[start : start + MAX_EVIDENCE_PER_RESPONSE], start):
             self._evidence_sent[peer_id] = index, evidence
             payload = encode_message(EvidenceMessage(evidence))
@@ -343,7 +362,9 @@ class FollowerServer:
         return self._get_start_tag(key) + (MIN_RESPONSE_COST_BYTES if is_idle else 0)
 
     def _get_start_tag(self, key: _RequestKey) -> int:
-        return max(self._virtual_time - self._get_credit(key[0]), self._finish_tags.get(key[0], 0))
+        """Return the tag at which a follower's next response starts. Being idle does not let it save up bandwidth."""
+        earliest = self._virtual_time - self._get_credit(key.peer_id)
+        return max(earliest, self._finish_tags.get(key.peer_id, 0))
 
     def _get_credit(self, peer_id: str) -> int:
         return ALLOWED_PEER_CREDIT_BYTES if peer_id in self._allowed else 0

@@ -6,6 +6,9 @@ entries that arrive during a pause travel together.
 
 Publishing is best effort. Entries that do not fit into the queue are dropped, and the replica retransmits them if they
 are still needed.
+
+For example, a single transaction leaves an idle node at once. A node that gets 1,000 small transactions per second
+sends a message about every 40 ms, with about 40 of them.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ from sequencer.protocol.items.outcome import Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 
 INTERVAL_SECONDS: dict[TopicName, float] = {"items": 0.04, "verdicts": 0.02}
-"""The mean time between a busy node's messages. That of votes is below the shortest pace of blocks."""
+"""The mean time between a busy node's messages. For votes, it is below the shortest block interval."""
 BURST_SECONDS = 0.1
 """How far an idle node may run ahead of those intervals, so that a few messages in a row need no pause."""
 BYTES_PER_SECOND = 0.9 * GOSSIP_ORIGIN_BYTES_PER_SECOND
@@ -98,7 +101,8 @@ class GossipBatcher:
         while True:
             while not self._waiting:
                 await self._filled.park()
-            if delay := self._pace.get_delay(trio.current_time()):
+            delay = self._pace.get_delay(trio.current_time())
+            if delay:
                 await trio.sleep(delay)
             await self._send_message()
 
@@ -145,9 +149,10 @@ async def check_gossiped_items(
             await trio.lowlevel.checkpoint()
             deadline = time.perf_counter() + CHECK_SLICE_SECONDS
         if is_wanted(item):
-            result = checked[item] = check_item(item, rules, verify_ed25519)
+            result = check_item(item, rules, verify_ed25519)
             if isinstance(result, Rejection):
                 raise DecodeError("message", f"contains an invalid item ({result.reason.name})")
+            checked[item] = result
     return checked
 
 

@@ -5,6 +5,10 @@ decryption shares, and requests from a peer that has exhausted its byte budget. 
 signature check or disk read.
 
 HELLO is the first message on a connection, and is sent again in each epoch.
+
+For example, after this node has sent a peer one `SyncRequest`, the limiter admits one `SyncResponse` from that peer and
+drops a second. In the other direction, each response is charged to the peer's budget by its size. Once that budget is
+overdrawn, the peer's requests are dropped until time has repaid the debt.
 """
 
 from __future__ import annotations

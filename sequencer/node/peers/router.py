@@ -4,8 +4,13 @@ Incoming messages are filtered by type and then decoded. Messages from validator
 queue. Requests from followers (full nodes and executors) go to the `FollowerServer`. A peer that sends an undecodable
 message is banned (G4).
 
-The replica sees at most one connection per peer, its route. A validator's route is the mesh. A node outside the mesh
-uses the `open` stream. A node that is cut off uses that stream too, also towards one of its own followers (F9).
+The replica sees at most one connection per peer, its *route*. Validators reach each other through the *mesh*, their
+direct connections for votes and batches. A node outside the mesh uses the public `open` stream. So does a node that is
+*cut off*, because its usual peers supply no blocks. It may then even ask one of its own followers (F9).
+
+For example, the network reports bytes from the peer called `v2`. The router reads only the message's type, asks that
+peer's `PeerLimiter` whether to admit it, decodes it, and queues `MessageReceived` with the validator id of `v2`. If the
+route to `v2` later changes, the replica gets `PeerDisconnected` followed by `PeerConnected`.
 """
 
 from __future__ import annotations
@@ -134,7 +139,8 @@ class MessageRouter:
     def update_membership(self, membership: Membership) -> None:
         """Connect to the validators of the current and neighbouring epochs, and disconnect from all others (E6)."""
         previous = self._membership
-        self._network.set_peers(self._set_membership(membership))
+        remotes = self._set_membership(membership)
+        self._network.set_peers(remotes)
         if membership.committee.epoch == previous.committee.epoch and membership.index != previous.index:
             # Without a seat the replica has dropped this epoch's messages. Peers repeat them on a new connection (F5).
             for name in tuple(self._peers):
@@ -160,8 +166,13 @@ class MessageRouter:
     def _update_route(self, name: str) -> None:
         """Choose the peer's route. The replica sees a change of route as a reconnection."""
         state = self._peers[name]
-        state.is_followed = state.is_open_up and not state.is_mesh_up and (state.is_followed or self._is_following)
-        route: Literal["mesh", "open"] | None = "mesh" if state.is_mesh_up else "open" if state.is_followed else None
+        has_only_open_stream = state.is_open_up and not state.is_mesh_up
+        state.is_followed = has_only_open_stream and (state.is_followed or self._is_following)
+        route: Literal["mesh", "open"] | None = None
+        if state.is_mesh_up:
+            route = "mesh"
+        elif state.is_followed:
+            route = "open"
         if route == state.route:
             return
         if state.route is not None:
@@ -183,9 +194,10 @@ class MessageRouter:
         """Queue a message for one peer. It is dropped if the peer is down or its queue is full."""
         name = self._names.get(peer, "")
         state = self._peers.get(name)
-        if state is not None and state.route == "open" and not self._followers.is_request(type(message)):
+        is_open = state is not None and state.route == "open"
+        if is_open and not self._followers.is_request(type(message)):
             return  # A node accepts only requests from its followers.
-        stream = "open" if state is not None and state.route == "open" else _get_mesh_stream(message)
+        stream = "open" if is_open else _get_mesh_stream(message)
         payload = encode_message(message)
         if state is not None and state.limiter is not None:
             state.limiter.on_sent(message, len(payload), trio.current_time())
@@ -215,7 +227,7 @@ class MessageRouter:
         await self._network.run(self, task_status=task_status)
 
     async def route_fallbacks(self, is_cut_off: Callable[[], bool], get_progress: Callable[[], int]) -> None:
-        """Give the peers outside the mesh routes whenever the node is cut off, until cancelled (F9)."""
+        """Let the replica request data over `open` streams whenever the node is cut off, until cancelled (F9)."""
         while True:
             await trio.sleep(CHECK_SECONDS)
             self._is_cut_off = is_cut_off()
@@ -253,6 +265,7 @@ class MessageRouter:
         await self._event_queue.wait_for_capacity(is_bulk=source in _BULK_SOURCES)
 
     def on_event(self, event: NetworkEvent) -> None:
+        """Handle a message or a change of connection that the network reports."""
         match event:
             case PeerUp(name) | PeerDown(name) if name in self._peers:
                 self._peers[name].is_mesh_up = isinstance(event, PeerUp)
@@ -289,6 +302,7 @@ class MessageRouter:
                 pass  # The network passes gossip to `on_gossip`.
 
     async def on_gossip(self, event: GossipArrived) -> ValidationResult:
+        """Queue the contents of a gossip message, and tell the network whether to forward the message."""
         try:
             if event.topic == "verdicts":
                 return await self._receive_votes(event)
@@ -324,7 +338,6 @@ class MessageRouter:
         if checked:
             self.counters["gossip_items_received"] += len(checked)
             self._event_queue.put_nowait(ItemsGossiped(tuple(checked), checked))
-        if checked:
             return self._is_worth_gossiping(checked.values())
         return bool(overdue)
 
@@ -368,8 +381,10 @@ class MessageRouter:
             self.counters["messages_off_route"] += 1
         elif state.limiter.admit(kind, trio.current_time()):
             message = self._decode(event)
-            if self._recorder is not None and (index := self._membership.committee.indices.get(state.id)) is not None:
-                self._recorder.record(event.name, index, message)
+            if self._recorder is not None:
+                index = self._membership.committee.indices.get(state.id)
+                if index is not None:
+                    self._recorder.record(event.name, index, message)
             self._event_queue.put_nowait(MessageReceived(state.id, message, wire_bytes=len(event.payload)))
 
     def _decode(self, event: MessageArrived) -> PeerMessage:

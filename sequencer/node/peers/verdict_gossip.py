@@ -47,7 +47,10 @@ class PaidVotes:
         self._claimed: OrderedDict[tuple[RollupId, int, Digest | Height], None] = OrderedDict()
 
     def claim(self, vote: ExecutorVote) -> bool:
-        """Return whether a verified vote deserves a refund."""
+        """Record a verified vote, and return whether it is the executor's first on work that has paid a fee.
+
+        The sender of such a vote gets a refund on its gossip rate limit.
+        """
         work = self._find_paid_work(vote.attestation)
         if work is None:
             return False
@@ -94,7 +97,7 @@ class VerdictGossip:
     def __init__(
         self, network: Network, transform: VoteTransform | None = None, get_rules: Callable[[], ItemRules] | None = None
     ) -> None:
-        """`transform` rewrites outgoing votes for fault injection."""
+        """Create the publisher. Fault injection can pass `transform` to rewrite the outgoing votes."""
         self._gossip = GossipBatcher(network, "verdicts", time.time_ns, get_rules)
         self._transform = transform
 

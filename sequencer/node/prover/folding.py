@@ -38,14 +38,16 @@ class SavedFold(WireStruct, frozen=True):
 
 
 class Folded(NamedTuple):
-    """A fold of a whole backlog, with what validators need to know about it."""
+    """A proof of a rollup's unproven steps, with the segments that it covers."""
 
     segments: ProvenSegments
     saved: SavedFold
 
 
 def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, int]]) -> Ledger:
-    """Return the proven state, given the result of `iterate_balances`, which the genesis state does not need.
+    """Build a rollup's ledger at its last proven state from the balances in that state.
+
+    `balances` is a result of `iterate_balances`. It may be empty if the proven state is that of the genesis.
 
     Raises:
         VerificationError: The balances are not those that validators have accepted.
@@ -66,7 +68,10 @@ def fold_backlog(
     saved: SavedFold | None,
     on_batch: Callable[[SavedFold], None],
 ) -> Folded:
-    """Prove a backlog that is not empty. This advances `ledger`, which must be at the proven state, to its end."""
+    """Prove a rollup's unproven steps, of which there must be at least one.
+
+    `ledger` must be at the last proven state, and is advanced past these steps.
+    """
     ledger.void_steps.clear()
     saved = _resume(backlog, ledger, saved)
     start = 0 if saved is None else saved.end_step - backlog.record.proven_steps
@@ -83,7 +88,7 @@ def fold_backlog(
 
 
 def _resume(backlog: Backlog, ledger: Ledger, saved: SavedFold | None) -> SavedFold | None:
-    """Advance the ledger to the end of the saved fold and return it, unless validators would refuse its fold."""
+    """Return the saved fold and advance the ledger to its end, or return None if validators would refuse that fold."""
     record = backlog.record
     if saved is None or saved.first_segment not in (0, backlog.first_segment):
         return None

@@ -24,7 +24,7 @@ _MAX_ERROR_LINES = 12
 
 
 def get_cache_directory() -> Path:
-    """Return the directory that also holds the compiled extension module."""
+    """Return the directory that caches the compiled prover and the compiled extension module."""
     return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "shared-sequencer-node")
 
 
@@ -62,7 +62,7 @@ def _compile(version: str, target: Path) -> Path:
 
 
 class VerifierKeys(NamedTuple):
-    """The values that `sequencer.protocol.validity.keys` pins."""
+    """The keys that verify this prover's proofs. `sequencer.protocol.validity.keys` has the expected values."""
 
     fold: bytes
     fold_digest: Digest

@@ -99,7 +99,7 @@ class ProverService:
                 await trio.sleep(RETRY_SECONDS)
 
     async def prove_committed(self) -> dict[str, int]:
-        """Return each rollup's number of final steps, once those that have committed so far are among them."""
+        """Prove all steps that have committed so far, and return the number of proven steps by rollup name."""
         targets = [(await self._fetch_backlog(rollup)).record.steps for rollup in self._rollups]
         while True:
             backlogs = [await self._fetch_backlog(rollup) for rollup in self._rollups]
@@ -173,7 +173,7 @@ class ProverService:
         count = len(backlog.payments)
         fields = {"event": "proving", "rollup": rollup.name, "steps": count}
         self._report(f"{rollup.name}: proving {count:,} step{'s' * (count > 1)}.", fields)
-        return await run_in_thread(partial(fold_backlog, self._circuits, rollup, backlog, ledger, saved, save))
+        return await run_in_thread(lambda: fold_backlog(self._circuits, rollup, backlog, ledger, saved, save))
 
     async def _fetch_ledger(self, rollup: Rollup, backlog: Backlog) -> Ledger | None:
         """Return the proven state from the first executor that has it, or None if another proof has replaced it."""
@@ -211,7 +211,7 @@ class ProverService:
             await trio.sleep(POLL_SECONDS)
 
     async def _upload(self, proof: ValidityProof) -> None:
-        """Return once validators have accepted the proof, or one that makes it unnecessary."""
+        """Upload a proof, and wait until validators have accepted it or another one that makes it unnecessary."""
         client = self._client
         payer = self._payer
         for leg in make_announced_legs(proof, payer.address):

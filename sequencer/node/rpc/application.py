@@ -148,7 +148,7 @@ class RpcApplication:
         return Response(response, media_type="application/json")
 
     def _charge(self, client: str, units: int) -> None:
-        """Apply the rate limit. Within a call, the error fails only that call."""
+        """Charge units to a client's rate limit, or raise `HttpError`. Within a call, the error fails only that call."""
         if units > self._limits.rate_burst:
             raise HttpError.for_limit(429, f"{units} units at once are too many; split the request", "rate_burst")
         if wait := self._rate_limiter.acquire(client, units, trio.current_time()):
@@ -265,7 +265,7 @@ class RpcApplication:
         return JSONResponse(body, 200 if ready else 503, _NO_STORE)
 
     async def _handle_live(self, request: Request, send: Send) -> Response:
-        """Any response proves that the event loop runs, because a failed task would have stopped the whole node."""
+        """Return 200 to show that the event loop runs. A failed task would have stopped the whole node."""
         return JSONResponse({"live": True}, headers=_NO_STORE)
 
     async def _handle_metrics(self, request: Request, send: Send) -> Response:

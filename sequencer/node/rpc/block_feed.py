@@ -2,6 +2,10 @@
 
 Subscribers share a cache of encoded messages. Each has only a height and the message that it is writing, so nothing
 queues up for a slow reader.
+
+For example, a client subscribes from height 5 while height 7 is the latest certified one. It gets blocks 5 to 7 at
+once. If the validators next certify height 9, it gets block 8 without a certificate, and then block 9 with the
+certificate that covers both.
 """
 
 from __future__ import annotations
@@ -50,6 +54,7 @@ class BlockFeed:
             raise DecodeError("message", "is not expected on this route; send transactions to /submit")
 
     async def _push(self, socket: WebSocket, throttle: Throttle, height: Height, namespace: RollupId) -> None:
+        """Send the blocks from `height` on, each as soon as a certificate covers it."""
         update_count = 0
         while True:
             check_alarm(self._backend)
@@ -69,6 +74,7 @@ class BlockFeed:
             update_count = await self._backend.wait_for_update(update_count)
 
     async def _check_retained(self, height: Height, *, is_missing: bool) -> None:
+        """Raise `RpcError` if the node can never serve a height. `is_missing` says that reading it has failed."""
         status = await self._backend.get_status()
         if is_missing:
             oldest = skip_missing(self._backend.genesis, status, height)
@@ -80,7 +86,10 @@ class BlockFeed:
             raise RpcError(ErrorCode.NOT_FOUND, message, data)
 
     async def _encode(self, throttle: Throttle, height: Height, namespace: RollupId) -> bytes | None:
-        """Build a message, and charge for the reads, which can be much larger than the result."""
+        """Return the encoded message for a block, or None if the block is missing.
+
+        The client is charged for the reads, which can be much larger than the message.
+        """
         records = await self._backend.get_blocks(height, height + 1)
         if not records:
             return None
@@ -88,7 +97,8 @@ class BlockFeed:
         message = make_block_message(records[0], namespace)
         genesis = self._backend.genesis
         if genesis.item_rules.takes_entries(namespace) and height >= genesis.get_first_height(namespace):
-            message = replace(message, data=await self._prove_data(throttle, records[0].block, namespace))
+            proof = await self._prove_data(throttle, records[0].block, namespace)
+            message = replace(message, data=proof)
         return encode(message)
 
     async def _prove_data(self, throttle: Throttle, block: ExecutedBlock, rollup: RollupId) -> DataProof:
@@ -105,11 +115,9 @@ class BlockFeed:
                 data = {"reason": "pruned", "oldest_height": oldest, "height": status.height}
                 raise RpcError(ErrorCode.NOT_FOUND, message, data)
             throttle.charge(MESSAGE_UNITS + sum(map(len, items)) // 1024)
-            bundles |= {
-                decision.item_id: items[decision.ordered_index]
-                for decision in decisions
-                if decision.ordered_height == ordered
-            }
+            for decision in decisions:
+                if decision.ordered_height == ordered:
+                    bundles[decision.item_id] = items[decision.ordered_index]
         # Decoding a block's worth of bundles on the event loop would delay votes.
         return await run_metered_thread(partial(build_data_proof, block, rollup, bundles))
 
@@ -124,5 +132,9 @@ def make_block_message(record: BlockRecord, namespace: RollupId = SYSTEM_NAMESPA
         entries=compute_namespace_entries(block.namespaces),
         leaves=next((entry.leaves for entry in block.namespaces if entry.namespace == namespace), ()),
         outcomes=block.outcomes,
-        undecided=tuple(UndecidedItem(r.index, r.status, r.reason) for r in results if r.status in _UNDECIDED),
+        undecided=tuple(
+            UndecidedItem(result.index, result.status, result.reason)
+            for result in results
+            if result.status in _UNDECIDED
+        ),
     )

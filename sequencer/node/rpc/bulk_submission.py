@@ -1,4 +1,11 @@
-"""The `/submit` WebSocket, which passes pipelined requests of encoded transactions (items) to the node."""
+"""The `/submit` WebSocket, which passes pipelined requests of encoded transactions (items) to the node.
+
+A client with many transactions uses this route to avoid the cost of JSON, and may send further requests before the
+first is answered. Each response has its request's id and one code for each item.
+
+For example, a request has a valid item, one with a wrong signature, and one for which the mempool has no room. The
+codes are ACCEPTED, REJECTED and RETRY. The response also explains the rejection and says when to retry.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +35,7 @@ from sequencer.protocol.items.outcome import Reason
 
 MAX_DETAIL_CHARACTERS = 200
 _RESENT = (Reason.DUPLICATE, Reason.SEQUENCE_USED)
-"""A correct client gets these after a failover. Charging for their size would stall it and cause another failover."""
+"""The rejections that a correct client gets after a failover. Charging by size would stall it and cause another."""
 
 
 class BulkSubmission:
@@ -85,12 +92,15 @@ class BulkSubmission:
 
 
 def _compute_rejection_units(items: Sequence[bytes], results: Sequence[SubmissionResult]) -> int:
-    """Return the cost of the items that were checked in vain. An item that was discarded unchecked has no id."""
-    return sum(
-        REJECTION_UNITS + (0 if result.rejection.reason in _RESENT else len(item) // REJECTED_BYTES_PER_UNIT)
-        for item, result in zip(items, results, strict=True)
-        if result.rejection is not None and result.item_id != ZERO_DIGEST
-    )
+    """Return the rate-limit units to charge for the items that the node checked and then rejected."""
+    units = 0
+    for item, result in zip(items, results, strict=True):
+        if result.rejection is None or result.item_id == ZERO_DIGEST:  # An item that was never checked has no id.
+            continue
+        units += REJECTION_UNITS
+        if result.rejection.reason not in _RESENT:
+            units += len(item) // REJECTED_BYTES_PER_UNIT
+    return units
 
 
 def _make_retry_response(request: SubmitRequest) -> SubmitResponse:

@@ -41,7 +41,7 @@ class SharedResults:
         self._running: dict[Hashable, _Computation] = {}
 
     async def compute(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int]) -> _T:
-        """Like `fetch`, for work that takes this node's CPU time. The client must first be within its CPU budget."""
+        """Return the cached result for `key`, or compute it with `work` once the client is within its CPU budget."""
         while (result := await self._find(key)) is None:
             async with hold_worker_thread():
                 if key not in self._results and key not in self._running:

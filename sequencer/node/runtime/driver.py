@@ -2,9 +2,12 @@
 
 The replica is a pure state machine: it takes an event and the current time, and returns effects. The driver feeds it
 from one task, which alternates between a turn of queued events and timers, and a short slice of bulk work: execution
-or item checks. A vote therefore waits for one slice, however long the backlog is. Store reads and large signature
-checks run in worker threads. Outgoing effects pass through `GroupCommit`, so they never overtake a
-preceding write.
+or item checks. A vote therefore waits for one slice, however much work is queued. Store reads and large signature
+checks run in worker threads. Outgoing effects pass through `GroupCommit`, so they never overtake a preceding write.
+
+For example, a proposal arrives while a large block is being executed. The current slice ends, and the next turn passes
+the proposal to the replica, which returns `PersistVote` and `Broadcast`. `GroupCommit` writes the vote and then hands
+both effects to `Driver._release`, which sends the message. Execution goes on in the next slice.
 """
 
 from __future__ import annotations
@@ -155,9 +158,9 @@ class Driver:
         get_time_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         self.call_geth: Callable[[ExecutionCall], None] | None = None
-        """Must be set before `run` if the replica has an execution client."""
+        """Queues a call to the execution client. It must be set before `run` if the replica has one."""
         self.fetch_rollup_state: Callable[[StateRequirement], Awaitable[RollupStateFetched]] | None = None
-        """Must be set before `run` on an executor."""
+        """Downloads the rollup's state from other executors. It must be set before `run` on an executor."""
         self.find_execution_wait: Callable[[], Callable[[], Awaitable[None]] | None] = lambda: None
         """Returns what the next slice of execution must wait for, if anything. Events are handled meanwhile."""
         self.event_queue = EventQueue()
@@ -191,7 +194,7 @@ class Driver:
         return Instant(int(trio.current_time() * 1000), self._get_time_ns() // 1_000_000)
 
     async def run(self) -> None:
-        """Run until cancelled. Raises `StoreError` or `InvariantViolation` if the node must stop."""
+        """Feed events to the replica until cancelled. Raises `StoreError` or `InvariantViolation` on a fatal fault."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             nursery.start_soon(self.group_commit.run)
@@ -256,7 +259,7 @@ class Driver:
             self.group_commit.submit(effects)
 
     def _run_slice(self) -> None:
-        """Do some bulk work, preferring the work that is closest to completion."""
+        """Do one slice of bulk work. Execution usually goes first, then peers' batches, then new transactions."""
         self.counters["slices"] += 1
         if self._checker.has_admission_work and self.counters["slices"] % ADMISSION_SLICE_INTERVAL == 0:
             self._checker.run_admission_slice()
@@ -267,15 +270,18 @@ class Driver:
             self._checker.run_slice()
 
     def _handle(self, event: Event) -> None:
-        self.group_commit.submit(self._core.handle(event, self._read_clocks()))
+        effects = self._core.handle(event, self._read_clocks())
+        self.group_commit.submit(effects)
 
     def _release(self, effect: Effect) -> None:
-        """Perform an effect that waits for no write any more."""
+        """Perform an effect whose preceding writes are complete."""
         match effect:
-            case Continue() if (wait := self.find_execution_wait()) is not None:
-                self._start(self._continue_after, wait)
             case Continue():
-                self._is_executing = True
+                wait = self.find_execution_wait()
+                if wait is None:
+                    self._is_executing = True
+                else:
+                    self._start(self._continue_after, wait)
             case CheckItems():
                 self._checker.add(effect)
             case Send(peer, message):

@@ -3,6 +3,10 @@
 This module does no I/O. The node's `GroupCommit` and the simulator both submit the replica's effects here, pass each
 group of writes to `Store.perform`, and report when that call has returned. The store orders the syncs within a group,
 also around the start of an epoch (E5).
+
+For example, the replica returns `Send`, `PersistVote` and `Broadcast`, in this order. `submit` returns the `Send` at
+once, because no write precedes it. `take_group` returns the `PersistVote`. Once the store has written it, `complete(1)`
+returns the `PersistVote` and the `Broadcast`, and only then does the vote leave the node.
 """
 
 from __future__ import annotations
@@ -74,7 +78,8 @@ class EffectQueue:
     def take_group(self) -> list[StoreEffect]:
         """Return the writes to start now, which may be none. Groups must be written in the order of these calls."""
         group = self._next_group
-        if not (self._is_group_due or self.payload_bytes > MAX_DEFERRED_BYTES or len(group) > MAX_DEFERRED_BATCHES):
+        is_large = self.payload_bytes > MAX_DEFERRED_BYTES or len(group) > MAX_DEFERRED_BATCHES
+        if not (self._is_group_due or is_large):
             return []
         self._next_group = []
         self._is_group_due = False

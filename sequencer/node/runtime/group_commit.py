@@ -31,7 +31,7 @@ from sequencer.protocol.host.effects import (
 
 MAX_PENDING_EFFECTS = 4_096
 MAX_PENDING_BYTES = 64 << 20
-"""The backlog, in effects or in bytes of batches and tree nodes, at which the driver pauses the replica."""
+"""The size of the queue, in effects or in bytes of batches and tree nodes, at which the driver pauses the replica."""
 FAST_WRITE_SECONDS = 0.001
 SLOW_WRITE_SECONDS = 0.05
 RECENT_WRITES = 16
@@ -51,9 +51,12 @@ class GroupCommit:
         registry: CollectorRegistry,
         coalesce: Callable[[], AbstractContextManager[None]],
     ) -> None:
-        """Effects that become due together are released within one `coalesce` context, so they share socket writes."""
+        """Create the writer for a store.
+
+        Effects that become due together are released within one `coalesce` context, so they share socket writes.
+        """
         self.waits = 0
-        """The number of times that the backlog paused the replica."""
+        """The number of times that a full queue paused the replica."""
         self._write_seconds = Histogram(
             "sequencer_store_write_seconds",
             "Time to write and sync one group of effects.",
@@ -102,7 +105,7 @@ class GroupCommit:
         return time.perf_counter() - started
 
     async def wait_for_capacity(self) -> None:
-        """Wait until the backlog is below its limits. If it already is, this does not yield to other tasks."""
+        """Wait until the queued effects are below their limits. If they already are, no other task runs meanwhile."""
         while len(self._effects) >= MAX_PENDING_EFFECTS or self._effects.payload_bytes >= MAX_PENDING_BYTES:
             self.waits += 1
             await self._drained.park()

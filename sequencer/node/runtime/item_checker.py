@@ -3,6 +3,11 @@
 The items of a check are divided into *chunks*. One slice of the event loop decodes a chunk, a worker thread verifies
 its signatures without the GIL, and a later slice collects the results. A vote therefore never waits for a whole batch.
 Chunks finish in the order in which they started, so that a client's requests reach the mempool in order.
+
+For example, a batch of 600 items with one signature each becomes chunks of 256, 256 and 88 items, or smaller ones if
+decoding outlasts a slice. The loop decodes the second chunk while the thread verifies the first. The replica gets one
+`ItemsChecked` event with all 600 results. Without the Rust extension, chunks are small and the loop verifies them
+itself.
 """
 
 from __future__ import annotations
@@ -56,9 +61,11 @@ class _Chunk:
     """The results that have not been collected, or None until the signatures are verified."""
 
     def verify(self) -> Iterator[CheckedItem]:
+        """Verify the chunk's signatures, add the time to the costs of its items, and return their results."""
         stopwatch = Stopwatch()
         self.deferred.verify()
-        self.seconds += (seconds := stopwatch.read())
+        seconds = stopwatch.read()
+        self.seconds += seconds
         per_signature = seconds / max(1, self.deferred.signature_count)
         for index, count in enumerate(self.deferred.signature_counts):
             self.costs[index] += count * per_signature
@@ -66,7 +73,7 @@ class _Chunk:
 
 
 class ItemChecker:
-    """The checks that the replica has requested. `report` receives the results of each."""
+    """Decodes and verifies items for the replica in short slices, and passes each request's results to `report`."""
 
     def __init__(
         self, get_rules: Callable[[], ItemRules], verify_batch: BatchVerifier, report: Callable[[ItemsChecked], None]
@@ -105,7 +112,9 @@ class ItemChecker:
         return is_verified or (bool(queue) and len(self._chunks) < MAX_CHUNKS)
 
     def add(self, effect: CheckItems) -> None:
-        (self._batches if effect.is_batch else self._admissions).append(_Check(effect))
+        """Queue a request of the replica to check items."""
+        queue = self._batches if effect.is_batch else self._admissions
+        queue.append(_Check(effect))
 
     def run_slice(self) -> None:
         """Check the items of peers' batches, or new transactions if there are none."""
@@ -117,7 +126,7 @@ class ItemChecker:
         self._run_slice(self._admissions)
 
     def start_metering(self, items: Sequence[bytes]) -> None:
-        """Measure the checks of a client's items until `charge_unpaid`."""
+        """Start measuring the CPU time that checking a client's items takes. `charge_unpaid` ends the measurement."""
         self._seconds.update(dict.fromkeys(map(id, items), 0.0))
 
     def charge_unpaid(self, items: Sequence[bytes], results: Sequence[SubmissionResult]) -> None:
@@ -132,7 +141,8 @@ class ItemChecker:
     def _run_slice(self, queue: deque[_Check]) -> None:
         deadline = time.perf_counter() + CHECK_SLICE_SECONDS
         while self._can_progress(queue):
-            if self._chunks and (results := self._chunks[0].results) is not None:
+            results = self._chunks[0].results if self._chunks else None
+            if results is not None:
                 self._finish_chunk(self._chunks[0], results, deadline)
             else:
                 self._start_chunk(queue)
@@ -140,7 +150,10 @@ class ItemChecker:
                 return
 
     def _start_chunk(self, queue: deque[_Check]) -> None:
-        """Decode the next items of the queue's first check. A chunk gets a whole slice, or many would be small."""
+        """Decode the next items of the queue's first check, and start verifying their signatures.
+
+        Decoding may take the time of a whole slice, even late in the current one, or many chunks would be small.
+        """
         check = queue[0]
         deferred = DeferredChecks(self._get_rules(), self._verify_batch)
         items = check.effect.items
@@ -155,7 +168,8 @@ class ItemChecker:
         if check.decoded == len(items):
             queue.popleft()
         costs = [end - start for start, end in pairwise(times)]
-        self._chunks.append(chunk := _Chunk(check, deferred, costs, stopwatch.read()))
+        chunk = _Chunk(check, deferred, costs, stopwatch.read())
+        self._chunks.append(chunk)
         if deferred.signature_count <= MAX_INLINE_SIGNATURES:
             chunk.results = chunk.verify()
         else:
@@ -182,7 +196,10 @@ class ItemChecker:
             self._report(ItemsChecked(check.effect.request, tuple(check.results)))
 
     def _meter(self, items: Sequence[bytes], costs: Sequence[float], seconds: float) -> None:
-        """Divide a chunk's CPU time among its items by their costs, so that one cannot hide behind those that pay."""
+        """Divide a chunk's CPU time among its items in proportion to their costs.
+
+        With equal parts, a client could hide an expensive invalid item among items that pay a fee.
+        """
         total = sum(costs)
         for item, cost in zip(items, costs, strict=True):
             if cost and id(item) in self._seconds:

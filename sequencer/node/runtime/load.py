@@ -32,5 +32,9 @@ async def report_load(deliver: Callable[[LoadMeasured], None]) -> None:
     now = time.perf_counter()
     while True:
         await trio.sleep(INTERVAL_SECONDS)
-        (busy, now), (previous_busy, previous_now) = (read_busy_seconds(), time.perf_counter()), (busy, now)
-        deliver(LoadMeasured(min(100, max(0, round(100 * (busy - previous_busy) / (now - previous_now))))))
+        previous_busy = busy
+        previous_now = now
+        busy = read_busy_seconds()
+        now = time.perf_counter()
+        percent = round(100 * (busy - previous_busy) / (now - previous_now))
+        deliver(LoadMeasured(min(100, max(0, percent))))

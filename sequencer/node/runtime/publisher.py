@@ -32,7 +32,7 @@ from sequencer.replica.sync.recent_chain import RecentChain
 
 
 class Publisher:
-    """The driver's `EffectSink` in a running node."""
+    """Delivers the replica's messages to peers, and announces stored blocks. Implements `EffectSink`."""
 
     def __init__(
         self,

@@ -1,4 +1,4 @@
-"""An in-memory copy of the newest stored blocks and certificates, so that clients at the tip cause no disk reads."""
+"""An in-memory copy of the newest stored blocks and certificates, so that up-to-date clients cause no disk reads."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class BlockRecord:
 
 
 class RecentBlocks:
-    """The publisher adds blocks and certificates in ascending order, and the RPC backend reads them."""
+    """Caches the newest blocks and certificates for the RPC backend. They must be added in ascending order."""
 
     def __init__(self) -> None:
         self._blocks: OrderedDict[Height, ExecutedBlock] = OrderedDict()

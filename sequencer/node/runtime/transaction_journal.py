@@ -31,7 +31,10 @@ MAX_RETRY_SECONDS = 60.0
 
 
 class TransactionJournal:
-    """The file holds at most what a previous run has left, one mempool, and as many appended bytes again."""
+    """Keeps a pool's waiting transactions in a file, and submits them again after a restart.
+
+    The file holds at most what a previous run has left, one mempool, and as many appended bytes again.
+    """
 
     def __init__(
         self,

@@ -7,8 +7,12 @@ period, unless the node could not replay some heights.
 An executor also archives its own EVM rollup. One height can seal many of its blocks, so the rows of that rollup have
 block numbers in place of heights, and `external_blocks` has the first block of each block's period.
 
-States wait in a bounded backlog and are written in one transaction per flush, so the database always ends at a whole
+States wait in a bounded queue and are written in one transaction per flush, so the database always ends at a whole
 height. `NodeStore` flushes before it saves a snapshot. The replay after a restart therefore restores what a crash lost.
+
+For example, a key is set to 5 at height 10, set to 7 at height 14, and deleted at height 20. It has three rows, the
+last with a NULL value. A query for height 12 finds the row of height 10 and returns 5, and one for height 25 finds that
+the key is absent.
 """
 
 from __future__ import annotations
@@ -37,9 +41,9 @@ from sequencer.protocol.state.state_tree import StateEntry, StateTree, Writes, i
 
 ARCHIVE_FILE = "archive.sqlite"
 SCHEMA_VERSION = 3
-MAX_BACKLOG_HEIGHTS = 1_024
-MAX_BACKLOG_BYTES = 32 << 20
-"""Beyond either limit, the thread that adds a height flushes the backlog itself."""
+MAX_QUEUED_HEIGHTS = 1_024
+MAX_QUEUED_BYTES = 32 << 20
+"""Beyond either limit, the thread that adds a height flushes the queue itself."""
 ROWS_PER_INSERT = 200
 """Rows are inserted together, because `executemany` would compete for the GIL after each."""
 
@@ -96,7 +100,7 @@ class ArchivedState(StateTree):
     __slots__ = ("_archive", "_first", "_namespace", "height", "overlay", "resolved_height")
 
     def __init__(self, archive: Archive, namespace: RollupId, heights: range, resolved_height: Height) -> None:
-        """`heights` runs from the start of a period to the state's own height."""
+        """Create a view of the state after the last of `heights`, which must begin at the start of a period."""
         self._archive = archive
         self._namespace = namespace
         self._first = heights[0]
@@ -125,13 +129,16 @@ class ArchivedState(StateTree):
 
 
 class Archive:
-    """One thread at a time may call `add`. Any thread may flush and read meanwhile."""
+    """Stores the state after every height, and answers queries about past states.
+
+    One thread at a time may call `add`. Any thread may flush and read meanwhile.
+    """
 
     def __init__(self, home: Path, durability: Durability) -> None:
         self._path = (home / ARCHIVE_FILE).absolute()
         self._write_lock = threading.Lock()
         self._read_lock = threading.Lock()
-        self._backlog: deque[ExecutedStates] = deque()
+        self._queue: deque[ExecutedStates] = deque()
         self._previous: ExecutedStates | None = None
         """The states at the last archived height, once the node has reached them in this run."""
         self._added_bytes = self._flushed_bytes = 0
@@ -142,53 +149,61 @@ class Archive:
             self._db = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
             opened.callback(self._db.close)
             self._db.execute("PRAGMA journal_mode = WAL")
-            self._db.execute(f"PRAGMA journal_size_limit = {MAX_BACKLOG_BYTES}")
+            self._db.execute(f"PRAGMA journal_size_limit = {MAX_QUEUED_BYTES}")
             self._db.execute(f"PRAGMA synchronous = {'FULL' if durability is Durability.FSYNC else 'NORMAL'}")
             self._db.execute("PRAGMA fullfsync = ON")
             create_schema(self._db, _SCHEMA, SCHEMA_VERSION)
             self._reader = opened.enter_context(closing(self.connect()))
             newest = self._db.execute("SELECT * FROM periods ORDER BY first DESC LIMIT 1").fetchone()
             self._opened = opened.pop_all()
-        self.heights = range(0) if newest is None else range(newest[0], newest[1] + 1)
-        """The newest period, without the backlog."""
-        self._genesis_hash: Digest | None = newest and newest[2]
-        self._digest: Digest | None = newest and newest[3]
-        """That of the commitment at the last archived height."""
+        self.heights = range(0)
+        """The newest period, without the queued heights."""
+        self._genesis_hash: Digest | None = None
+        self._digest: Digest | None = None
+        """The digest of the commitment at the last archived height."""
+        if newest is not None:
+            first, last, genesis_hash, digest = newest
+            self.heights = range(first, last + 1)
+            self._genesis_hash = genesis_hash
+            self._digest = digest
 
     def add(self, states: ExecutedStates) -> None:
         """Queue the states after a height. Heights must ascend, and those that are already archived are skipped.
 
         Raises:
-            StoreError: The archive belongs to another chain, or the backlog could not be written.
+            StoreError: The archive belongs to another chain, or the queue could not be written.
         """
         commitment = states.commitment
         earlier = self._added
         self._added = states
         is_last = commitment.height == self.heights.stop - 1
-        if self._genesis_hash not in (None, states.genesis_hash) or (is_last and commitment.digest != self._digest):
+        has_other_genesis = self._genesis_hash not in (None, states.genesis_hash)
+        has_other_result = is_last and commitment.digest != self._digest
+        if has_other_genesis or has_other_result:
             raise StoreError(f"{ARCHIVE_FILE} does not match this node's blocks; {_REMEDY}", check="archive.mismatch")
         if commitment.height < self.heights.stop:
             self._previous = states if is_last else None
             return
-        self._added_bytes += 0 if earlier is None else _sum_replaced_bytes(states) - _sum_replaced_bytes(earlier)
-        self._backlog.append(states)
+        if earlier is not None:
+            self._added_bytes += _sum_replaced_bytes(states) - _sum_replaced_bytes(earlier)
+        self._queue.append(states)
         if earlier is not None and _rewrites_evm_block(earlier, states):
             self._rewritten_height = commitment.height
-        if len(self._backlog) > MAX_BACKLOG_HEIGHTS or self._added_bytes - self._flushed_bytes > MAX_BACKLOG_BYTES:
+        if len(self._queue) > MAX_QUEUED_HEIGHTS or self._added_bytes - self._flushed_bytes > MAX_QUEUED_BYTES:
             self.flush()
 
     def flush(self) -> None:
-        """Write the backlog durably and atomically, or raise `StoreError`."""
+        """Write the queued states durably and atomically, or raise `StoreError`."""
         with self._write_lock:
             added_bytes = self._added_bytes
-            backlog = self._backlog.copy()
-            if not backlog:
+            queue = self._queue.copy()
+            if not queue:
                 return
             previous = self._previous
             first = self.heights.start
             with _wrap_errors("write"), self._db:
                 self._db.execute("BEGIN IMMEDIATE")
-                for states in backlog:
+                for states in queue:
                     commitment = states.commitment
                     if previous is None or previous.commitment.height + 1 != commitment.height:
                         previous = None
@@ -201,10 +216,11 @@ class Archive:
             self._digest = commitment.digest
             self._flushed_bytes = added_bytes
             self.heights = range(first, commitment.height + 1)
-            for _ in backlog:
-                self._backlog.popleft()
+            for _ in queue:
+                self._queue.popleft()
 
     def _write(self, previous: ExecutedStates | None, states: ExecutedStates) -> None:
+        """Insert the rows of one height: the changes since `previous`, or all keys if that is None."""
         height = states.commitment.height
         before = previous.states if previous else {}
         changes = (
@@ -219,6 +235,10 @@ class Archive:
             if rollup not in before or before[rollup].root != states.states[rollup].root:
                 parent = read_head(before[rollup]).number if rollup in before else None
                 self._write_evm_blocks(rollup, height, parent, read_head(states.states[rollup]).number, inputs)
+        self._write_external_blocks(previous, states)
+
+    def _write_external_blocks(self, previous: ExecutedStates | None, states: ExecutedStates) -> None:
+        """Record the blocks that an executor's own rollup has sealed since `previous`."""
         for rollup, blocks in states.external_blocks.items():
             earlier = previous.external_blocks.get(rollup) if previous else None
             last = earlier[-1][0] if earlier else None
@@ -231,11 +251,12 @@ class Archive:
         self, rollup: RollupId, parent: StateTree | None, state: StateTree, inputs: BlockInputs | None
     ) -> None:
         """Record the state after a block. It starts a new period unless `parent` is the state of an archived parent."""
-        number = first = read_head(state).number
+        number = read_head(state).number
         row = self._db.execute(_FIND_EXTERNAL_BLOCK, (rollup, number - 1)).fetchone()
         if row and parent is not None and read_head(parent).number == number - 1:
             first = row[0]
         else:
+            first = number
             parent = StateTree()
             inputs = None
         changes = iterate_changes(parent, state)
@@ -257,7 +278,8 @@ class Archive:
     def _insert(self, table: str, rows: Iterable[tuple[object, ...]]) -> None:
         remaining = iter(rows)
         while part := list(islice(remaining, ROWS_PER_INSERT)):
-            values = ",".join([f"({','.join('?' * len(part[0]))})"] * len(part))
+            placeholders = ",".join("?" * len(part[0]))
+            values = ",".join([f"({placeholders})"] * len(part))
             self._db.execute(f"INSERT OR IGNORE INTO {table} VALUES {values}", list(chain.from_iterable(part)))
 
     def continue_from(
@@ -298,7 +320,9 @@ class Archive:
         rows = self.query(
             "SELECT resolved_height FROM unresolved WHERE height = ? AND namespace = ?", height, namespace
         )
-        return ArchivedState(self, namespace, range(periods[0][0], height + 1), rows[0][0] if rows else height)
+        period_start = periods[0][0]
+        resolved_height = rows[0][0] if rows else height
+        return ArchivedState(self, namespace, range(period_start, height + 1), resolved_height)
 
     def get_evm_state(self, rollup: RollupId, number: int) -> ArchivedState | None:
         """Return an EVM rollup's state after the height that sealed a block, or None if that is not archived."""
@@ -316,21 +340,29 @@ class Archive:
 
     def get_evm_inputs(self, rollup: RollupId, number: int) -> BlockInputs | None:
         """Return the inputs of an EVM block, or None unless the states before and after it are archived."""
-        row = self._find_evm_block(rollup, number) or next(iter(self.query(_FIND_EXTERNAL_BLOCK, rollup, number)), None)
-        with _wrap_errors("read"):
-            if row is None or row[1] is None:
+        row = self._find_evm_block(rollup, number)
+        if row is None:
+            external_rows = self.query(_FIND_EXTERNAL_BLOCK, rollup, number)
+            if not external_rows:
                 return None
-            return BlockInputs.from_bytes(row[1])
+            row = external_rows[0]
+        _, inputs = row
+        if inputs is None:
+            return None
+        with _wrap_errors("read"):
+            return BlockInputs.from_bytes(inputs)
 
     def _find_evm_block(self, rollup: RollupId, number: int) -> tuple[Any, ...] | None:
         query = "SELECT height, inputs FROM evm_blocks WHERE rollup = ? AND number = ?"
-        if self._rewritten_height >= self.heights.stop or not (rows := self.query(query, rollup, number)):
+        is_stale = self._rewritten_height >= self.heights.stop
+        rows = [] if is_stale else self.query(query, rollup, number)
+        if not rows:
             self.flush()
             rows = self.query(query, rollup, number)
         return rows[0] if rows else None
 
     def query(self, query: str, *parameters: int | str) -> list[tuple[Any, ...]]:
-        """Run a query that takes only a few page reads, because the event loop shares its connection."""
+        """Return the rows of an SQL query. The query must be quick, because the event loop shares the connection."""
         with self._read_lock, _wrap_errors("read"):
             return self._reader.execute(query, parameters).fetchall()
 
@@ -339,7 +371,7 @@ class Archive:
         return sqlite3.connect(f"{self._path.as_uri()}?mode=ro", uri=True, check_same_thread=False)
 
     def close(self) -> None:
-        """Close the database. The next start replays the backlog."""
+        """Close the database without writing the queued states. The replay at the next start restores them."""
         with self._write_lock, self._read_lock:
             self._opened.close()
 

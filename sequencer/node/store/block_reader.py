@@ -216,10 +216,12 @@ class BlockReader:
         if execution is None:
             return None
         row = self._find_result(execution, height, stage, item_id)
-        for sealed in () if row else execution.decode_evm_blocks():
+        if row:
+            return row
+        for sealed in execution.decode_evm_blocks():
             if (index := sealed.find_transaction(item_id)) is not None:
                 return self._find_result(execution, height, stage, sealed.transactions[index].item_id)
-        return row
+        return None
 
     def _find_result(
         self, execution: ExecutionView, height: Height, stage: int, item_id: Digest
@@ -262,7 +264,8 @@ class BlockReader:
         """
         blocks: list[EvmBlock] = []
         rows, end = self._list_evm_blocks(rollup, numbers, needs_logs=not is_wanted(0))
-        gas, list_sealed = 0, lru_cache(1)(self.list_sealed_blocks)  # One height can seal hundreds of blocks.
+        gas = 0
+        list_sealed = lru_cache(1)(self.list_sealed_blocks)  # One height can seal hundreds of blocks.
         for number, height, bloom in rows:
             if len(blocks) == MAX_EVM_BLOCKS_READ or gas > MAX_EVM_GAS_READ:
                 return blocks, number
@@ -397,6 +400,9 @@ class BlockReader:
 
 
 def _measure_gas(included: IncludedTransaction) -> int:
-    """Return the gas that bounds a transaction's size. Another chain has paid for the logs of a system transaction."""
+    """Return a transaction's gas, as a bound on its size.
+
+    A system transaction uses no gas on its own chain, so it is measured by what its logs would cost.
+    """
     log_gas = (375 * (1 + len(topics)) + 8 * len(data) for _, topics, data in included.logs)
     return included.gas_used or FIRST_WRITE_GAS + sum(log_gas)

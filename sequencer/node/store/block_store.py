@@ -1,6 +1,6 @@
 """Writes and prunes batches, blocks, execution results and commitment certificates for `NodeStore`.
 
-Each value is appended to a block file as a checksummed *frame*. Its location then waits in a backlog until
+Each value is appended to a block file as a checksummed *frame*. Its location then waits in a queue until
 `update_index` adds it to a SQLite index, so that writes do not wait for SQLite. The files are the source of truth.
 At startup the index is updated or rebuilt from them. Corrupt frames are counted and dropped, because the node can fetch
 their contents from peers.
@@ -54,8 +54,8 @@ BLOCK_DIRECTORY = "blocks"
 INDEX_FILE = "index.sqlite"
 DAMAGE_MARKER_FILE = "index.damaged"
 """Makes the next start rebuild the index, which it would not check in time if the index is large."""
-MAX_BACKLOG_FRAMES = 8_192
-MAX_BACKLOG_BYTES = 16 << 20
+MAX_QUEUED_FRAMES = 8_192
+MAX_QUEUED_BYTES = 16 << 20
 """Beyond either limit, the writer updates the index itself. Batch payloads are not held and do not count."""
 
 StoredValue: TypeAlias = Batch | FinalizedBlock | ExecutedBlock | CommitmentCertificate
@@ -72,7 +72,10 @@ _DECODERS: dict[int, Callable[[bytes], _IndexedValue]] = {
 
 
 class BlockStore:
-    """One thread at a time may call `write` or `check_unordered_batches`. Any thread may index and prune meanwhile."""
+    """Appends batches, blocks, results and certificates to the block files, and indexes and prunes them.
+
+    One thread at a time may call `write` or `check_unordered_batches`. Any thread may index and prune meanwhile.
+    """
 
     def __init__(
         self,
@@ -82,7 +85,10 @@ class BlockStore:
         max_file_heights: int = 2**62,
         max_file_content: int = 2**62,
     ) -> None:
-        """A file is rotated at any of three limits: its bytes, its heights, and its blocks with content."""
+        """Open or create the block files and their index in a home.
+
+        A new file is started at any of three limits: on bytes, on heights, and on blocks with content.
+        """
         self._disk = disk
         self._damage_marker = home / DAMAGE_MARKER_FILE
         self.directory = home / BLOCK_DIRECTORY
@@ -94,7 +100,7 @@ class BlockStore:
         """Guards the active file. A thread that holds it must not wait for the index."""
         self._has_failed = False
         self._has_unsynced_frames = False
-        self._backlog: deque[_Entry] = deque()
+        self._queue: deque[_Entry] = deque()
         self._appended_bytes = self._indexed_bytes = 0
         self._unordered: dict[Digest, BatchSlot] = {}
         """The slot of each stored batch that a block can still include. The lane windows bound them."""
@@ -187,16 +193,16 @@ class BlockStore:
 
     def update_index(self) -> None:
         """Index all frames whose write has completed."""
-        if not self._backlog:
+        if not self._queue:
             return
         with self._index_lock:
-            for number, group in groupby(self._backlog.copy(), lambda entry: entry[1].file):
+            for number, group in groupby(self._queue.copy(), lambda entry: entry[1].file):
                 entries = list(group)
                 last = entries[-1][1]
                 self._index_entries(entries, FrameLocation(number, last.offset + last.length, 0))
-                # Entries leave the backlog only now, so an empty backlog proves that the index is complete.
+                # Entries leave the queue only now, so an empty queue proves that the index is complete.
                 for _ in entries:
-                    self._backlog.popleft()
+                    self._queue.popleft()
                 self._indexed_bytes += _count_held_bytes(entries)
 
     @contextmanager
@@ -262,7 +268,7 @@ class BlockStore:
     def write(self, values: Iterable[StoredValue], position: VoteLogPosition, *, sync: bool) -> None:
         """Append the values, and make the store durable if `sync` is set. `position` is the vote log's durable end."""
         self._append([frame for value in values for frame in self._encode(value, position)], sync=sync)
-        if len(self._backlog) > MAX_BACKLOG_FRAMES or self._appended_bytes - self._indexed_bytes > MAX_BACKLOG_BYTES:
+        if len(self._queue) > MAX_QUEUED_FRAMES or self._appended_bytes - self._indexed_bytes > MAX_QUEUED_BYTES:
             self.update_index()
 
     def _encode(self, value: StoredValue, position: VoteLogPosition) -> Iterator[tuple[_IndexedValue, bytes]]:
@@ -296,7 +302,7 @@ class BlockStore:
             self._writer.write(sync)
             self._has_unsynced_frames = not sync
             self._appended_bytes += _count_held_bytes(entries)
-            self._backlog.extend(entries)
+            self._queue.extend(entries)
             self._rotate()
             self._has_failed = False
 

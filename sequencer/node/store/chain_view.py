@@ -29,7 +29,10 @@ class ChainView:
     """A read-only view of a store that hides the data of every other genesis. Any thread may use it."""
 
     def __init__(self, reader: BlockReader, start: GenesisStart | None, end: GenesisStart | None = None) -> None:
-        """`start` is None for a network's first genesis, and `end` is the start of the next genesis, if any."""
+        """Create a view of the data between the start of a genesis and `end`, the start of the next one, if any.
+
+        `start` is None for a network's first genesis.
+        """
         self._reader = reader
         self.genesis_height = 0 if start is None else start.height
         """The height below the view's first block."""

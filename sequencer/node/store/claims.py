@@ -132,7 +132,10 @@ class ClaimStore(ClaimReader):
             return [(INDEX_NAMESPACE, root) for root, _ in self._headers.values() if root != ZERO_DIGEST]
 
     def is_large(self, claims: EpochClaims) -> bool:
-        """Return whether `save` uses the `StateStore`, so that it must not overlap with saving or pruning states."""
+        """Return whether an epoch's claims are so large that `save` puts their index into the `StateStore`.
+
+        Such a call of `save` must not overlap with saving or pruning states.
+        """
         return claims.index_bytes > self._states.max_inline_bytes
 
     def save(self, effect: PersistClaims) -> None:
@@ -147,7 +150,9 @@ class ClaimStore(ClaimReader):
         obsolete = []
         for epoch in sorted(self._headers)[:-RECENT_EPOCHS]:
             if epoch in effect.payable and kept < MAX_OLDER_EPOCHS and size < MAX_OLDER_BYTES:
-                kept, size = kept + 1, size + self._headers[epoch][1] if kept else 0
+                if kept:  # The oldest payable epoch does not count towards the limit on bytes.
+                    size += self._headers[epoch][1]
+                kept += 1
             else:
                 obsolete.append(epoch)
         self._delete(obsolete)
@@ -170,13 +175,20 @@ class ClaimStore(ClaimReader):
             written = self._states.saved_bytes - before
         else:
             entries = claims.index.get_entries()
-        fields = claims.epoch, claims.height, claims.assets, claims.deposits_proof, claims.index_bytes
-        body = encode((*fields, split_chunks(entries)))
-        header = root, written + len(body)
-        frames = (encode_frame(FrameKind.CLAIMS, part) for part in (_HEADER.pack(*header), body))
+        fields = (
+            claims.epoch,
+            claims.height,
+            claims.assets,
+            claims.deposits_proof,
+            claims.index_bytes,
+            split_chunks(entries),
+        )
+        body = encode(fields)
+        size = written + len(body)
+        frames = (encode_frame(FrameKind.CLAIMS, part) for part in (_HEADER.pack(root, size), body))
         self._disk.replace(self.get_path(claims.epoch), *frames)
         with self._lock:
-            self._headers[claims.epoch] = header
+            self._headers[claims.epoch] = root, size
 
     def _delete(self, epochs: list[Epoch]) -> None:
         with self._lock:

@@ -77,7 +77,9 @@ def continue_store(
     database: Database | None = None,
     epoch_changes: Iterable[EpochChange] = (),
 ) -> None:
-    """Continue a closed store under `genesis`. Repeat the call after a crash. A later call changes nothing.
+    """Convert a closed store so that its chain continues under a new genesis.
+
+    Repeat the call after a crash. Once it has completed, another call changes nothing.
 
     Args:
         home: The directory of the store, which may be empty or of an earlier format.

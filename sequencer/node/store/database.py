@@ -26,7 +26,10 @@ Record: TypeAlias = tuple[bytes, bytes | None]
 
 
 class Database(Protocol):
-    """Any thread may call these methods, which raise `StoreError`. A crash preserves a prefix of the writes."""
+    """The interface of a key-value database in which a crash preserves a prefix of the writes.
+
+    Any thread may call the methods, which raise `StoreError` on failure.
+    """
 
     def read(self, key: bytes) -> bytes | None:
         """Return the value, or None if the key is absent."""
@@ -39,7 +42,10 @@ class Database(Protocol):
 
 
 class RocksDatabase:
-    """Implements `Database`. The handlers are broad because `rocksdict` raises plain `Exception` for every failure."""
+    """Implements `Database` with RocksDB.
+
+    The methods catch every exception, because `rocksdict` raises a plain `Exception` for each failure.
+    """
 
     def __init__(self, directory: Path, disk: Disk, *, is_read_only: bool = False) -> None:
         self._directory = directory

@@ -40,7 +40,7 @@ def sync_data(descriptor: int, *, with_metadata: bool = False) -> None:
 
 
 class Durability(enum.Enum):
-    """The failures that synced data survives (D2)."""
+    """The setting that says which failures synced data must survive: a power loss, or only a process crash (D2)."""
 
     FSYNC = "fsync"
     """Data survives a process crash and a power loss."""
@@ -77,7 +77,10 @@ class Disk:
     """Whether the block index syncs its checkpoints and keeps a checksum. Its I/O does not pass through this class."""
 
     def __init__(self, durability: Durability = Durability.FSYNC, sync_file: SyncFile | None = None) -> None:
-        """`sync_file` replaces `durability.sync`, so it can fail even where syncs are skipped."""
+        """Create a disk with the given durability.
+
+        A test can pass `sync_file` in place of `durability.sync`, to make syncs fail even where they would be skipped.
+        """
         self.durability = durability
         self.sync_count = 0
         """The number of successful file syncs, excluding directories."""

@@ -18,7 +18,7 @@ from sequencer.protocol.primitives import Epoch
 
 
 class EpochChangeStore:
-    """A directory of proofs. Any thread may read, but calls to `save` must not overlap."""
+    """Stores the proofs of epoch changes in a directory. Any thread may read, but saves must not overlap."""
 
     def __init__(self, directory: Path, disk: Disk) -> None:
         self.counters: Counter[str] = Counter(epoch_changes_corrupt=0)

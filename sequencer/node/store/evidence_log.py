@@ -16,7 +16,7 @@ from sequencer.protocol.errors import DecodeError
 
 
 class EvidenceLog:
-    """Loads the file when it is opened and buffers new evidence until `flush`. This class is not thread-safe."""
+    """Stores evidence against validators in a file, buffering additions until `flush`. It is not thread-safe."""
 
     def __init__(self, path: Path, disk: Disk) -> None:
         self.counters: Counter[str] = Counter()

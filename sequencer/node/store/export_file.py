@@ -44,7 +44,7 @@ class HomeExport(NamedTuple):
 
 
 def write_export_file(path: Path, export: bytes, states: StateList) -> None:
-    """Create the file atomically, or raise `StoreError`."""
+    """Atomically write an export and its large states to a file, or raise `StoreError`."""
     partial = path.with_name(f"{path.name}.partial")
     partial.unlink(missing_ok=True)
     try:

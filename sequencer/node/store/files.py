@@ -56,7 +56,9 @@ class FileWriter:
         self._end = self._file.size
 
     def estimate_frames_end(self) -> FrameLocation:
-        """Return `end` without the padding that a crash has left, but with room for a checksum that ends with zeros.
+        """Estimate where the active file's frames end and the zero padding that a crash has left begins.
+
+        The estimate allows for a checksum that ends with zeros.
 
         A frame can end with even more zeros, so only a scan of the frames may decide where to truncate.
         """
@@ -163,7 +165,7 @@ class FileReader:
         return self._descriptors[number]
 
     def close_except(self, numbers: set[int]) -> None:
-        """Close all other files, because a deleted file occupies disk space while it is open."""
+        """Close all files except the given ones, because a deleted file occupies disk space while it is open."""
         for number in sorted(set(self._descriptors) - numbers):
             os.close(self._descriptors.pop(number))
 
@@ -190,7 +192,7 @@ def list_files(directory: Path) -> list[int]:
 
 @lru_cache(MAX_OPEN_FILES)
 def get_file_path(directory: Path, number: int) -> Path:
-    """Return the path of a file."""
+    """Return the path of the block file with this number."""
     return directory / f"{number:08d}.seg"
 
 

@@ -128,7 +128,7 @@ def check_index(db: sqlite3.Connection) -> None:
 
 
 class BlockIndex:
-    """The index's only writer. This class is not thread-safe."""
+    """Updates the SQLite index of the block files, as its only writer. This class is not thread-safe."""
 
     def __init__(self, path: Path, *, is_protected: bool = True) -> None:
         """Open or create the index. Raise `CorruptIndexError` if it is corrupt or has another schema version.
@@ -303,7 +303,7 @@ class BlockIndex:
             )
 
     def limit_floor(self, table: str, floor: Height) -> Height:
-        """Lower a floor so that pruning up to it deletes at most `MAX_PRUNED_HEIGHTS` of a table's heights."""
+        """Return the height, at most `floor`, below which a table has at most `MAX_PRUNED_HEIGHTS` heights to prune."""
         with wrap_sqlite_errors("read"):
             (lowest,) = self._db.execute(f"SELECT MIN(height) FROM {table}").fetchone()
         if lowest is None:
@@ -384,5 +384,5 @@ class BlockIndex:
 
 
 def is_within_cut(cut: Cut, lane: int, position: int) -> bool:
-    """Return whether a lane position is at or below the cut's tip of that lane."""
+    """Return whether a lane position is at or below the last one that a cut includes from that lane."""
     return lane < len(cut) and position <= cut[lane].position

@@ -13,7 +13,7 @@ _INTERRUPT_SECONDS = 0.01
 
 
 class IndexCheck:
-    """Runs `check_index` once on a read-only connection."""
+    """Checks the whole index for damage once, in a background thread with a read-only connection."""
 
     def __init__(self, path: Path) -> None:
         self.failure: StoreError | None = None

@@ -42,7 +42,7 @@ class Lineage(WireStruct, frozen=True):
 
     @property
     def predecessor(self) -> GenesisStart | None:
-        """The start of the genesis before it, if that is known."""
+        """The start of the genesis before the current one, if that is known."""
         return next((start for start in self.starts if start.genesis_hash == self.predecessor_hash), None)
 
 

@@ -165,7 +165,7 @@ class StoreStatistics:
 
 
 class NodeStore:
-    """Implements `Store`. The home directory stays locked until `close`."""
+    """Keeps a node's votes, blocks and snapshots in its home, which stays locked until `close`. Implements `Store`."""
 
     def __init__(
         self,
@@ -518,7 +518,7 @@ class NodeStore:
                 self._epoch_changes.save(effect.change)
             elif isinstance(effect, StoreStates) and self.archive is not None:
                 self.archive.add(effect.states)
-                if effect.states.commitment.is_closing:  # After an upgrade, no replay could restore the backlog.
+                if effect.states.commitment.is_closing:  # After an upgrade, no replay could restore queued states.
                     self.archive.flush()
             elif isinstance(effect, InstallSnapshot):  # Its certificate and its epoch's proof are durable by now (R2).
                 self._save(effect.manifest.header, effect.manifest.commitment, effect.snapshot, effect.states)
@@ -589,7 +589,7 @@ class NodeStore:
             self.states.prune(roots + self._claims.list_roots())
 
     def _save(self, header: BlockHeader, commitment: Commitment, data: bytes, states: StateList) -> None:
-        """The file is written last, so that a crash leaves either a complete snapshot or none."""
+        """Save a snapshot's large states and then its file, so that a crash leaves a complete snapshot or none."""
         with self._snapshot_lock:
             roots = self.states.save(states)
             self._snapshots.save(header, commitment, data, roots, self._get_certified_height())
@@ -629,7 +629,7 @@ class NodeStore:
         return StateNodes(request.digest, self.states.read_for_peer(request.namespace, request.nodes))
 
     def load_batches(self, request: GetBatches) -> Batches:
-        """Return a lane's batches from the requested tip backwards, stopping at the first missing one."""
+        """Return a lane's batches from the requested lane tip backwards, stopping at the first missing one."""
         batches: list[Batch] = []
         digest = request.tip_digest
         for position in range(request.high, request.low - 1, -1):
@@ -655,7 +655,7 @@ class NodeStore:
         """Close all files and unlock the home directory."""
         with self._opened, suppress(StoreError):
             if self.archive is not None and not self._has_failed:
-                self.archive.flush()  # After a recovery, no replay could restore the backlog.
+                self.archive.flush()  # After a recovery, no replay could restore queued states.
 
 
 def initialize_store(home: Path, genesis_digest: Digest, disk: Disk) -> None:

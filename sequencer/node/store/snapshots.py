@@ -206,7 +206,11 @@ class SnapshotStore:
                 return b""
 
     def get_block_floor(self, certified_height: Height) -> Height:
-        """Return the lowest block height to retain, which follows the fallback snapshot once that is certified (L7)."""
+        """Return the lowest block height that pruning must keep (L7).
+
+        If the newest snapshot is damaged, the node replays the blocks above an older one. All blocks are kept until
+        that older snapshot exists and is certified.
+        """
         heights = self.heights
         if len(heights) < RETAINED_SNAPSHOTS or heights[-RETAINED_SNAPSHOTS] > certified_height:
             return 1

@@ -3,8 +3,12 @@
 A record's key is a node's namespace, path and digest, and its value is the digest's preimage. Versions of a state thus
 share their unchanged nodes, and saving one never alters another. One more record lists the roots of all versions.
 
-A root is listed before its nodes are written, parents first. It is unlisted after they are deleted, children first.
+Saving first lists the root and then writes the nodes, parents before children. Pruning works in the opposite order.
 Whatever a crash leaves behind is therefore reachable from a listed root, and is deleted by the next pruning.
+
+For example, version B of a state differs from the newest saved version A in the value of one key. Saving B writes only
+the nodes on the path from the root to that key. Once neither a snapshot nor a tree in memory uses A, pruning walks both
+trees together, skips the subtrees with equal digests, and deletes A's nodes on that path.
 """
 
 from __future__ import annotations
@@ -57,7 +61,10 @@ _T = TypeVar("_T")
 
 
 class StateStore:
-    """Implements `StateStorage`. Any thread may read. Calls to `save`, `set_newest` and `prune` must not overlap."""
+    """Stores versions of large state trees in a database, and caches their nodes. Implements `StateStorage`.
+
+    Any thread may read. Calls to `save`, `set_newest` and `prune` must not overlap.
+    """
 
     def __init__(
         self, database: Database, cache_bytes: int = DEFAULT_CACHE_BYTES, max_inline_bytes: int = MAX_INLINE_STATE_BYTES
@@ -108,19 +115,25 @@ class StateStore:
 
     def load(self, namespace: RollupId, path: bytes, digest: Digest) -> TreeNode:
         """Return a node of a complete version, or raise `DamagedStateError`."""
-        if (node := self._young.get(digest)) is None:
-            if digest == ZERO_DIGEST:
-                return EMPTY
-            if (node := self._old.get(digest)) is None:
-                if (preimage := self.read(namespace, path, digest)) is None:
-                    raise self._fail(f"the state of namespace {namespace} is damaged at node {digest.hex()}; {REMEDY}")
-                node = decode_node(preimage)
-            self._cache(digest, node)
+        node = self._young.get(digest)
+        if node is not None:
+            return node
+        if digest == ZERO_DIGEST:
+            return EMPTY
+        node = self._old.get(digest)
+        if node is None:
+            preimage = self.read(namespace, path, digest)
+            if preimage is None:
+                raise self._fail(f"the state of namespace {namespace} is damaged at node {digest.hex()}; {REMEDY}")
+            node = decode_node(preimage)
+        self._cache(digest, node)
         return node
 
     def _cache(self, digest: Digest, node: TreeNode) -> None:
         if self._young_bytes >= self._generation_bytes:
-            self._young, self._old, self._young_bytes = {}, self._young, 0
+            self._old = self._young
+            self._young = {}
+            self._young_bytes = 0
         self._young[digest] = node
         self._young_bytes += _CACHE_ENTRY_BYTES + len(node if isinstance(node, bytes) else node[-1])
 
@@ -132,20 +145,27 @@ class StateStore:
         return None
 
     def read_for_peer(self, namespace: RollupId, nodes: Iterable[NodeId]) -> tuple[bytes, ...]:
-        """Return the preimages up to the first that is unavailable or does not fit one message (R2)."""
+        """Return the requested tree nodes in encoded form, as far as they are available and fit one message (R2)."""
         found = []
         size = 0
         for path, digest in nodes:
             preimage = self.read(namespace, path, digest)
-            if preimage is None or (size := size + len(preimage)) > MAX_STATE_NODES_BYTES:
+            if preimage is None:
+                break
+            size += len(preimage)
+            if size > MAX_STATE_NODES_BYTES:
                 break
             found.append(preimage)
         return tuple(found)
 
     def store_nodes(self, effect: StoreStateNodes) -> None:
-        """Write downloaded nodes without syncing them. A result of `open_partial` must be referenced meanwhile."""
+        """Write downloaded tree nodes without syncing them.
+
+        The caller must keep a reference to a result of `open_partial`, which protects the nodes from pruning.
+        """
         with self._lock:
-            if effect.state not in (roots := self._read_roots()):
+            roots = self._read_roots()
+            if effect.state not in roots:
                 self._write_roots({*roots, effect.state})
         self._write_nodes(effect.state[0], effect.nodes)
 
@@ -154,20 +174,30 @@ class StateStore:
             self._write(part)
 
     def save(self, states: StateList) -> tuple[StateRoot, ...]:
-        """Durably add the nodes that the newest snapshot lacks, and return the roots. A tree may have any source."""
+        """Store state trees durably, and return their roots.
+
+        Only the nodes that the newest snapshot lacks are written. A tree need not have been loaded from this store.
+        """
         self.check()
         roots = tuple((namespace, state.root) for namespace, state in states)
-        if roots:
-            with self._lock:
-                self._write_roots({*self._read_roots(), *roots})
-            bases = dict(self._newest)
-            for namespace, state in states:
-                source = self._newest_by_root.get((namespace, state.root), state).source
-                if not (isinstance(source, _Version) and source.store is self and source.id == (namespace, state.root)):
-                    self._write_nodes(namespace, self._encode_new_nodes(bases.get(namespace, StateTree()), state))
-                    bases[namespace] = state
-            self._database.sync()
+        if not roots:
+            return roots
+        with self._lock:
+            self._write_roots({*self._read_roots(), *roots})
+        bases = dict(self._newest)
+        for namespace, state in states:
+            if not self._is_saved(namespace, state):
+                base = bases.get(namespace, StateTree())
+                self._write_nodes(namespace, self._encode_new_nodes(base, state))
+                bases[namespace] = state
+        self._database.sync()
         return roots
+
+    def _is_saved(self, namespace: RollupId, state: StateTree) -> bool:
+        """Return whether a tree is in the newest snapshot, or was opened from this store and has not changed."""
+        root = namespace, state.root
+        source = self._newest_by_root.get(root, state).source
+        return isinstance(source, _Version) and source.store is self and source.id == root
 
     def _encode_new_nodes(self, base: StateTree, state: StateTree) -> Iterator[tuple[NodeId, bytes]]:
         for path, digest, node in iterate_new_nodes(base, state):
@@ -177,14 +207,17 @@ class StateStore:
             yield (path, digest), preimage
 
     def set_newest(self, height: Height, roots: Iterable[StateRoot]) -> None:
-        """Make a durable snapshot's states the base of `save` and `unload`, unless a higher one is already."""
+        """Record a durable snapshot as the one with which `save` and `unload` compare, unless a higher one is known."""
         if height >= self._newest_height:
             self._newest_by_root = {root: self.open(*root) for root in roots}
             self._newest = {namespace: state for (namespace, _), state in self._newest_by_root.items()}
             self._newest_height = height
 
     def prune(self, retained: Iterable[StateRoot]) -> None:
-        """Delete the nodes that belong neither to these versions nor to one in use. A download suspends this."""
+        """Delete the tree nodes that belong neither to a `retained` version nor to one in use.
+
+        Nothing is deleted while a state is being downloaded.
+        """
         with self._lock:
             if self._imports:
                 return
@@ -192,9 +225,8 @@ class StateStore:
             import_count = self._import_count
             dead = sorted(self._read_roots() - live)
         for namespace, root in dead:
-            keys = self._find_garbage(
-                namespace, b"", root, {digest for live_namespace, digest in live if live_namespace == namespace}
-            )
+            live_roots = {digest for live_namespace, digest in live if live_namespace == namespace}
+            keys = self._find_garbage(namespace, b"", root, live_roots)
             while True:
                 part = [(key, None) for key in islice(keys, RECORDS_PER_WRITE)]
                 with self._lock:
@@ -211,10 +243,9 @@ class StateStore:
         if node is None and (preimage := self.read(namespace, path, digest)) is not None:
             node = decode_node(preimage)
         if isinstance(node, tuple):
-            others = [
-                list_child_digests(self.load(namespace, path, root_digest)) for root_digest in live or (ZERO_DIGEST,)
-            ]
-            for digit, child, kept in zip(DIGITS, list_child_digests(node), zip(*others, strict=True), strict=True):
+            live_nodes = [self.load(namespace, path, live_digest) for live_digest in live or (ZERO_DIGEST,)]
+            live_children_by_digit = zip(*map(list_child_digests, live_nodes), strict=True)
+            for digit, child, kept in zip(DIGITS, list_child_digests(node), live_children_by_digit, strict=True):
                 if child not in kept and child != ZERO_DIGEST:
                     yield from self._find_garbage(namespace, path + digit, child, set(kept))
         yield _make_key(namespace, path, digest)
@@ -249,7 +280,7 @@ class StateStore:
 
 @dataclass(frozen=True, eq=False)
 class _Version:
-    """The `NodeSource` of a stored version and of the trees derived from it, which it protects from pruning."""
+    """Loads the nodes of one stored version of a state. The version is not pruned while a tree refers to this."""
 
     store: StateStore
     namespace: RollupId
@@ -265,7 +296,7 @@ class _Version:
 
 @dataclass(frozen=True, eq=False)
 class _Import:
-    """Implements `PartialState`."""
+    """A download of a state, which suspends pruning while it is referenced. Implements `PartialState`."""
 
     store: StateStore
     namespace: RollupId

@@ -75,7 +75,7 @@ def put_transactions(db: sqlite3.Connection, block: ExecutedBlock) -> None:
         size >= RUN_ROWS
         and size >= RUN_ROWS << db.execute("SELECT COUNT(*) FROM runs").fetchone()[0] // RUNS_PER_DOUBLING
     ):
-        run = run + 1
+        run += 1
         size = 0
         top_height = 0
     for stage, ids in stages.items():

@@ -3,12 +3,17 @@
 `NodeStore` syncs each record before the signed message is sent. As a last defence against consensus bugs, the log
 rejects a record that conflicts with an earlier one.
 
-The log is a numbered file, or *file*, that starts with a *mark*: the latest finalized block when it was created. A
-full file is atomically replaced by one with a newer mark and only the records that are still needed. A
-file belongs to the epoch of its mark, and each epoch starts with a new one.
+The log is one numbered file. It starts with a *mark*, which names the latest finalized block when the file was created.
+A full file is atomically replaced by one with a newer mark and only the records that are still needed. A file belongs
+to the epoch of its mark, and each epoch starts with a new file.
 
 A crash can leave the last write incomplete. This *torn tail* is truncated, because its messages were never sent.
-So is the padding that follows it. Corruption anywhere else makes the log unusable.
+So is the padding that follows it. Corruption anywhere else makes the log unusable. To tell the two apart, each write
+begins with a *write marker*, which proves that all earlier bytes had been synced.
+
+For example, a validator logs a NOTARIZE vote for block A in view 7, sends it, and crashes. After the restart it finds
+that record, and so does not vote for another block in view 7. If the crash had torn the write, the record would be
+dropped, which is safe because no peer can have seen the vote.
 """
 
 from __future__ import annotations
@@ -57,7 +62,7 @@ class UnusableVoteLogError(StoreError):
 
 
 class FileContent(NamedTuple):
-    """A parsed file."""
+    """The decoded contents of a vote log file."""
 
     mark: FinalizedMark
     records: tuple[VoteRecord, ...]
@@ -160,7 +165,10 @@ class VoteLog:
         self._buffer.clear()
 
     def rotate_if_full(self, mark: FinalizedMark, max_records: int = MAX_FILE_RECORDS) -> None:
-        """Replace a full file with one that starts at `mark`, provided that the mark is newer and all is synced."""
+        """Replace a full file with one that starts at `mark` and has only the records that are still needed.
+
+        Nothing happens if records are buffered, or unless `mark` has a later view of the same epoch.
+        """
         is_newer = mark.epoch == self.mark.epoch and mark.view > self.mark.view
         if self._appended_count < max_records or self._buffer or not is_newer:
             return
@@ -189,7 +197,9 @@ class VoteLog:
         self._file = AppendFile(get_file_path(self._directory, number), self._disk, is_padded=True)
         old.close()
         remove_file(old.path)
-        self.mark, self.position, self._appended_count = mark, VoteLogPosition(number, len(data)), 0
+        self.mark = mark
+        self.position = VoteLogPosition(number, len(data))
+        self._appended_count = 0
         self._records = {_get_key(record): record for record in carried}
         self._headers = {header.digest: header for header in headers}
         self._certificates = {_get_certificate_key(certificate): certificate for certificate in certificates}
@@ -225,7 +235,8 @@ def replace_vote_log(directory: Path, contents: bytes, disk: Disk, *, min_number
     with wrap_os_errors("create", directory):
         directory.mkdir(exist_ok=True)
     files = _list_files(directory)
-    number = max(min_number, files[-1][0] + 1 if files else 1)
+    last_number = files[-1][0] if files else 0
+    number = max(min_number, last_number + 1)
     disk.replace(get_file_path(directory, number), contents)
     for _, older in files:
         remove_file(older)
@@ -300,9 +311,9 @@ def _read_bytes(path: Path) -> bytes:
 def _scan_file(data: bytes, name: str) -> tuple[list[Frame], int]:
     """Return a file's frames and its size without a torn tail."""
     frames = list(scan_frames(data))
-    valid_bytes = frames[-1].offset + frames[-1].length if frames else 0
     if not frames:
         raise UnusableVoteLogError(f"vote log {name} is corrupt at byte 0", check="vote_log.corrupt")
+    valid_bytes = frames[-1].offset + frames[-1].length
     # mutant: torn_write_as_corruption
     if valid_bytes < len(data) and has_write_marker_after(data, valid_bytes):
         raise UnusableVoteLogError(f"vote log {name} is corrupt at byte {valid_bytes}", check="vote_log.corrupt")
@@ -335,22 +346,25 @@ def select_live_records(records: Iterable[VoteRecord], mark: FinalizedMark) -> t
     views = [record for record in logged if record.kind in VIEW_KINDS and record.number >= mark.view]
     haves = [record for record in logged if record.kind is RecordKind.HAVE and _is_unfinalized(record, mark)]
     kinds = (RecordKind.OWN_BATCH, RecordKind.COMMITMENT, RecordKind.ROLLBACK)
-    return (*views, *haves, *(record for kind in kinds for record in _newest(logged, kind)))
+    newest = [record for kind in kinds for record in _newest(logged, kind)]
+    return (*views, *haves, *newest)
 
 
 def _is_unfinalized(record: VoteRecord, mark: FinalizedMark) -> bool:
-    """Return whether a HAVE record's lane position is above the tip that the marked block finalized."""
+    """Return whether a HAVE record concerns a batch that the block of `mark` and its ancestors have not ordered."""
     lane, position = split_have_number(record.number)
     return mark.header is None or lane >= len(mark.header.cut) or position > mark.header.cut[lane].position
 
 
 def get_file_path(directory: Path, number: int) -> Path:
-    """Return the path of a file."""
+    """Return the path of the vote log file with this number."""
     return directory / f"{number:08d}.log"
 
 
 def _newest(records: Sequence[VoteRecord], kind: RecordKind) -> list[VoteRecord]:
-    return sorted((r for r in records if r.kind is kind), key=lambda r: r.number)[-MAX_CARRIED_PER_KIND:]
+    matching = [record for record in records if record.kind is kind]
+    matching.sort(key=lambda record: record.number)
+    return matching[-MAX_CARRIED_PER_KIND:]
 
 
 def _get_key(record: VoteRecord) -> tuple[RecordKind, int, int]:

@@ -234,7 +234,7 @@ def _replay(home: Home, store: NodeStore, height: Height) -> ExecutionEngine | N
 
 
 def _find_certificate(home: Home, store: NodeStore, max_height: Height) -> CommitmentCertificate | None:
-    """Return the newest certificate up to a height. A node may know that of a closing block only from its proof."""
+    """Return the newest commitment certificate up to a height, also looking in the proofs of epoch changes."""
     found = store.chain.get_newest_certificate(max_height)
     changes = store.reader.epoch_changes
     for epoch in range(home.genesis.first_epoch if found is None else found.epoch, changes.end):
@@ -245,7 +245,10 @@ def _find_certificate(home: Home, store: NodeStore, max_height: Height) -> Commi
 
 
 def _list_changes(home: Home, reader: BlockReader, header: BlockHeader) -> list[EpochChange]:
-    """Return the ends of the epochs up to a block. That of the epoch that it closes may not have formed."""
+    """Return the proofs of the epoch changes up to a block.
+
+    If the block itself closes an epoch, that proof may not exist yet and is then left out.
+    """
     changes = []
     for epoch in range(home.genesis.first_epoch, header.epoch + header.is_closing):
         if (change := reader.epoch_changes.get(epoch)) is not None:

@@ -30,7 +30,7 @@ class PlanError(LocalError):
 
 
 class PlanFile(UpgradePlan, frozen=True, kw_only=True):
-    """A plan, with the one fact about the next release that is not part of the protocol."""
+    """An upgrade plan as it is saved in a file, which also names the store format of the next release."""
 
     store_format: int
 

@@ -3,6 +3,10 @@
 `begin_switch` adds the new genesis to the directory `upgrade`, which already holds the export. From then on the switch
 must complete before the node runs. `complete_switch` consists of steps that can be repeated, and the last one renames
 that directory.
+
+For example, a node is killed after its store has been converted, but before the home's `genesis.bin` is replaced. At
+the next start it finds `upgrade/genesis.bin` and calls `complete_switch` again. Converting the store now changes
+nothing, the genesis is replaced, and `upgrade` becomes `upgrades/HEIGHT-HASH`.
 """
 
 from __future__ import annotations
@@ -40,7 +44,7 @@ from sequencer.vm.geth.blocks import read_cursor
 
 
 def begin_switch(home: Home, predecessor: Genesis, genesis: Genesis, settings: bytes | None = None) -> None:
-    """Commit a home to a genesis.
+    """Durably record that a home must switch to another genesis before its node runs again.
 
     Args:
         home: The home, whose directory `upgrade` holds an export.
@@ -108,6 +112,12 @@ def complete_switch(home: Home, export: VerifiedExport | None = None) -> None:
     if not genesis.is_upgrade and snapshot is export.snapshot:
         _roll_back_geth(home, snapshot, disk)
     write_genesis(home.path, genesis, disk)
+    _finish(home, genesis, disk)
+
+
+def _finish(home: Home, genesis: Genesis, disk: Disk) -> None:
+    """Install any new settings, and end the switch by moving its files among the completed upgrades."""
+    staging = home.path / UPGRADE_DIRECTORY
     completed = get_upgrade_directory(home.path, genesis)
     with wrap_os_errors("rename", staging):
         if (staging / CONFIG_FILE).exists():

@@ -1,4 +1,10 @@
-"""Make a running node follow the plan in its home: stop at the halt, write the export, and ask for the switch (U1)."""
+"""Make a running node follow the plan in its home: stop at the halt, write the export, and ask for the switch (U1).
+
+For example, the operator adds a plan whose last epoch is 12. The watcher tells the replica, which stops after the
+closing block of epoch 12. Once that block and the proof of the epoch's end are on disk, the watcher saves the unordered
+transactions and exports the state. `wait_for_restart` then returns, and the node switches to the new genesis. If the
+plan needs another release, the node instead keeps running and reports what the operator must install.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +34,7 @@ class UpgradeWatcher:
     """Polls a home's plan, and compares it with the progress of the replica."""
 
     def __init__(self, home: Home, store: NodeStore, log: FilteringBoundLogger) -> None:
-        """Read the plan, because the replica must know its last epoch before it starts."""
+        """Create the watcher and read the plan at once, because the replica needs its last epoch before it starts."""
         self._home = home
         self._store = store
         self._log = log
@@ -82,13 +88,10 @@ class UpgradeWatcher:
                 await trio.to_thread.run_sync(discard_export, self._home.path)
                 deliver(LastEpochChanged(self.last_epoch))
             plan = self._plan
-            if (
-                plan is None
-                or self._halt_error
-                or self._missing_release
-                or replica.config.last_epoch != plan.last_epoch
-            ):
+            if plan is None or self._halt_error or self._missing_release:
                 continue
+            if replica.config.last_epoch != plan.last_epoch:
+                continue  # The replica has not handled the change yet.
             if replica.engine.header.epoch > plan.last_epoch:
                 self._halt_error = f"the chain has continued after epoch {plan.last_epoch}; choose a later last epoch"
             elif replica.committee.epoch > plan.last_epoch:

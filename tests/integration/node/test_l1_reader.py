@@ -66,7 +66,7 @@ class Harness:
 
     async def read(self) -> list[list[int]]:
         """Poll once, and return the amounts that have been delivered since the start, by block."""
-        await self.reader.step(self._deliver)
+        await self.reader.poll_once(self._deliver)
         entries = [list(map(decode_entry, block.entries)) for block in self.blocks]
         return [[entry.gwei for entry in block if isinstance(entry, Deposit)] for block in entries]
 

@@ -143,7 +143,7 @@ class EvmBackend:
         return find_genesis(genesis, self._predecessors, height)
 
     async def read_state_at(self, rollup: RollupId, height: Height) -> StateTree | None:
-        """Like `read_state`, for the state after one of the sequencer's heights."""
+        """Return a rollup's state after one of the sequencer's heights, or None if that state is not retained."""
         if height + 1 < self._replica.engine.genesis.get_first_height(rollup):
             return None
         state = self._replica.engine.find_evm_state(rollup, height)
@@ -171,14 +171,18 @@ class EvmBackend:
         The prefix is empty only if the first block is missing.
         """
         await cpu_checkpoint()
-        for block in self._walk_recent_blocks(rollup) if len(numbers) == 1 else ():
-            if block.header.number == numbers.start:
-                return [block] if is_wanted(int.from_bytes(block.header.logs_bloom)) else [], numbers.stop
+        if len(numbers) == 1:
+            for block in self._walk_recent_blocks(rollup):
+                if block.header.number == numbers.start:
+                    wanted = [block] if is_wanted(int.from_bytes(block.header.logs_bloom)) else []
+                    return wanted, numbers.stop
         read = partial(self._reader.get_evm_blocks, rollup, numbers, is_wanted)
         blocks, end = await run_metered_thread(read, self._limiter)
-        for head in self._replica.engine.list_heads(rollup) if end == numbers.start else ():
-            if head.header.number == end:
-                return [head] if is_wanted(int.from_bytes(head.header.logs_bloom)) else [], end + 1
+        if end == numbers.start:  # The store lacks the first block, but the engine may still hold it.
+            for head in self._replica.engine.list_heads(rollup):
+                if head.header.number == end:
+                    wanted = [head] if is_wanted(int.from_bytes(head.header.logs_bloom)) else []
+                    return wanted, end + 1
         return blocks, end
 
     def _walk_recent_blocks(self, rollup: RollupId) -> Iterator[EvmBlock]:
@@ -246,7 +250,7 @@ class EvmBackend:
         return [] if seen is None else index.list_arrivals(rollup, seen), index.arrivals
 
     def make_runner(self) -> EvmRunner:
-        """Return a runner on the block of all rollups that would be sealed at the node's current time."""
+        """Return a runner for simulating the next block of all EVM rollups at the node's current time."""
         return self._replica.engine.make_evm_runner(self._get_time_ns() // 1_000_000)
 
     def is_syncing(self) -> bool:

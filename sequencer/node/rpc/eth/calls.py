@@ -46,7 +46,7 @@ _PRESENT = None, "latest", "safe", "finalized", "pending"
 
 
 def read_call(call: api.CallObject, state: layout.State, base_fee: int, max_gas: int, path: str) -> Transaction:
-    """Convert a call object, or raise `DecodeError`.
+    """Convert a JSON-RPC call object to an unsigned transaction, or raise `DecodeError`.
 
     The nonce defaults to the sender's, and the gas to `max_gas`. Without fee fields, the maximum fee is zero.
     """
@@ -82,7 +82,10 @@ def check_call(transaction: Transaction, vm: EvmVM) -> None:
 
 
 def guess_gas_limit(transaction: Transaction, gas_spent: int) -> int:
-    """Return a limit that usually suffices, given that a call forwards only 63/64 of the remaining gas (EIP-150)."""
+    """Return a gas limit that usually suffices for a transaction, given the gas that it has spent in a trial.
+
+    The limit is higher than that gas, because a call forwards only 63/64 of what remains (EIP-150).
+    """
     if gas_spent == transaction.min_gas:
         return gas_spent
     return (gas_spent + CALL_STIPEND) * 64 // 63
@@ -121,7 +124,10 @@ class CallState:
         self._group_timestamp = max((head.timestamp for head in heads), default=0)
 
     def _find_chain(self, chain_id: int) -> tuple[EvmVM, Environment] | None:
-        """Return another chain in the same kind of block as this one, sealed or next, and at this one's time."""
+        """Return the VM and the block environment for a call to another chain, or None if it is unavailable.
+
+        The call runs at this chain's time. It sees a sealed block if this chain does, and otherwise the next block.
+        """
         if chain_id not in self._peer_states:
             return None
         peer = self.chain.peers[chain_id]
@@ -291,7 +297,7 @@ def _raise_failure(execution: Execution) -> None:
 
 
 async def call(chain: Chain, params: api.CallParams) -> bytes:
-    """Return a transaction's output."""
+    """Run an unsigned transaction without keeping its writes, and return its output (`eth_call`)."""
     async with chain.backend.slots.hold():
         state = await open_state(chain, params.block, params.overrides, params.block_overrides)
         execution = await state.run(state.read(params.transaction, chain.limits.max_call_gas))
@@ -352,7 +358,7 @@ def skip_to_nonce(vm: EvmVM, transaction: Transaction) -> None:
 
 
 def read_sender(state: layout.State, address: bytes) -> layout.Account:
-    """Return an account, which has code only if that keeps it from sending transactions."""
+    """Read a sender's account. Code that does not keep the account from sending transactions is left out."""
     account = layout.read_account(state, address)
     if layout.is_contract(state, account):
         return account

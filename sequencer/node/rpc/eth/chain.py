@@ -111,7 +111,9 @@ class Chain:
         open_pending: Callable[[], Awaitable[EvmRunner]] | None = None,
         parameters: Parameters | None = None,
     ) -> None:
-        """The `pool` defaults to the node's mempool. Without `open_pending`, the tag `pending` means the head.
+        """Create the view of one rollup.
+
+        The `pool` defaults to the node's mempool. Without `open_pending`, the tag `pending` means the head.
 
         `parameters` replace those of the genesis, in this chain and in its peers.
         """
@@ -135,7 +137,7 @@ class Chain:
 
     @property
     def settings(self) -> ChainSettings:
-        """Those of the next block."""
+        """The chain settings for the next block, which test controls can change."""
         state = self.backend.get_latest_state(self.rollup.id) if self.has_controls else StateTree()
         return read_chain_settings(state, self.has_controls)
 
@@ -148,7 +150,7 @@ class Chain:
 
     @property
     def next_base_fee(self) -> int:
-        """That of the block after the head, in wei."""
+        """The base fee of the block after the head, in wei per gas."""
         return self.settings.compute_base_fee(self.head, self.parameters)
 
     @property
@@ -157,7 +159,10 @@ class Chain:
 
     @property
     def head_hash(self) -> bytes:
-        """The hash by which clients know the head. That of a pin cannot be computed from `head`."""
+        """The hash by which clients know the latest block.
+
+        For the pinned block of a forked rollup, this is the upstream's hash, which cannot be computed from `head`.
+        """
         head = self.head
         if self.upstream is not None and self.is_pin(head.number):
             return self.upstream.pin.hash
@@ -165,7 +170,7 @@ class Chain:
 
     @property
     def genesis(self) -> Genesis:
-        """The one with the current directory, because rollups can join the call group."""
+        """The genesis with the current list of rollups. It can change, because rollups can join the call group."""
         return self._get_genesis()
 
     @property
@@ -211,17 +216,17 @@ class Chain:
         return EvmVM(self.rollup, self.parameters, engine, state, self.has_controls, upstream=self.upstream)
 
     def add_upstream(self, state: StateTree) -> State:
-        """Return a state from which accounts can be read even if the rollup is a fork."""
+        """Return a view of a state that falls back to the upstream chain's values if the rollup is forked."""
         if self.upstream is None:
             return state
         return ForkedJournal(state, self.upstream)
 
     async def get_accounts(self, block: BlockId | None) -> State:
-        """Like `get_state`, for reading accounts and their storage."""
+        """Return the accounts and their storage after a block, including those that a forked rollup inherits."""
         return self.add_upstream(await self.get_state(block))
 
     def is_pin(self, block: BlockId | None) -> bool:
-        """Return whether this chain is a fork, and a hash, number or tag resolves to its pin."""
+        """Return whether a hash, number or tag names the block at which this rollup was forked from its upstream."""
         if self.upstream is None:
             return False
         if isinstance(block, bytes):
@@ -229,7 +234,7 @@ class Chain:
         return self.resolve_number(block) == self.first_number
 
     async def is_upstream(self, block: BlockId | None) -> bool:
-        """Return whether a block is a fork's pin or precedes it. The provider is asked about an unknown hash."""
+        """Return whether a block is a forked rollup's pin or precedes it. The provider is asked about unknown hashes."""
         if self.upstream is None or (block == "pending" and self.open_pending is not None):
             return False
         if not isinstance(block, bytes):
@@ -264,7 +269,7 @@ class Chain:
         return await self.read_block(number)
 
     async def read_block(self, number: int) -> EvmBlock:
-        """Return a block up to the head."""
+        """Return the block with a number, which must not exceed that of the head."""
 
         async def read() -> EvmBlock:
             blocks, _ = await self.read_blocks(range(number, number + 1))
@@ -277,7 +282,7 @@ class Chain:
         return 0 <= self.head.number - number < SHARED_BLOCKS
 
     async def share(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int]) -> _T:
-        """Return a result that depends only on sealed blocks, as `SharedResults.compute` does.
+        """Compute a result that depends only on sealed blocks, and cache it under `key` for all clients.
 
         A test control can replace blocks, so a result counts only until the next revert. `work` must therefore read
         its blocks itself.

@@ -1,4 +1,9 @@
-"""The method table of one Ethereum rollup, whoever executes it."""
+"""The method table of one Ethereum rollup, whoever executes it.
+
+Every endpoint starts with the constants, logs and filters. `EthereumService` adds the other methods according to where
+the rollup runs. For example, `add_chain` serves `eth_getBalance` from this node's state for an embedded rollup, whereas
+`add_forwarded` passes it to geth on the executor of a geth rollup.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +32,12 @@ from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.hashing import keccak
 
 POOL_METHODS = (
-    *("eth_sendRawTransaction", "eth_sendRawTransactionSync"),
-    *("txpool_status", "txpool_content", "txpool_contentFrom", "txpool_inspect"),
+    "eth_sendRawTransaction",
+    "eth_sendRawTransactionSync",
+    "txpool_status",
+    "txpool_content",
+    "txpool_contentFrom",
+    "txpool_inspect",
 )
 """The methods that `Endpoint.add_pool` adds."""
 _Function: TypeAlias = Callable[[ChainSource, Any], Awaitable[object]]
@@ -39,7 +48,7 @@ class _RawParams(Struct):
 
 
 class _ForwardedMethod(Method[_RawParams, object]):
-    """Leaves the parameters undecoded, because the other server validates them."""
+    """A method that is passed to another server. Its parameters stay undecoded, because that server checks them."""
 
     def read_params(self, value: object) -> _RawParams:
         return _RawParams(from_json(value or [], list[Any]))
@@ -60,7 +69,7 @@ class Endpoint:
     def __init__(self, node: RpcBackend, source: ChainSource) -> None:
         self.node = node
         self.source = source
-        self.filters = filters = FilterTable()
+        self.filters = FilterTable()
         has_controls = node.genesis.has_controls(source.rollup)
         constants = {
             "web3_clientVersion": CLIENT_VERSION if has_controls else f"sequencer/v{__version__}",
@@ -78,12 +87,12 @@ class Endpoint:
             ("web3_sha3", api.DataParams, _hash_data),
             ("net_peerCount", NoParams, self._count_peers),
             ("eth_getLogs", api.LogParams, lambda source, params: source.get_logs(params.filter)),
-            ("eth_newFilter", api.LogParams, filters.watch_logs),
-            ("eth_newBlockFilter", NoParams, filters.watch_blocks),
-            ("eth_newPendingTransactionFilter", api.PendingFilterParams, filters.watch_pending),
-            ("eth_getFilterChanges", api.FilterParams, filters.get_changes),
-            ("eth_getFilterLogs", api.FilterParams, filters.get_logs),
-            ("eth_uninstallFilter", api.FilterParams, filters.uninstall),
+            ("eth_newFilter", api.LogParams, self.filters.watch_logs),
+            ("eth_newBlockFilter", NoParams, self.filters.watch_blocks),
+            ("eth_newPendingTransactionFilter", api.PendingFilterParams, self.filters.watch_pending),
+            ("eth_getFilterChanges", api.FilterParams, self.filters.get_changes),
+            ("eth_getFilterLogs", api.FilterParams, self.filters.get_logs),
+            ("eth_uninstallFilter", api.FilterParams, self.filters.uninstall),
         )
 
     def bind(self, *methods: tuple[str, type[Struct], _Function]) -> dict[str, Handler[Any, Any]]:
@@ -93,7 +102,7 @@ class Endpoint:
         }
 
     def add(self, name: str, params: type[Struct], function: Callable[[Any], Awaitable[object]]) -> None:
-        """Serve a method with a function of its parameters."""
+        """Add a method to the endpoint. `function` receives its decoded parameters and returns its result."""
         self.handlers[name] = make_handler(Method(name, params, object), function)
 
     def add_chain(self, source: LocalSource, methods: Iterable[ChainMethod]) -> None:

@@ -24,7 +24,10 @@ MAX_FEE_HISTORY_BLOCKS = 128
 
 
 def suggest_tip(base_fee: int) -> int:
-    """Return nothing on an uncongested rollup, and otherwise about what the base fee can gain in two seconds (A42)."""
+    """Return a suggested priority fee in wei per gas (A42).
+
+    It is 0 on an uncongested rollup, and otherwise about what the base fee can gain in two seconds.
+    """
     return 0 if base_fee <= MIN_BASE_FEE else base_fee // 8
 
 
@@ -102,11 +105,13 @@ class _UpstreamFees(Struct, rename="camel"):
 
 
 async def _read_upstream_fees(chain: Chain, oldest: int, percentiles: tuple[float, ...]) -> _UpstreamFees:
-    """Return the fee history of a fork from a block up to the pin. The provider may omit the oldest blocks."""
+    """Return the upstream's fee history from a block up to the pin. The provider may omit the oldest blocks."""
     assert chain.upstream is not None
     pin = chain.upstream.pin
-    query = hex(pin.number + 1 - oldest), hex(pin.number), percentiles
-    answer = await chain.upstream.provider.forward(pin, dict[str, Any], "eth_feeHistory", *query)
+    count = pin.number + 1 - oldest
+    answer = await chain.upstream.provider.forward(
+        pin, dict[str, Any], "eth_feeHistory", hex(count), hex(pin.number), percentiles
+    )
     try:
         history = from_json(answer, _UpstreamFees)
     except DecodeError as error:
@@ -118,7 +123,10 @@ async def _read_upstream_fees(chain: Chain, oldest: int, percentiles: tuple[floa
 
 
 def raise_rewards(history: Json, tip: int) -> Json:
-    """Report no reward below a gateway's tip, because cast and other clients choose theirs from the history alone."""
+    """Return a fee history in which every priority fee is at least `tip`, the one that a gateway asks for.
+
+    cast and other clients choose their priority fee from the history alone.
+    """
     if not tip or not isinstance(rewards := history.get("reward"), list):
         return history
     return history | {"reward": [[hex(max(int(quantity, 16), tip)) for quantity in block] for block in rewards]}

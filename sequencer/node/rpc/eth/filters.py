@@ -156,7 +156,10 @@ class PendingCursor:
 
 @dataclass(eq=False)
 class Filter:
-    """A cursor that holds part of a `FairPool`, which calls `abort` to give its place to another client."""
+    """A client's installed filter or subscription.
+
+    It holds a place in a `FairPool`, which calls `abort` to give that place to another client.
+    """
 
     cursor: Cursor
     abort: Callable[[], None]

@@ -92,7 +92,7 @@ async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tupl
 
 
 async def _search_recent_block(chain: Chain, matcher: LogMatcher, number: int) -> tuple[Sequence[Json], int]:
-    """Return the result of `matcher.collect`. All filters share the block, and equal filters share the result."""
+    """Return a recent block's matching logs and their size. Equal filters share one cached result."""
     header = chain.backend.get_recent_header(chain.rollup.id, number)
     if header is not None and not matcher.may_match(int.from_bytes(header.logs_bloom)):
         return (), 0
@@ -144,7 +144,7 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
 
 
 async def _ask_upstream(chain: Chain, criteria: api.LogCriteria, **query: object) -> list[Json]:
-    """Return the matches in the blocks up to a fork's pin that the `query` names."""
+    """Ask a forked rollup's provider for the logs that match `query` in blocks up to the pin."""
     assert chain.upstream is not None
     query["topics"] = [sorted(topic) if topic else None for topic in criteria.topics or ()]
     if criteria.address:

@@ -11,7 +11,10 @@ from sequencer.protocol.primitives import Digest
 
 
 class Pool(Protocol):
-    """The mempool holds the transactions of an embedded rollup, and a gateway those of an external one."""
+    """The interface to a rollup's transactions that wait for a block.
+
+    The mempool holds the transactions of an embedded rollup, and a gateway those of an external one.
+    """
 
     async def get_pending_nonce(self, address: bytes) -> int:
         """Return the account's lowest nonce that is neither executed nor in the pool."""

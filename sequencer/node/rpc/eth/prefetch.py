@@ -35,7 +35,10 @@ async def prefetch_items(backend: EvmBackend, items: Sequence[bytes]) -> None:
 
 
 async def prefetch(backend: EvmBackend, bundle: EvmBundle) -> None:
-    """Load what admission can read in any later state, and run the bundle once. Raise `ProviderError` on a fault."""
+    """Load the upstream values that a bundle is likely to read, or raise `ProviderError`.
+
+    These are the values that its admission can read in any later state, and those that one trial run reads.
+    """
     legs = zip(bundle.rollups, bundle.transactions, strict=True)
     keys = [(rollup, make_account_key(leg.sender)) for rollup, leg in legs]
     for condition in bundle.terms.conditions:

@@ -59,7 +59,7 @@ async def run_sliced(computation: Sliced[_T]) -> _T:
             while True:
                 await cpu_checkpoint()
                 while (missing := await _advance(computation)) is not None:
-                    # Only a devnet has forks, and metering the many steps of a request would add a sixth to its cost.
+                    # Only a devnet has forked rollups, and metering a request would add a sixth to its cost.
                     with without_cpu_charges():
                         await load_missing(missing)
         except _FinishedError as finished:

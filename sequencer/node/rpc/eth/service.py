@@ -190,8 +190,10 @@ class EthereumService:
     def _list_external(self, bundle: api.RawBundle) -> list[ChainSource]:
         """Return the sources of a bundle's external rollups. A malformed leg is left to the later checks."""
         external = {rollup.chain_id for rollup in self.rollups if rollup.is_external}
+        if not external:
+            return []
         found = []
-        for leg in bundle.txs if external else ():
+        for leg in bundle.txs:
             with suppress(RpcError, DecodeError):
                 is_call = isinstance(leg, dict)
                 chain_id = (from_json(leg, api.CallObject) if is_call else bundles.parse_leg(leg, "$")).chain_id

@@ -77,7 +77,9 @@ async def prove_solvency(call: CallContext, params: SolvencyProofParams) -> Proo
 async def _load(call: CallContext, epoch: Epoch | None) -> tuple[EpochClaims, EpochChange | None]:
     """Return the claims of `epoch`, by default the latest certified one, and the proof that it has ended."""
     stored = await call.backend.list_claim_epochs()
-    for candidate in stored[:-3:-1] if epoch is None else (epoch,):
+    # The newest epoch may not be certified yet, so the default falls back to the one before it.
+    candidates = reversed(stored[-2:]) if epoch is None else (epoch,)
+    for candidate in candidates:
         claims, change = await call.backend.get_claims(candidate)
         if claims is not None and (change is not None or epoch is not None):
             return claims, change

@@ -136,9 +136,18 @@ async def get_directory(call: CallContext, params: NoParams) -> DirectoryRespons
             seats.append(
                 SeatInfo(seat.name, seat.account or seat.public_key, key, next_key, *read_offer(read, rollup.id, index))
             )
-        fields = rollup.chain_id or None, entry.first_height if has_started else None, tuple(seats)
-        rent = ledger.read_amount(read, make_paid_key(rollup.id)) or None, entry.is_dormant
-        rollups.append(ListedRollup(rollup.id, rollup.name, rollup.vm, rollup.kind, *fields, *rent))
+        listed = ListedRollup(
+            rollup.id,
+            rollup.name,
+            rollup.vm,
+            rollup.kind,
+            evm_chain_id=rollup.chain_id or None,
+            first_height=entry.first_height if has_started else None,
+            seats=tuple(seats),
+            paid_until_ms=ledger.read_amount(read, make_paid_key(rollup.id)) or None,
+            is_dormant=entry.is_dormant,
+        )
+        rollups.append(listed)
     call.charge(sum(1 + len(rollup.seats) for rollup in rollups) // SEATS_PER_UNIT)
     end_ms = read_epoch_start(read, genesis, epoch).time_ms + genesis.parameters.epoch_ms
     directory = encode(list_entries(genesis)) if genesis.directory_digest else b""

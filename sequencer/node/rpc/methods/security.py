@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Literal
 
 from sequencer.api import methods
 from sequencer.api.methods import NoParams
@@ -61,8 +62,13 @@ def describe_window_clock(state: ExecutedState) -> WindowClockInfo:
     """Return whether challenge windows advance after the latest block, and why not."""
     clock = read_window_clock(state.get_system_value)
     price = round_price(state.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS))
+    clock_state: Literal["running", "expensive", "cooldown"] = "running"
+    if price > MAX_CHALLENGE_PRICE:
+        clock_state = "expensive"
+    elif clock.is_stopped:
+        clock_state = "cooldown"
     return WindowClockInfo(
-        state="expensive" if price > MAX_CHALLENGE_PRICE else "cooldown" if clock.is_stopped else "running",
+        state=clock_state,
         delay_ms=clock.delay_ms,
         upload_price=price,
         max_upload_price=MAX_CHALLENGE_PRICE,

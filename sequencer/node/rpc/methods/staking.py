@@ -28,8 +28,12 @@ async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
         {validator.account: validator.power for validator in read_committee(state.get, genesis, number).validators}
         for number in (epoch, epoch + 1)
     )
+    if params.account is None:
+        accounts = list(read_candidates(state.get) | next_powers | powers)
+    else:
+        accounts = [params.account]
     stakes = []
-    for account in read_candidates(state.get) | next_powers | powers if params.account is None else (params.account,):
+    for account in accounts:
         stake = ledger.read_stake(state.get, account)
         service = read_service(state.get, account)
         is_timed = stake.unbonding and stake.ended_ms

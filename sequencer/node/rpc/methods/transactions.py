@@ -90,7 +90,10 @@ async def _run_preflight(call: CallContext, item: bytes) -> None:
 
 
 async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejection: Rejection) -> NoReturn:
-    """Report a rejection. The record of an already known transaction lets a client recognize its own resend."""
+    """Raise the `RpcError` for a rejected transaction.
+
+    If the node already knows the transaction, the error includes its record, so that a client can recognize a resend.
+    """
     info = _make_rejection_info(rejection)
     message = f"{info.reason} at {info.path}: {info.detail or 'rejected'}"
     data: dict[str, object] = asdict(info)
@@ -102,14 +105,19 @@ async def _raise_rejected(call: CallContext, submission: SubmissionResult, rejec
     if record is not None:
         data["record"] = _make_transaction_info(record)
         message += f"; this same transaction, 0x{record.item_id.hex()}, is already {record.status.value}"
-    elif rejection.reason is Reason.SEQUENCE_USED and (oldest := (await call.backend.get_status()).oldest_height) > 1:
-        data["oldest_height"] = oldest
-        message += f"; {explain_unknown_id(oldest)}"
+    elif rejection.reason is Reason.SEQUENCE_USED:
+        oldest = (await call.backend.get_status()).oldest_height
+        if oldest > 1:
+            data["oldest_height"] = oldest
+            message += f"; {explain_unknown_id(oldest)}"
     raise RpcError(ErrorCode.REJECTED, message, data)
 
 
 async def _wait_for_final(call: CallContext, bundle_id: Digest, started_at: float, wait_ms: int) -> ReceiptResponse:
-    """Wait for a terminal status. The time counts from the start of the call, to stay within the request deadline."""
+    """Return a transaction's receipt once it is final, or raise `RpcError` if it is dropped or time runs out.
+
+    `wait_ms` counts from `started_at`, the start of the call, so that the wait stays within the request's deadline.
+    """
     subject = f"transaction 0x{bundle_id.hex()}"
     with trio.move_on_at(started_at + wait_ms / 1_000):
         update_count = 0
@@ -142,7 +150,8 @@ async def send_transactions(call: CallContext, params: SendManyParams) -> Submis
         if index % DECODES_PER_CHECKPOINT == 0:
             await trio.lowlevel.checkpoint()
     submissions = await call.backend.submit_items(list(items.values())) if items else ()
-    responses.update(zip(items, map(_make_submission_response, submissions), strict=True))
+    for index, submission in zip(items, submissions, strict=True):
+        responses[index] = _make_submission_response(submission)
     return SubmissionsResponse(tuple(responses[index] for index in sorted(responses)))
 
 

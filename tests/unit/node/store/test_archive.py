@@ -84,7 +84,7 @@ def test_gap_starts_a_new_period_without_the_keys_that_were_deleted_in_it(tmp_pa
         assert (opened.heights, list_archived(opened)) == (range(19, 30), [*range(2, 6), *range(19, 30)])
 
 
-@pytest.mark.parametrize("limit", ["MAX_BACKLOG_HEIGHTS", "MAX_BACKLOG_BYTES"])
+@pytest.mark.parametrize("limit", ["MAX_QUEUED_HEIGHTS", "MAX_QUEUED_BYTES"])
 def test_full_backlog_is_written_and_queries_see_the_rest(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str
 ) -> None:

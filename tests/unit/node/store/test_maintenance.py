@@ -75,7 +75,7 @@ def test_R1_crash_before_indexing_loses_no_transaction(tmp_path: Path) -> None:
     assert all(restarted.reader.get_transaction(make_result(height).item_id) for height in range(1, 9))
 
 
-@pytest.mark.parametrize("limit", ["MAX_BACKLOG_FRAMES", "MAX_BACKLOG_BYTES"])
+@pytest.mark.parametrize("limit", ["MAX_QUEUED_FRAMES", "MAX_QUEUED_BYTES"])
 def test_writer_indexes_a_full_backlog(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str) -> None:
     monkeypatch.setattr(block_store, limit, 2)
     store = open_store(make_home(tmp_path))

@@ -39,7 +39,7 @@ MAX_BLOCKS_PER_CALL = 200_000
 
 
 class Controls:
-    """The methods. Each returns once its effect can be read."""
+    """The RPC methods with which tests control a devnet's EVM rollups. Each returns once its effect can be read."""
 
     def __init__(self, miner: Miner) -> None:
         self._miner = miner
@@ -62,7 +62,7 @@ class Controls:
         return await self._apply(controls.RevertToSnapshot(params.id))
 
     async def reset(self, chain: Chain, params: api.ResetParams) -> None:
-        """Return all EVM rollups to their first blocks. On a fork, the options may name the current pin."""
+        """Return all EVM rollups to their first blocks. On a forked rollup, the options may name the current pin."""
         forking = (params.options or {}).get("forking", params.options)
         if _asks_for_fork(forking):
             await _require_current_pin(chain, forking)
@@ -113,7 +113,7 @@ class Controls:
         await self._mine(chain, _read_count(params.count), params.interval or 0)
 
     async def mine_like_hardhat(self, chain: Chain, params: api.MineParams) -> None:
-        """Like `mine`, but the interval defaults to a second and does not precede the first block."""
+        """Seal one block now and further ones at an interval, by default a second, as `hardhat_mine` does."""
         count = _read_count(params.count)
         await self._mine(chain, min(count, 1), 0)
         await self._mine(chain, count - 1, 1 if params.interval is None else params.interval, follows_head=True)
@@ -129,11 +129,11 @@ class Controls:
                     await miner.apply(controls.SetTime(min(timestamp, MAX_SECONDS), is_exact=True))
                 sealed = 1 if has_items else min(count, MAX_MINED_BLOCKS)
                 await (miner.mine(Trigger.MANUAL) if has_items else miner.apply(controls.Mine(sealed, interval)))
-                count = count - sealed
+                count -= sealed
                 follows_head = True
 
     async def mine_at(self, chain: Chain, params: api.EvmMineParams) -> str:
-        """Like `mine`, with the parameters of `evm_mine`."""
+        """Seal one or more blocks, optionally starting at a given timestamp, as `evm_mine` does."""
         timestamp, count = params.options or (None, 1)
         count = _read_count(count)
         if timestamp is not None:
@@ -240,7 +240,7 @@ class Controls:
             return await self._miner.apply(controls.EditAccounts(chain.rollup.id, edits))
 
     async def get_node_info(self, chain: Chain, params: NoParams) -> Json:
-        """Describe the chain in anvil's format. A fork's URL is left out, because it usually contains a secret."""
+        """Describe the chain in anvil's format. An upstream's URL is left out, because it usually contains a secret."""
         head = chain.head
         pin = chain.genesis.pins.get(chain.rollup.id)
         return {
@@ -259,7 +259,10 @@ class Controls:
         }
 
     async def get_metadata(self, chain: Chain, params: NoParams) -> Json:
-        """Describe the chain. Ignition discards its record of a deployment when the instance id changes."""
+        """Describe the chain in Hardhat's format.
+
+        Hardhat Ignition discards its record of a deployment when the instance id changes.
+        """
         head = chain.head
         pin = chain.genesis.pins.get(chain.rollup.id)
         forked = pin and {"chainId": pin.chain_id, "forkBlockNumber": pin.number, "forkBlockHash": pin.hash}
@@ -274,7 +277,7 @@ class Controls:
 
 
 def _asks_for_fork(forking: object) -> bool:
-    """Return whether the options of a reset name a fork. Fields that are null or empty do not count."""
+    """Return whether the options of a reset name a chain to fork. Fields that are null or empty do not count."""
     if isinstance(forking, dict):
         return any(value not in (None, "") for value in forking.values())
     return bool(forking)

@@ -41,7 +41,7 @@ _LOG = logging.getLogger(__name__)
 
 
 class Miner:
-    """Serves the embedded EVM rollups of one node, and orders its controls after the transactions that it accepted."""
+    """Decides when the transactions that a devnet node has accepted are mined, and orders test controls after them."""
 
     def __init__(self, node: RpcBackend, backend: EvmBackend) -> None:
         self._node = node
@@ -112,7 +112,10 @@ class Miner:
 
     @asynccontextmanager
     async def take_turn(self) -> AsyncIterator[None]:
-        """Wait until everything that needs no further call is mined, and keep out other controls and transactions."""
+        """Keep out other controls and transactions for the duration of the context, which is called a *turn*.
+
+        The turn begins once the transactions that are mined automatically have run.
+        """
         async with self._lock:
             await self._wait_for_mempool()
             while self.settings.is_automatic and (ready := self.list_ready()):
@@ -122,7 +125,7 @@ class Miner:
             yield
 
     async def catch_up(self) -> None:
-        """Wait until everything that needs no further call is mined."""
+        """Wait until the transactions that are mined automatically have run."""
         async with self.take_turn():
             pass
 
@@ -138,24 +141,27 @@ class Miner:
         await self._backend.wait_until_stored()
 
     def list_ready(self) -> list[EvmBundle]:
-        """Return the waiting items that `mine` would name, in order."""
+        """Return the waiting items that can run now, in the order in which they would be mined."""
         if self._waiting.bundles:
             return self.waiting.list_ready(self._backend.make_runner())
         return []
 
     async def apply(self, control: Control) -> bool:
-        """Apply a control during a turn. `send_control` explains the result."""
+        """Send a test control, and return whether it was applied. Call this within `take_turn`."""
         is_applied = await send_control(self._node, self._backend, control)
         if self._waiting.bundles:
             self._waiting.prune(self._backend.make_runner())
         return is_applied
 
     async def mine(self, trigger: Trigger) -> None:
-        """Mine the ready items during a turn. Those that do not fit into the block keep waiting."""
+        """Mine the waiting items that can run and fit into a block. Call this within `take_turn`."""
         await self.apply(MineItems(tuple(entry.item_bytes for entry in self.list_ready()), trigger))
 
     async def open_pending(self) -> EvmRunner:
-        """Return a flushed runner on which the ready items have run. It is valid until the caller's next `await`."""
+        """Return a runner with the state of the `pending` block, in which the ready waiting items have run.
+
+        The runner is flushed, and is valid until the caller's next `await`.
+        """
         if not self.waiting.bundles:
             self._pending = None
             return self._backend.make_runner()
@@ -178,7 +184,11 @@ class Miner:
             return runner
 
     async def run(self) -> None:
-        """Mine at the interval, and the items that another node's transactions or controls have made ready."""
+        """Mine in the background until cancelled.
+
+        This mines at the configured interval, and when another node's transactions or controls make waiting items
+        ready.
+        """
         while True:
             while not self._waiting.bundles and not self._has_short_interval():
                 self._has_arrivals = trio.Event()

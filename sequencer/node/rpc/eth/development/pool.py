@@ -33,7 +33,10 @@ class DevelopmentPool(MempoolView):
         return super().get_transaction(digest) or self._miner.waiting.index.get_transaction(digest)
 
     def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
-        """A position has that of the mempool in its high bits, and that of the waiting list in its low 64."""
+        """Return the hashes of the transactions that have arrived since the position `seen`, and the new position.
+
+        The low 64 bits of a position refer to the waiting list, and the higher bits to the mempool.
+        """
         index = self._miner.waiting.index
         hashes, position = super().list_arrivals(None if seen is None else seen >> 64)
         hashes += [] if seen is None else index.list_arrivals(self._rollup, seen % 2**64)

@@ -29,7 +29,11 @@ class _Arrival(NamedTuple):
 
 
 class WaitingList:
-    """At most `MAX_MINED_ITEMS` items of `MAX_WAITING_BYTES` in total. Each `runner` must be on the latest state."""
+    """Holds the transactions and bundles that a devnet node has accepted but not yet mined.
+
+    It has room for `MAX_MINED_ITEMS` items of `MAX_WAITING_BYTES` in total. A `runner` that is passed to a method must
+    be on the latest state.
+    """
 
     def __init__(self) -> None:
         self.bundles: dict[Digest, EvmBundle] = {}
@@ -92,7 +96,7 @@ class WaitingList:
         self.drop(is_obsolete)
 
     def list_ready(self, runner: EvmRunner) -> list[EvmBundle]:
-        """Return the items that can run, by descending tip and then by arrival, as far as their nonces allow."""
+        """Return the items that can run, by descending priority fee and then by arrival, as far as nonces allow."""
         positions = {item_id: position for position, item_id in enumerate(self.bundles)}
         next_nonces = {key: _read_nonce(runner, key[0]) for key in {key for key, _ in self.by_nonce}}
         heap = list[tuple[int, int, EvmBundle]]()
@@ -115,7 +119,7 @@ class WaitingList:
 
 
 def compute_tip(bundle: EvmBundle, runner: EvmRunner) -> int:
-    """Return the lowest tip of an item's legs in wei per gas. It is negative if one cannot pay the base fee."""
+    """Return the lowest priority fee of an item's legs in wei per gas, which is negative below the base fee."""
     return min(
         min(demand.max_priority_fee, demand.max_fee - runner.vms[demand.budget].base_fee) for demand in bundle.demands
     )

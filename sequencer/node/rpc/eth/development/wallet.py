@@ -27,10 +27,13 @@ MAX_IMPERSONATED = 65_536
 
 
 class Wallet:
-    """The methods of one endpoint. Only this node knows which accounts are impersonated, and only until it stops."""
+    """The RPC methods that sign and send for the unlocked and impersonated accounts of one rollup.
+
+    Only this node knows which accounts are impersonated, and only until it stops.
+    """
 
     def __init__(self, submit: submission.Submit, keys: Mapping[bytes, bytes]) -> None:
-        """`keys` has the private key of each unlocked address."""
+        """Create a wallet whose unlocked accounts are in `keys`, which maps addresses to private keys."""
         self._submit = submit
         self._keys = keys
         self._impersonated: set[bytes] = set()
@@ -58,7 +61,7 @@ class Wallet:
             return await submission.send_transaction(self._submit, chain, eth.DataParams(raw))
 
     async def send_unsigned(self, chain: Chain, params: eth.TransactionParams) -> bytes:
-        """Like `send_transaction`, but impersonate the sender for this transaction."""
+        """Complete and submit a transaction in any sender's name without that sender's key, and return its hash."""
         _check_impersonation(chain)
         if params.transaction.sender is None:
             raise DecodeError("$.transaction.from", "is missing")

@@ -8,4 +8,7 @@ transactions  the pool of plain transactions, which packs them into wrappers
 bundles       accepts bundles, and wraps them again if their messages have changed
 index         finds the decided wrapper of a transaction, whoever paid for it
 reports       describes a wrapper for `seq_getRawBundle`
+
+A *wrapper* is a bundle of the sequencer whose legs carry signed Ethereum transactions. A *plain* transaction is one
+that its sender has not bound to a bundle.
 """

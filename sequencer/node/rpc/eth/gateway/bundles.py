@@ -29,8 +29,9 @@ from sequencer.protocol.primitives import Digest
 MAX_BUNDLES = 512
 """The bundles in flight. Each has at most 64 KiB."""
 MAX_RESUBMISSIONS = 3
-NONCE_WAIT_SECONDS, NONCE_POLL_SECONDS = 4.0, 0.2
+NONCE_WAIT_SECONDS = 4.0
 """A bundle that overtook its sender's earlier transaction waits this long for that one's block."""
+NONCE_POLL_SECONDS = 0.2
 RESERVATION_SECONDS = 2.0
 """A committed bundle keeps its nonces reserved this long, because an execution client seals its block later."""
 MAX_RETRY_SECONDS = 10.0
@@ -93,7 +94,7 @@ class BundleTable:
         return bundle_hash
 
     def _read(self, bundle: api.RawBundle) -> Submission:
-        """Apply the stateless checks, so that only valid bundles are simulated."""
+        """Decode a client's bundle and apply the checks that need no state, so that only valid bundles are simulated."""
         if not bundle.valid_until or bundle.valid_until > MAX_VALID_UNTIL:
             raise DecodeError("$.bundle.validUntil", f"must be a timestamp in seconds, from 1 to {MAX_VALID_UNTIL}")
         transactions = tuple(parse_leg(raw, f"$.bundle.txs[{index}]") for index, raw in enumerate(bundle.txs))

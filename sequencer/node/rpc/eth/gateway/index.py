@@ -63,7 +63,9 @@ class WrapperIndex:
         # Skipped entries are left out, so that a stolen leg in a plain wrapper cannot make its bundle look committed.
         wrapper = read_wrapper(decode(item, SignedBundle, "item").bundle, self._node.genesis.item_rules)
         hashes = [leg.transaction.hash for leg in wrapper.legs]
-        for digest in hashes if wrapper.is_plain else (*hashes, compute_evm_bundle_id(hashes)):
+        if not wrapper.is_plain:
+            hashes.append(compute_evm_bundle_id(hashes))
+        for digest in hashes:
             if digest not in self.wrappers or self.wrappers[digest][1] is not Status.COMMIT:
                 self.wrappers[digest] = decision.item_id, decision.status
                 self.wrappers.move_to_end(digest)

@@ -28,7 +28,7 @@ PLAIN_NONCE_KEY = 0
 PRICE_MARGIN = 4
 """A wrapper accepts this multiple of the prices at which it was built, which bounds what a sender can make it cost."""
 SUGGESTED_LIMIT_FACTOR = 16
-"""The suggested tip suffices for a gas limit of this many times a transaction's minimum gas."""
+"""The suggested priority fee suffices for a gas limit of this many times a transaction's minimum gas."""
 
 
 class UnfundedError(UnavailableError):
@@ -47,7 +47,7 @@ class Payer:
         self._rollup = rollup
 
     def get_surcharge(self) -> int:
-        """Return by how much the price of the rollup's gas exceeds the lowest, which is in wei per gas (A54)."""
+        """Return by how much the sequencer's price for the rollup's gas exceeds its minimum, in wei per gas (A54)."""
         return self._node.get_executed_state().get_gas_price(self._rollup.id) - MIN_PRICE
 
     def suggest_tip(self) -> int:
@@ -63,7 +63,7 @@ class Payer:
                 raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "gateway"})
 
     def build(self, legs: tuple[Leg, ...], nonce_key: int) -> Bundle:
-        """Return the wrapper that would be the nonce key's next."""
+        """Return an unsigned wrapper with these legs and the next sequence number of a nonce key."""
         genesis = self._node.genesis
         height = self._node.get_executed_state().height
         if nonce_key == PLAIN_NONCE_KEY:
@@ -71,8 +71,17 @@ class Payer:
         else:
             within = max(DEFAULT_DECIDE_WITHIN, genesis.item_rules.min_decide_within)
         sequence = self._backend.get_pending_sequence(self.address, nonce_key)
-        window = height, choose_valid_until()
-        wrapper = Bundle(genesis.network_id, self.address, nonce_key, sequence, *window, within, (), legs)
+        wrapper = Bundle(
+            network_id=genesis.network_id,
+            payer=self.address,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            valid_from=height,
+            valid_until=choose_valid_until(),
+            decide_within=within,
+            deps=(),
+            legs=legs,
+        )
         meters = self._node.get_executed_state().meters
         price = max(meters.get_price(use.namespace, use.resource) for use in list_usage(wrapper, {}))
         return structs.replace(wrapper, max_price=min(PRICE_MARGIN * round_price(price), ANY_PRICE))

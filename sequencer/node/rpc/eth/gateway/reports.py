@@ -19,8 +19,9 @@ from sequencer.protocol.items.wrapper import EthereumLeg, read_wrapper
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Digest
 
-RECEIPT_SECONDS, RECEIPT_POLL_SECONDS = 2.0, 0.1
-"""The client may next read the new state, so a report waits for the blocks of a committed wrapper."""
+RECEIPT_SECONDS = 2.0
+"""How long a report waits for the blocks of a committed wrapper, whose state the client may read next."""
+RECEIPT_POLL_SECONDS = 0.1
 
 
 def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> api.BundleReport:
@@ -49,7 +50,10 @@ def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> ap
 
 
 def _describe_leg(leg: EthereumLeg, trace: BundleTrace) -> api.LegReport:
-    """An aborted wrapper leaves no receipts, and only a node that ran the failed leg has its details."""
+    """Return the report on one leg of a wrapper, without the fields that come from a receipt.
+
+    An aborted wrapper leaves no receipts, and only a node that ran the failed leg has its details.
+    """
     chain_id = hex(leg.transaction.chain_id or 0)
     path = f"legs[{leg.position}]"
     report = api.LegReport(chainId=chain_id, hash=leg.transaction.hash, blockNumber=None, status=None, gasUsed=None)

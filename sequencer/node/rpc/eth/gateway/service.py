@@ -173,7 +173,10 @@ class Gateway:
             raise make_error(f"the transaction would be void with {failure.code}: {problem}")
 
     def find(self, digest: Digest) -> tuple[Digest | None, BundleStatus | None]:
-        """Return the wrapper of a bundle or transaction, and a status if the wrapper's own is not the last word."""
+        """Return the id of the wrapper that carries a bundle or transaction, and a status that overrides the wrapper's.
+
+        Either may be None. For example, a transaction whose wrapper has aborted is pending while it waits for another.
+        """
         wrapper_id, status = self._index.wrappers.get(digest) or (None, None)
         if digest in self._pool.dropped:
             return wrapper_id, self._pool.dropped[digest]
@@ -190,7 +193,7 @@ class Gateway:
             await trio.sleep(0.01)
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Wrap the accepted transactions and follow the outcomes of the wrappers, until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow_index)
             nursery.start_soon(self._follow_nonces)
@@ -231,7 +234,8 @@ class Gateway:
         packed_height = -1
         while True:
             await self._wakeup.wait()
-            self._wakeup, height = trio.Event(), self._node.get_executed_state().height
+            self._wakeup = trio.Event()
+            height = self._node.get_executed_state().height
             if self._pool.entries and not (self._wrappers and height == packed_height):
                 with suppress(*_FAILURES):
                     while self._has_room() and await self._send_wrapper():

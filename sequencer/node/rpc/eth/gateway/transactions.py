@@ -137,8 +137,8 @@ class TransactionPool:
                 if not _is_payable(transaction, base_fee, surcharge):
                     break
                 entry.is_wrapped = True
-                gas = gas + transaction.gas
-                size = size + added
+                gas += transaction.gas
+                size += added
                 taken.append(entry)
                 self._queues[sender] = self._queues.pop(sender)
                 if is_single:
@@ -162,11 +162,16 @@ class TransactionPool:
         return sorted(stale, key=lambda sender: self._queues[sender].checked_at)
 
     def update(self, sender: bytes, nonce: int, base_fee: int, now: float, surcharge: int = 0) -> None:
-        """Apply a sender's nonce. Forget what has run or cannot run, and let skipped transactions be wrapped again."""
+        """Update a sender's queue from that sender's nonce on the chain.
+
+        Transactions that have run or cannot run are removed. Those that the executors have skipped can be wrapped
+        again.
+        """
         self._advance(sender, nonce)
         if (queue := self._queues.get(sender)) is None:
             return
-        queue.checked_at, first = now, queue.entries.get(queue.nonce)
+        queue.checked_at = now
+        first = queue.entries.get(queue.nonce)
         if first is not None and first.committed_at is not None and now - first.committed_at >= SKIP_SECONDS:
             self.settle([entry for entry in queue.entries.values() if entry.committed_at is not None], False, now)
             first.attempts += 1

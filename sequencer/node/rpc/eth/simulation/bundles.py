@@ -2,6 +2,8 @@
 
 `eth_estimateGas` cannot do this, because a leg may depend on the writes and messages of earlier legs. This module reads
 and admits the bundle in the same way for all rollups, and then `embedded` or `external` runs it.
+
+A leg is *open* if the client has left its gas limit to be estimated.
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ from sequencer.protocol.primitives import RollupId
 
 
 def parse_leg(value: object, path: str) -> Transaction:
-    """Decode a signed transaction without its sender, under the wider limits of both forks."""
+    """Decode a signed transaction without recovering its sender. It may follow the rules of Cancun or of Osaka."""
     raw = api.read_data(value, path, MAX_ITEM_BYTES, 1)
     with refuse_invalid(path):
         return parse_transaction(raw, Fork.OSAKA if raw[0] == SET_CODE else Fork.CANCUN)
@@ -134,7 +136,8 @@ class Draft:
         source = self.find_source(given.chain_id, f"{path}.chainId")
         if given.sender is None:
             raise DecodeError(f"{path}.from", "is missing")
-        if given.authorizations if isinstance(given, Transaction) else given.authorization_list:
+        authorizations = given.authorizations if isinstance(given, Transaction) else given.authorization_list
+        if authorizations:
             raise DecodeError(
                 f"{path}.authorizationList", "is not supported in a bundle; send the transaction alone first"
             )
@@ -197,11 +200,14 @@ class Draft:
         )
 
     def check_gas(self, legs: Sequence[Transaction]) -> None:
-        """Raise `RpcError` if these legs together exceed the cap."""
+        """Raise `RpcError` if these legs together have more gas than a bundle may use."""
         require(admission.check_gas_cap(sum(leg.gas for leg in legs), self._max_gas, "bundle"))
 
     def offer_gas(self) -> dict[int, int]:
-        """Add to each open leg's minimum gas what the bundle has left, as far as its sender can pay for it."""
+        """Return the highest gas limit to try for each leg whose gas must be estimated, by the leg's index.
+
+        That is the leg's minimum plus the gas that the bundle has left, as far as its sender can pay for it.
+        """
         limits = {}
         room = self._max_gas - sum(leg.gas for leg in self.legs)
         for sender in self._senders.values():

@@ -86,6 +86,7 @@ async def _estimate(base: EvmRunner, bundle: EvmBundle, first: EvmResult, open_l
         if result.outcome == first.outcome:
             break
         last = len(result.executions) - 1
-        for index in [last] if last in growable else growable:
+        to_raise = [last] if last in growable else growable
+        for index in to_raise:
             limits[index] = min(limits[index] * 5 // 4, bundle.transactions[index].gas)
     return limits

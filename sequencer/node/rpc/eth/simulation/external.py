@@ -36,7 +36,7 @@ async def simulate(
 ) -> Simulation:
     """Run the legs in the next blocks of their rollups, and estimate the gas of the `open_legs`.
 
-    `is_admitted` is that of each `LegStep`.
+    `is_admitted` is passed on in each `LegStep`.
     """
     simulation = Simulation([api.StepResult()] * len(legs))
     mailbox = Mailbox()
@@ -45,9 +45,7 @@ async def simulate(
     for index, leg in enumerate(legs):
         source = find_source(leg.chain_id, f"$.bundle.txs[{index}].chainId")
         earlier = steps.setdefault(source.rollup.id if source.rollup.is_external else 0, [])
-        inbox = tuple(
-            (key, messages) for key, (_, messages) in mailbox.open.items() if destinations[key] == leg.chain_id
-        )
+        inbox = tuple((key, payload) for key, (_, payload) in mailbox.open.items() if destinations[key] == leg.chain_id)
         if index < len(legs) - 1 and not source.rollup.is_geth:  # geth permits every simulated send.
             inbox += tuple((key, payload) for key, (_, payload) in PERMIT.items())
         step = api.LegStep(_make_call(leg), inbox, is_admitted)
@@ -66,7 +64,8 @@ async def simulate(
             return _abort(simulation, source, index, problem)
         for log in logs:
             if (sent := read_sent(log)) is not None:
-                simulation.messages.setdefault(index, []).append(message := Message.from_log(log))
+                message = Message.from_log(log)
+                simulation.messages.setdefault(index, []).append(message)
                 destinations[sent[0]] = message.chain_id
     for index, _ in mailbox.open.values():
         source = find_source(legs[index].chain_id, "$")
@@ -103,7 +102,10 @@ def _make_call(leg: Transaction) -> api.CallObject:
 async def _lower_gas(
     source: ChainSource, earlier: Sequence[api.LegStep], step: api.LegStep, leg: Transaction, first: api.StepResult
 ) -> api.LegStep:
-    """Return the step with a limit that gives the same outcome. An eighth is added, as the state may yet change."""
+    """Return a leg's call with an estimated gas limit that gives the same outcome as its first run.
+
+    The estimate has a margin of an eighth, because the state may yet change.
+    """
     gas = guess_gas_limit(leg, max(first.gas_spent, leg.min_gas)) * 9 // 8
     while gas < leg.gas:
         lowered = structs.replace(step, call=structs.replace(step.call, gas=gas))

@@ -31,7 +31,7 @@ _CODES = {code.value: code for code in (*ErrorCode, *SimulationCode)}
 
 
 def convert_error(error: ResponseError) -> RpcError:
-    """Return another server's error as this one's."""
+    """Convert another server's error response to an error for this node's client."""
     code = _CODES.get(error.code, ErrorCode.SERVER_ERROR)
     if isinstance(code, ErrorCode) and isinstance(data := error.data.get("data"), str) and data.startswith("0x"):
         return BytesDataError(code, error.message, api.read_data(data, "error.data"))
@@ -39,7 +39,10 @@ def convert_error(error: ResponseError) -> RpcError:
 
 
 class ForwardedSource(ABC):
-    """Implements most of `ChainSource` with `call`. Blocks are final, so clients share the answers about them."""
+    """The base of the sources that read a chain from another JSON-RPC server, through their method `call`.
+
+    Blocks are final, so clients share the answers about them.
+    """
 
     def __init__(self, rollup: Rollup, shared: SharedResults) -> None:
         self.rollup = rollup
@@ -48,14 +51,14 @@ class ForwardedSource(ABC):
 
     @abstractmethod
     async def call(self, method: str, params: list[Any]) -> Any:
-        """Return the server's result, or raise like a `ChainSource`."""
+        """Call a method on the other server and return its result. The errors are those of a `ChainSource`."""
 
     @abstractmethod
     def identify_server(self) -> Hashable:
-        """Return a key for the server that `call` asks first, or raise like `call` if no answer of it is valid."""
+        """Return a cache key for the server that `call` asks first, or raise if its answers must not be used."""
 
     async def read(self, method: str, params: list[Any]) -> Any:
-        """Like `call`, for a result that goes straight to a user and may therefore be `Raw`."""
+        """Forward a user's call to the other server. The result may be cached JSON of the type `Raw`."""
         match params:
             case [str(block)] | [str(block), bool()] if method in _BLOCK_METHODS:
                 if block == "latest":

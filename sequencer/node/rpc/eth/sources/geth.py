@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Hashable, Sequence
+from functools import partial
 from typing import Any, TypeAlias
 
 import trio
@@ -44,21 +45,37 @@ GethCall: TypeAlias = Callable[[str, list[Any]], Awaitable[Any]]
 CALL_METHODS = ("eth_call", "eth_estimateGas", "eth_createAccessList")
 READ_METHODS = (
     *CALL_METHODS,
-    *("eth_blockNumber", "eth_gasPrice", "eth_maxPriorityFeePerGas", "eth_blobBaseFee", "eth_feeHistory"),
-    *("eth_getBalance", "eth_getTransactionCount", "eth_getCode", "eth_getStorageAt", "eth_getProof"),
-    *("eth_getBlockByNumber", "eth_getBlockByHash", "eth_getBlockReceipts"),
-    *("eth_getBlockTransactionCountByNumber", "eth_getBlockTransactionCountByHash"),
-    *("eth_getUncleCountByBlockNumber", "eth_getUncleCountByBlockHash"),
-    *("eth_getTransactionByBlockNumberAndIndex", "eth_getTransactionByBlockHashAndIndex"),
-    *("eth_getTransactionByHash", "eth_getRawTransactionByHash", "eth_getTransactionReceipt"),
+    "eth_blockNumber",
+    "eth_gasPrice",
+    "eth_maxPriorityFeePerGas",
+    "eth_blobBaseFee",
+    "eth_feeHistory",
+    "eth_getBalance",
+    "eth_getTransactionCount",
+    "eth_getCode",
+    "eth_getStorageAt",
+    "eth_getProof",
+    "eth_getBlockByNumber",
+    "eth_getBlockByHash",
+    "eth_getBlockReceipts",
+    "eth_getBlockTransactionCountByNumber",
+    "eth_getBlockTransactionCountByHash",
+    "eth_getUncleCountByBlockNumber",
+    "eth_getUncleCountByBlockHash",
+    "eth_getTransactionByBlockNumberAndIndex",
+    "eth_getTransactionByBlockHashAndIndex",
+    "eth_getTransactionByHash",
+    "eth_getRawTransactionByHash",
+    "eth_getTransactionReceipt",
 )
 MAX_LOG_BLOCKS = 10_000
 MAX_CONCURRENT_READS = 4
 """Reads must leave the client and its connections free for verdicts and blocks."""
 BASE_FEE_SECONDS = 0.25
 """How long a base fee is reused. The client seals at most one block per second."""
-START_SECONDS, START_POLL_SECONDS = 30.0, 0.1
+START_SECONDS = 30.0
 """For this long after the node has started, a call waits for a client that is not listening yet."""
+START_POLL_SECONDS = 0.1
 _HEAD_TAGS = ("pending", "safe", "finalized")
 _INDEXING = "transaction indexing is in progress"
 
@@ -84,7 +101,7 @@ class _CallResult(Struct, rename="camel"):
 
 
 class GethSource(ForwardedSource):
-    """A `ChainSource`."""
+    """Reads a rollup's chain from this executor's geth. Implements `ChainSource`."""
 
     def __init__(
         self, node: RpcBackend, rollup: Rollup, client: GethCall, pool: Pool, limits: RpcLimits, shared: SharedResults
@@ -148,8 +165,8 @@ class GethSource(ForwardedSource):
     async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
         if criteria.block_hash is None:
             head = await self.get_head_number()
-            bounds = criteria.from_block, criteria.to_block
-            first, last = (bound if isinstance(bound, int) else 0 if bound == "earliest" else head for bound in bounds)
+            first = _resolve_bound(criteria.from_block, head)
+            last = _resolve_bound(criteria.to_block, head)
             if last - first >= MAX_LOG_BLOCKS:
                 message = f"exceed maximum block range: {MAX_LOG_BLOCKS}"
                 raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
@@ -206,7 +223,10 @@ class GethSource(ForwardedSource):
         return _describe(next((result for result in results if result.error), results[-1]))
 
     async def _list_advances(self, steps: Sequence[api.LegStep]) -> list[int]:
-        """Return the wei that the courier would pay before each leg, which it does only after a delivery (A57)."""
+        """Return the wei that the courier account would advance to the sender of each leg (A57).
+
+        The amount is 0 unless a new message is delivered before that leg.
+        """
         advances = []
         delivered = set[bytes]()
         for step in steps:
@@ -254,15 +274,26 @@ def _cap_gas(call: object, cap: int) -> Json:
 
 
 def _replace_tag(value: object) -> object:
-    """Make every tag mean the head, as on the other rollups. geth would build a pending block of its own."""
+    """Replace the block tags `pending`, `safe` and `finalized` with `latest`, as the other rollups do.
+
+    geth would otherwise build a pending block of its own.
+    """
     tag = value.get("blockNumber") if isinstance(value, dict) else value
     return "latest" if tag in _HEAD_TAGS else value
 
 
 def _describe(result: _CallResult) -> api.StepResult:
-    gas = result.gas_used, result.max_used_gas or result.gas_used
-    if (error := result.error) is None:
-        return api.StepResult("", "", *gas, result.return_data, result.logs or ())
+    make_result = partial(api.StepResult, gas_used=result.gas_used, gas_spent=result.max_used_gas or result.gas_used)
+    error = result.error
+    if error is None:
+        return make_result(output=result.return_data, logs=result.logs or ())
     if error.code == ErrorCode.EXECUTION_REVERTED:
-        return api.StepResult("REVERT", describe_output(error.data), *gas, error.data)
-    return api.StepResult("HALT", error.message, *gas)
+        return make_result(code="REVERT", error=describe_output(error.data), output=error.data)
+    return make_result(code="HALT", error=error.message)
+
+
+def _resolve_bound(bound: api.BlockId | None, head: int) -> int:
+    """Return the block number for one end of a log filter's range."""
+    if isinstance(bound, int):
+        return bound
+    return 0 if bound == "earliest" else head

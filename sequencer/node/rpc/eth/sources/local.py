@@ -35,7 +35,10 @@ def _encode_header(header: Header) -> EncodedObject:
 
 
 class LocalSource:
-    """A `ChainSource`. On an embedded rollup, `run_steps` accepts steps for all embedded rollups."""
+    """Reads a rollup's chain from this node's own engine and store. Implements `ChainSource`.
+
+    On an embedded rollup, `run_steps` accepts legs for all embedded rollups.
+    """
 
     def __init__(self, node: RpcBackend, chain: Chain) -> None:
         self.rollup = chain.rollup
@@ -44,7 +47,7 @@ class LocalSource:
 
     @property
     def chain(self) -> Chain:
-        """The chain, unless this executor has no valid state for it, which raises `NotExecutedError` (A12)."""
+        """The rollup's chain. Raises `NotExecutedError` if this executor has no valid state for it (A12)."""
         self._node.get_executed_state(self.rollup.id)
         return self._chain
 

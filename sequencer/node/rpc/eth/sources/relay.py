@@ -22,14 +22,20 @@ from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RpcCaller
 
-SIMULATE_LEGS, GET_BUNDLE, GET_ARRIVALS = "executor_simulateLegs", "executor_getBundle", "executor_getArrivals"
-"""The methods that only executors serve, and that never cause a further relay."""
+# Only executors serve these three methods, which never cause a further relay.
+SIMULATE_LEGS = "executor_simulateLegs"
+GET_BUNDLE = "executor_getBundle"
+GET_ARRIVALS = "executor_getArrivals"
+
 SUSPECT_SECONDS = 4.0
 """An executor that was silent for this long when a call was cancelled is not asked first next time."""
 
 
 class RelaySource(ForwardedSource):
-    """Stays with one executor for as long as it answers, because only that one knows its pool."""
+    """Reads an external rollup's chain by relaying calls to its executors.
+
+    It stays with one executor for as long as that one answers, because each executor has its own pool.
+    """
 
     def __init__(self, rollup: Rollup, executors: Sequence[RpcCaller], shared: SharedResults) -> None:
         super().__init__(rollup, shared)

@@ -81,7 +81,9 @@ def _has_code(account: Account) -> bool:
 
 
 async def _find_change(chain: Chain, address: bytes, is_changed: Callable[[Account], bool]) -> EvmBlock | None:
-    """Return the block since which a lasting condition holds for an account, or None if it never or always has.
+    """Bisect for the first block after which an account satisfies `is_changed`, which must then stay true.
+
+    Return None if the account has never or always satisfied it.
 
     Raises:
         RpcError: The change is older than the states that the node has.
@@ -98,7 +100,10 @@ async def _find_change(chain: Chain, address: bytes, is_changed: Callable[[Accou
         return None
     while high - low > 1:
         middle = (low + high) // 2
-        low, high = (low, middle) if await holds_after(middle) else (middle, high)
+        if await holds_after(middle):
+            high = middle
+        else:
+            low = middle
     await chain.get_state(low)  # Without this state, the change may have happened in any earlier block.
     return await require_block(chain, high)
 
@@ -150,7 +155,10 @@ async def _search(chain: Chain, params: api.SearchParams, numbers: range) -> tup
 
 
 async def _read_ahead(chain: Chain, numbers: range) -> dict[int, EvmBlock]:
-    """Return those of the blocks that one query yields. A missing block matters only once the search reaches it."""
+    """Read as many of these blocks as one query yields, and return them by number.
+
+    Errors are ignored, because a missing block matters only once the search reaches it.
+    """
     with suppress(RpcError):
         blocks, _ = await chain.read_blocks(range(min(numbers), max(numbers) + 1))
         return {block.header.number: block for block in blocks}

@@ -24,7 +24,7 @@ OPENING_OPCODES = frozenset(["CALL", "CALLCODE", "DELEGATECALL", "STATICCALL", "
 
 
 def list_further_tracers(tracer: Tracer) -> list[Tracer]:
-    """Return the tracers whose results `ChainView` needs in addition, because this one's does not reveal the chains."""
+    """Return the extra tracers that must run so that `ChainView` can split a tracer's result by chain."""
     if tracer.is_parity:
         return []
     options = msgspec.json.decode(tracer.options)

@@ -76,7 +76,7 @@ def _make_tracer(chain: Chain, options: api.TraceOptions) -> Tracer:
 
 
 def _format(trace: TransactionTrace, options: api.TraceOptions) -> Raw:
-    """Add what the engine cannot know: the transaction's position, and whether its bundle aborted."""
+    """Complete a trace with the transaction's position and whether its bundle aborted, which the EVM cannot know."""
     assert trace.json is not None
     if options.tracer == "flatCallTracer":
         return encode(locate_calls(trace, trace.json))

@@ -78,9 +78,11 @@ def make_frame_tracer(chain: Chain) -> Tracer:
 
 def list_frames(trace: TransactionTrace) -> list[Frame]:
     """Return a transaction's frames in the order in which they began."""
+    if not trace.json:
+        return []
     frames = []
     undone_by_depth = [trace.is_undone]
-    for call in msgspec.json.decode(trace.json, type=_ParityTrace).trace if trace.json else ():
+    for call in msgspec.json.decode(trace.json, type=_ParityTrace).trace:
         action = call.action
         result = call.result or _Result()
         depth = len(msgspec.json.decode(call.trace_address))

@@ -125,13 +125,16 @@ async def filter_calls(chain: Chain, params: api.TraceFilterParams) -> Raw:
                 matches = await run_metered_thread(partial(_select_calls, calls, criteria))
                 page = matches[skip:][: None if criteria.count is None else criteria.count - len(found)]
                 result.count(sum(map(len, page)))
-                found = found + page
+                found += page
                 skip = max(0, skip - len(matches))
     return encode(found)
 
 
 async def _read_calls(chain: Chain, number: int) -> list[Raw]:
-    """Return all calls in a block. A fork filters its provider's calls itself, because servers differ in the rules."""
+    """Return all calls in a block.
+
+    A forked rollup also fetches all calls from its provider, because servers differ in how they filter them.
+    """
     upstream = chain.upstream
     if upstream is not None and number < chain.first_local_number:
         calls = await upstream.provider.forward(upstream.pin, list[dict[str, Any]], "trace_block", hex(number))

@@ -74,9 +74,11 @@ class Recorder:
         further = []
         with _report_size():
             execution = await state.run(transaction, self._limit(tracer))
-            for further_tracer in list_further_tracers(tracer) if execution.called_chains else ():
-                state.revert(savepoint)
-                further.append((await state.run(transaction, self._limit(further_tracer))).trace)
+            if execution.called_chains:
+                for further_tracer in list_further_tracers(tracer):
+                    state.revert(savepoint)
+                    repeated = await state.run(transaction, self._limit(further_tracer))
+                    further.append(repeated.trace)
         view = self._make_view(state.vm.state, self._chain.rollup.chain_id)
         return execution._replace(trace=await self._finish(view, tracer, execution, further))
 
@@ -143,13 +145,16 @@ class Recorder:
         return extended
 
     def _find_source(self, included: IncludedTransaction) -> tuple[int, bytes]:
-        """Return the chain id and the hash of the transaction that ran for this one."""
+        """Return the chain id and the hash of the transaction to replay in order to trace `included`.
+
+        A system transaction stands for a call from another chain. Any other transaction is its own source.
+        """
         if (system := SystemTransaction.parse(included.raw)) is not None:
             return system.source_chain_id, system.source_hash
         return self._chain.rollup.chain_id, included.hash
 
     async def _open_chains(self, block: EvmBlock) -> list[ReplayedChain]:
-        """Return this chain's part of the block's height, and then those of the chains that calls linked to it."""
+        """Prepare the replay of a block: first of this chain, and then of those that calls link to it at that height."""
         chain = self._chain
         number = block.header.number
         if number > chain.head.number:
@@ -189,7 +194,7 @@ class Recorder:
 
 
 async def _open_peer(peer: Chain, linkage: Linkage) -> ReplayedChain:
-    """Return another chain's part of a height, at which it need not have sealed a block."""
+    """Prepare the replay of another chain at a height, at which that chain need not have sealed a block."""
     before = await peer.backend.read_state_at(peer.rollup.id, linkage.height - 1)
     after = await peer.backend.read_state_at(peer.rollup.id, linkage.height)
     if before is None or after is None:
