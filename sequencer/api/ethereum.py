@@ -463,7 +463,7 @@ class SimulatedBundle(TypedDict):
     legs: list[SimulatedLeg]
 
 
-class LegStep(StrictStruct, frozen=True):
+class LegCall(StrictStruct, frozen=True):
     """A transaction to simulate after the previous ones. It names its nonce and its fees."""
 
     call: CallObject
@@ -473,13 +473,13 @@ class LegStep(StrictStruct, frozen=True):
     """Whether the caller has checked the sender and the base fee. The sender then skips to the nonce of the call."""
 
 
-class StepsParams(StrictStruct, frozen=True):
+class LegCallsParams(StrictStruct, frozen=True):
     """The legs that a bundle has on one external rollup, up to the one whose result is wanted (A39)."""
 
-    steps: Annotated[tuple[LegStep, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+    steps: Annotated[tuple[LegCall, ...], Meta(min_length=1, max_length=MAX_LEGS)]
 
 
-class StepResult(Struct, frozen=True, rename="camel"):
+class LegCallResult(Struct, frozen=True, rename="camel"):
     """The result of simulating a series of legs, which is that of the first failed leg or else of the last one."""
 
     code: str = ""

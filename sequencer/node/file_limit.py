@@ -13,7 +13,7 @@ STORE_DESCRIPTORS = 64 + MAX_OPEN_FILES
 """The reserve for files, snapshots, the databases, logs, listeners and the interpreter itself."""
 MIN_RPC_CONNECTIONS = 32
 PREFERRED_LIMIT = 8_192
-"""Many systems default to a soft limit of 1,024 or 256."""
+"""The limit on open files that a node asks for. Many systems default to a soft limit of 1,024 or 256."""
 
 
 def count_reserved_descriptors(hosts: int, validators: int, other_peers: int) -> int:

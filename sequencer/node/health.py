@@ -56,7 +56,7 @@ class Problem(enum.StrEnum):
 
 
 _KEY_PROBLEMS = (Problem.WRONG_KEY, Problem.MISSING_KEY, Problem.JAILED)
-"""These deserve a warning even while the node is starting."""
+"""The problems with keys, which deserve a warning even while the node is starting."""
 
 _SHARED_PROBLEMS = frozenset(
     {
@@ -73,7 +73,7 @@ _SHARED_PROBLEMS = frozenset(
         Problem.BRIDGE_FROZEN,
     }
 )
-"""One cause can give these to all nodes at once, and none of them means that another node has newer blocks."""
+"""The problems that one cause can give to all nodes at once. None of them means that another node has newer blocks."""
 
 
 def is_ready(problems: Collection[str], height: Height) -> bool:

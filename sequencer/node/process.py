@@ -25,11 +25,17 @@ from sequencer.node.stop_record import unwrap_exception_group
 from sequencer.protocol.errors import InvariantViolation, StoreError
 
 GC_THRESHOLDS = (10_000, 10, 1_000)
-"""Automatic garbage collection handles only bursts. `collect_garbage` does the rest."""
+"""The thresholds of Python's garbage collector.
+
+Automatic garbage collection handles only bursts. `collect_garbage` does the rest.
+"""
 GC_INTERVAL_SECONDS = 0.25
 GC_INTERVALS_PER_FULL_COLLECTION = 240
 GIL_SWITCH_SECONDS = 0.000_5
-"""With the default of 5 ms, a worker thread that holds the GIL would delay votes on the event loop."""
+"""How long a thread may keep the GIL while another waits.
+
+With the default of 5 ms, a worker thread that holds the GIL would delay votes on the event loop.
+"""
 
 
 def preload() -> None:

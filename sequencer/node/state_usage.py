@@ -10,7 +10,10 @@ from sequencer.protocol.primitives import SYSTEM_NAME
 
 WARNING_PERCENT = 80
 FULL_PERCENT = 99
-"""A state seldom reaches its quota exactly, because the write that would exceed it is refused."""
+"""The percentage of its quota at which a state counts as full.
+
+A state seldom reaches its quota exactly, because the write that would exceed it is refused.
+"""
 
 
 def describe_state_usage(engine: ExecutionEngine) -> dict[str, StateUsage]:

@@ -53,7 +53,7 @@ class StopRecord(Collector):
         self._log = log
         self._started = time.time()
         self.previous: StopCause | None = None
-        """None at a node's first start."""
+        """Why the previous run ended, or None at a node's first start."""
         with suppress(FileNotFoundError):
             text = self._path.read_text(errors="replace").strip()
             self.previous = next((cause for cause in StopCause if cause == text), StopCause.UNCLEAN)

@@ -14,7 +14,7 @@ from sequencer.replica.relays.inbox_relay import InboxRelay
 from sequencer.sdk.bridge.relayer import Relayer
 
 MAX_FINALITY_PAUSE_SECONDS = 3_600
-"""Ethereum finalizes a block every 384 s."""
+"""How long L1 finality may stall before that is a problem. Ethereum finalizes a block every 384 s."""
 MAX_NAMES = 8
 
 

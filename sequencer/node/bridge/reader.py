@@ -28,7 +28,10 @@ SWITCH_AFTER_SECONDS = 60.0
 """An endpoint that reports no newer finalized block for this long may be stuck, so the next one gets a turn."""
 LOG_INTERVAL_SECONDS = 60.0
 VIOLATION_CHECKS = 3
-"""A violation of finality stops the node's part in the bridge, so one server's wrong answer must not suffice."""
+"""How often a violation of finality must be seen before it is believed.
+
+A violation of finality stops the node's part in the bridge, so one server's wrong answer must not suffice.
+"""
 
 Deliver: TypeAlias = Callable[[L1EntriesFinalized | L1FinalityViolated], None]
 
@@ -42,7 +45,7 @@ class FinalizedState(NamedTuple):
     inbox_count: int
     anchored_epochs: int
     freezable_at: int | None
-    """Unix seconds, or None if no entry waits or the contract is frozen."""
+    """The Unix time from which the contract can be frozen, or None if no entry waits or it is already frozen."""
 
 
 class FinalityViolationError(Exception):
@@ -57,15 +60,15 @@ class L1Reader(Collector):
         self._inbox = inbox
         self._log = log
         self._deployment_block: int | None = None
-        """None until the contract's code has been checked."""
+        """The L1 block that deployed the contract, or None until the contract's code has been checked."""
         self.freeze_delay: int | None = None
-        """In seconds."""
+        """The contract's freeze delay in seconds."""
         self.finalized: FinalizedState | None = None
         """The state in the highest finalized block that an endpoint has reported."""
         self.error: str | None = "the L1 has not answered yet"
         """Why the latest poll failed, if it did. It names no more of a URL than the host and the port."""
         self._confirmed: InboxPosition | None = None
-        """A prefix that the contract has confirmed."""
+        """The end of a prefix of the inbox that the contract has confirmed."""
         self._switched_at = trio.current_time()
         self._logged_at: float | None = None
         self._failures = 0
@@ -174,7 +177,8 @@ class L1Reader(Collector):
         else:
             if known is not None:
                 _check_unchanged(known.block, await contract.l1.get_block(known.block.number))
-            state = self.finalized = await self._read_state(head, head.number >= self._deployment_block)
+            state = await self._read_state(head, head.number >= self._deployment_block)
+            self.finalized = state
         await self._read_entries(state, deliver)
 
     async def _read_state(self, block: L1Block, is_deployed: bool) -> FinalizedState:
@@ -204,7 +208,8 @@ class L1Reader(Collector):
             _check_unchanged(state.block, await self._contract.l1.get_block(block))
             for inbox_range in page[:room]:
                 deliver(L1EntriesFinalized(inbox_range))
-                position = self._confirmed = InboxPosition(inbox_range.end_index, inbox_range.inbox_hash)
+                position = InboxPosition(inbox_range.end_index, inbox_range.inbox_hash)
+                self._confirmed = position
             room -= len(page)
 
 

@@ -32,7 +32,7 @@ class BridgeService:
     def __init__(
         self, home: Home, replica: Replica, store: NodeStore, registry: CollectorRegistry, log: FilteringBoundLogger
     ) -> None:
-        """Set up the bridge from a home's settings, or raise `ConfigError` if a URL or the relayer's key is unreadable."""
+        """Set up the bridge, or raise `ConfigError` if a URL or the relayer's key is unreadable."""
         genesis = home.genesis
         settings = home.config.l1
         self._settings = settings
@@ -118,6 +118,5 @@ class BridgeService:
 
     def _report(self, report: PostedCheckpoint | SequencerError) -> None:
         fields = describe_report(report)
-        (self._log.warning if isinstance(report, SequencerError) else self._log.info)(
-            str(fields.pop("event")), **fields
-        )
+        log = self._log.warning if isinstance(report, SequencerError) else self._log.info
+        log(str(fields.pop("event")), **fields)

@@ -151,11 +151,11 @@ class ExecutionClient:
                     return await self._simulate(parent, timestamp, transactions)
                 case SealBlock():
                     return await self._seal(call)
-                case _:
-                    pass
-            if int(await self._geth.rpc.call("eth_blockNumber", []), 16) != self._store.last_number:
-                raise UnreachableError("geth has lost blocks")
-            return None
+                case None:
+                    number = int(await self._geth.rpc.call("eth_blockNumber", []), 16)
+                    if number != self._store.last_number:
+                        raise UnreachableError("geth has lost blocks")
+                    return None
         except StoreError:
             raise
         except (SequencerError, OSError) as error:

@@ -20,7 +20,10 @@ GETH_VERSION = "1.17.10"
 """The version that the tests run, and the default of the setting `executor.geth_version`."""
 BLOCK_TIMEOUT_SECONDS = 120
 RESPONSE_BYTES_PER_GAS = 10
-"""A simulated transaction can return two bytes per unit of gas, which take twice as much as hex."""
+"""The size that geth's responses may have, per unit of gas.
+
+A simulated transaction can return two bytes per unit of gas, which take twice as much as hex.
+"""
 ZERO_HASH = to_hex(bytes(32))
 ZERO_ADDRESS = to_hex(bytes(20))
 
@@ -55,7 +58,7 @@ class Geth(RpcCaller):
 
     def __init__(self, gas_limit: int, version: str = GETH_VERSION) -> None:
         self.gas_limit = gas_limit
-        """That of every block."""
+        """The gas limit of every block."""
         self.version = version
         """The only version that the executor accepts, so that an unplanned update cannot change its results."""
         self._endpoints: tuple[Endpoint, ...] = ()

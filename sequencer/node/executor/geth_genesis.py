@@ -17,7 +17,10 @@ from sequencer.protocol.items.wrapper import COURIER
 from sequencer.vm.geth.vm import get_block_gas_limit
 
 COURIER_BALANCE = 2**200
-"""This is not part of the supply. The courier burns it, or pays advances for which the vault keeps as much (A57)."""
+"""The initial balance, in wei, of the account that delivers messages.
+
+This is not part of the supply. The courier burns it, or pays advances for which the vault keeps as much (A57).
+"""
 _BLOCK_FORKS = "homestead eip150 eip155 eip158 byzantium constantinople petersburg istanbul berlin london"
 _CANCUN = {
     **{f"{name}Block": 0 for name in _BLOCK_FORKS.split()},

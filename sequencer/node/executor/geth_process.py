@@ -25,7 +25,10 @@ GETH_DIRECTORY = "geth"
 PID_FILE = "pid"
 """The file in geth's data directory that has the id of the running process."""
 STOP_SECONDS = 3.0
-"""A geth that is killed only loses blocks, which it gets again after a restart."""
+"""How long geth may take to exit before it is killed.
+
+A geth that is killed only loses blocks, which it gets again after a restart.
+"""
 _FLAGS = """--http.addr 127.0.0.1 --http.port 0 --authrpc.addr 127.0.0.1 --authrpc.port 0 --nat none --ipcdisable
     --cache 128 --history.transactions 0 --log.rotate --log.maxsize 10 --log.maxbackups 1"""
 _LISTENING = re.compile(rb"HTTP server started +endpoint=(\S+) auth=(true|false)")

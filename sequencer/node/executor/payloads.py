@@ -30,7 +30,10 @@ MAX_PAGE_PAYLOADS = 256
 _COLUMNS = "(number INTEGER PRIMARY KEY, hash BLOB NOT NULL, payload BLOB NOT NULL)"
 _SCHEMA = f"CREATE TABLE IF NOT EXISTS payloads {_COLUMNS}; CREATE TABLE IF NOT EXISTS staged {_COLUMNS};"
 SCHEMA_VERSION = 1
-"""No export holds these blocks, so a release that raises this version must convert the file."""
+"""The version of the file's tables.
+
+No export holds these blocks, so a release that raises this version must convert the file.
+"""
 
 
 def check_payloads_format(home: Path) -> None:

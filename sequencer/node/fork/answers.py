@@ -6,7 +6,7 @@ from collections import OrderedDict
 
 MAX_BYTES = 32 << 20
 ENTRY_OVERHEAD_BYTES = 256
-"""Counted for each answer, which also bounds their number."""
+"""The bytes that are added to each answer's size, which also bounds the number of answers."""
 
 
 class AnswerCache:

@@ -55,8 +55,9 @@ class UpstreamCache:
     """
 
     def __init__(self, directory: Path, pin: Pin, is_synced: bool = True) -> None:
-        """Open the cache file, or raise `LocalError` if it is missing. With `is_synced`, entries survive a power loss."""
-        self._path = path = get_cache_path(directory, pin).resolve()
+        """Open the cache, or raise `LocalError` if it is missing. With `is_synced`, entries survive a power loss."""
+        path = get_cache_path(directory, pin).resolve()
+        self._path = path
         if not path.is_file():
             raise LocalError(f"the fork's cache {path} is missing; restore it, or start a new devnet in another --home")
         self._remembered: dict[str, bytes] = {}
@@ -81,7 +82,8 @@ class UpstreamCache:
             if rows:
                 if len(self._remembered) >= MAX_REMEMBERED:
                     self._remembered.clear()
-                value = self._remembered[key] = rows[0][0]
+                value = rows[0][0]
+                self._remembered[key] = value
         return value
 
     def add(self, entries: Mapping[str, bytes]) -> None:

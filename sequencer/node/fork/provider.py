@@ -24,7 +24,7 @@ from sequencer.sdk.bridge.l1 import Failure, L1Client, classify_failure
 from sequencer.sdk.errors import ResponseError
 
 ATTEMPTS = 8
-"""A call fails after about two seconds of errors, or seven seconds of throttling."""
+"""How often a call is tried. A call fails after about two seconds of errors, or seven seconds of throttling."""
 MAX_CONCURRENT_CALLS = 8
 MAX_REFUSED_HASHES = 3
 """A provider is asked only by block number once it has refused this many block hashes in a row."""

@@ -39,7 +39,10 @@ SYSTEM_CONTRACTS = {
     TOKEN_BRIDGE_ADDRESS: "TokenBridge",
 }
 MAX_TOTAL_BALANCE = 2**255
-"""No transfer can overflow a balance, even after `--alloc` and deposits."""
+"""The limit on the sum of a rollup's initial balances, in wei.
+
+No transfer can overflow a balance, even after `--alloc` and deposits.
+"""
 
 
 def make_standard_contracts() -> dict[str, bytes]:
@@ -54,7 +57,7 @@ def parse_genesis_accounts(data: bytes, is_forked: bool = False) -> dict[bytes, 
     """Parse the Ethereum accounts of a state dump, and refuse any that no transaction could have produced."""
     accounts = parse_accounts(data)
     for address, source in accounts.items():
-        # On a fork, a file may give only the storage of an account that the upstream has.
+        # On a forked rollup, a file may give only the storage of an account that the upstream has.
         if problem := _find_problem(source.account, source.code, {} if is_forked else source.storage):
             raise LocalError(f"account '0x{address.hex()}': {problem}")
     return accounts

@@ -40,7 +40,7 @@ MAX_LOCAL_EXECUTORS = 256
 FIRST_CHAIN_ID = 901
 """A devnet numbers its Ethereum rollups from here."""
 DEFAULT_STATE_QUOTA = 4 << 30
-"""For the system state and for each embedded rollup."""
+"""The default limit, in bytes, on the system state and on the state of each embedded rollup."""
 DEFAULT_CALL_GROUP = 1
 DEFAULT_GAS_PER_SECOND = 15_000_000
 

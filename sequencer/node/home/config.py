@@ -84,7 +84,7 @@ class P2pConfig:
 
 @dataclass(frozen=True, slots=True)
 class SyncConfig:
-    """The `[sync]` table, which controls how the node catches up with the chain (E13)."""
+    """The `[sync]` table, which names an epoch that the node trusts when it catches up (E13)."""
 
     trust: str = ""
     """A recent "EPOCH:0xDIGEST", from `sequencer proof sync`. A new node needs it in order to sync once the

@@ -70,7 +70,10 @@ VALIDATOR_HOSTS = ("votes", "data", "open")
 """A validator's libp2p hosts, in the order of their consecutive ports."""
 MAX_FILE_BYTES = 32 << 20
 MAX_PATH_BYTES = 480
-"""SQLite cannot open a database whose resolved path, including the journal's suffix, exceeds 512 bytes."""
+"""The longest path that a home may have.
+
+SQLite cannot open a database whose resolved path, including the journal's suffix, exceeds 512 bytes.
+"""
 
 
 class HomeError(LocalError):
@@ -104,7 +107,7 @@ class SeatFile(WireStruct, frozen=True):
     rollup: RollupId
     index: Annotated[int, Meta(ge=0, lt=MAX_EXECUTORS)]
     listing: Listing | None
-    """None for a rollup of the genesis."""
+    """The description with which the rollup was registered, or None for a rollup of the genesis."""
 
     def add_rollup(self, genesis: Genesis) -> Genesis:
         """Return a genesis that lists the seat's rollup, although without the keys that were set later."""
@@ -121,7 +124,7 @@ class Home:
     config: NodeConfig
     keys: NodeKeys
     genesis: Genesis
-    """In the home of an executor, it also lists that executor's rollup."""
+    """The network's genesis. In the home of an executor, it also lists that executor's rollup."""
     accounts: tuple[DevAccount, ...] | None
     """Development accounts, or None outside a devnet."""
     passphrase: bytes | None = field(default=None, repr=False)

@@ -32,12 +32,18 @@ BURST_SECONDS = 0.1
 BUSY_SHARE = 0.1
 """The fraction of a core above which a connection or a method is busy."""
 BUSY_MEMORY_SECONDS = 2.0
-"""Roughly how long it stays busy after the load ends."""
+"""Roughly how long a connection or method still counts as busy after its load has ended."""
 TICK_SECONDS = 0.005
 MAX_DEBTORS = 64
-"""Further clients share one account. Otherwise each new address would get a free call."""
+"""The number of clients whose debts are tracked separately.
+
+Further clients share one account. Otherwise each new address would get a free call.
+"""
 MAX_SUBSCRIBER_DEBTORS = 128
-"""The same for subscriptions, which are in debt after every block. It is the default of `RpcLimits.max_streams`."""
+"""The number of subscribers whose debts are tracked separately.
+
+Subscribers are in debt after every block, so this equals the default of `RpcLimits.max_streams`.
+"""
 MAX_SLOWDOWN = 5
 _SHARED_ACCOUNT = "*"
 _T = TypeVar("_T")

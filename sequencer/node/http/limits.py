@@ -21,7 +21,7 @@ MESSAGE_UNITS = 25
 REJECTION_UNITS = 25
 """The extra cost of an item that is checked and then discarded, and therefore pays no fee."""
 REJECTED_BYTES_PER_UNIT = 16
-"""Such an item also pays for its size, which bounds the number of its fields and signatures."""
+"""The bytes of a rejected item that cost one further unit. Its size bounds the number of its fields and signatures."""
 READ_ITEM_UNITS = 4
 """The cost per item of reading a block for a subscriber."""
 EVENT_BYTES_PER_UNIT = 64

@@ -152,7 +152,8 @@ class MessageRouter:
         self._names = {peer: remote.name for peer, remote in remotes.items()} | self._followed_follower
         for name, state in tuple(self._peers.items()):
             if self._names.get(state.id) != name:
-                state.is_mesh_up = state.is_open_up = False
+                state.is_mesh_up = False
+                state.is_open_up = False
                 self._update_route(name)
                 self._followers.on_disconnected(name)
                 self._banned.discard(name)

@@ -65,7 +65,8 @@ class RpcApplication:
         ethereum: EthereumService | None,
     ) -> None:
         self._backend = backend
-        self._limits = limits = config.limits
+        limits = config.limits
+        self._limits = limits
         self._jsonrpc = JsonRpc(limits, metrics)
         self._rate_limiter = RateLimiter(limits.rate_per_second, limits.rate_burst, MAX_ADDRESSES)
         self._bodies = FairPool(limits.body_budget_bytes)
@@ -148,7 +149,7 @@ class RpcApplication:
         return Response(response, media_type="application/json")
 
     def _charge(self, client: str, units: int) -> None:
-        """Charge units to a client's rate limit, or raise `HttpError`. Within a call, the error fails only that call."""
+        """Charge a client's rate limit, or raise `HttpError`. Within a call, the error fails only that call."""
         if units > self._limits.rate_burst:
             raise HttpError.for_limit(429, f"{units} units at once are too many; split the request", "rate_burst")
         if wait := self._rate_limiter.acquire(client, units, trio.current_time()):

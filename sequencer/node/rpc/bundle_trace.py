@@ -42,11 +42,11 @@ class BundleTrace:
 
     bundle_id: Digest
     bundle: Bundle | None = None
-    """None if the bundle is neither in the mempool nor in a stored block."""
+    """The decoded bundle, or None if it is neither in the mempool nor in a stored block."""
     height: Height | None = None
     """The height at which the bundle was ordered."""
     result: ItemResult | None = None
-    """Its status is PENDING until the bundle is decided."""
+    """The result of the ordered bundle. Its status is PENDING until the bundle is decided."""
     decided_height: Height | None = None
     deadline: Height | None = None
     """The last height at which an ordered, undecided bundle can be decided."""
@@ -56,7 +56,7 @@ class BundleTrace:
     roots: tuple[ExecutionEntry, ...] = ()
     """The roots of the bundle's rollups at `decided_height`."""
     certificates: tuple[OrderedCertificate, ...] = ()
-    """In log order."""
+    """The verdict certificates for the bundle, in log order."""
     waits: tuple[AncestorWait, ...] = ()
     """The earlier, unresolved items that the bundle had to wait for."""
     failures: tuple[LegFailure, ...] = ()

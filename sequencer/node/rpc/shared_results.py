@@ -71,7 +71,8 @@ class SharedResults:
         return self._results.get(key)
 
     async def _run(self, key: Hashable, work: Callable[[], Awaitable[_T]], measure: Callable[[Any], int] | None) -> _T:
-        computation = self._running[key] = _Computation()
+        computation = _Computation()
+        self._running[key] = computation
         try:
             with without_cpu_waits():  # This client's debt must not delay the others.
                 value = await work()

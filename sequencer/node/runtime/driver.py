@@ -241,7 +241,8 @@ class Driver:
 
         Events go first so that a busy node does not time out a leader whose proposal is already in the queue.
         """
-        started = now = self._read_clocks()
+        now = self._read_clocks()
+        started = now
         effects: list[Effect] = []
         for _ in range(MAX_TURN_EVENTS):
             event = self.event_queue.pop()

@@ -15,11 +15,11 @@ from sequencer.protocol.results.executed import ExecutedBlock
 
 MAX_BLOCKS = 32
 MAX_LEAVES = 32_768
-"""Bounds the memory, because a block takes a few hundred bytes per Merkle leaf."""
+"""The limit on the Merkle leaves of the cached blocks, which take a few hundred bytes of memory per leaf."""
 MAX_SEARCHED = 64
 """A search gives up after this many items or EVM blocks, because the store's index is then faster."""
 MAX_SEARCHED_TRANSACTIONS = 2_048
-"""It also enters no further block after this many transactions, because the first search hashes all of them."""
+"""A search enters no further block after this many transactions, because the first search hashes all of them."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -141,7 +141,8 @@ class Archive:
         self._queue: deque[ExecutedStates] = deque()
         self._previous: ExecutedStates | None = None
         """The states at the last archived height, once the node has reached them in this run."""
-        self._added_bytes = self._flushed_bytes = 0
+        self._added_bytes = 0
+        self._flushed_bytes = 0
         self._added: ExecutedStates | None = None
         self._rewritten_height = -1
         """The last height that edited or discarded an EVM block. Rows of `evm_blocks` are stale until it is written."""

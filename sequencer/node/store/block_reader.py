@@ -49,7 +49,10 @@ from sequencer.protocol.results.executed import ExecutedBlock
 MAX_SQLITE_INTEGER = 2**63 - 1
 MAX_VERIFIED_EXECUTIONS = 1_024
 MAX_COPIES_SEARCHED = 16
-"""On a development network, one transaction can run on several rollups, and again after a revert."""
+"""The most copies of one transaction that a lookup examines.
+
+On a development network, one transaction can run on several rollups, and again after a revert.
+"""
 MAX_EVM_BLOCKS_SCANNED = 1_024
 MAX_EVM_BLOCKS_SKIPPED = 32_768
 MAX_EVM_BLOCKS_READ = 16
@@ -64,7 +67,7 @@ class TransactionRow(NamedTuple):
     height: Height
     result: ItemResult
     decided_height: Height | None
-    """None while the item is pending."""
+    """The height that decided the item, or None while it is pending."""
 
 
 class BlockReader:

@@ -101,12 +101,14 @@ class BlockStore:
         self._has_failed = False
         self._has_unsynced_frames = False
         self._queue: deque[_Entry] = deque()
-        self._appended_bytes = self._indexed_bytes = 0
+        self._appended_bytes = 0
+        self._indexed_bytes = 0
         self._unordered: dict[Digest, BatchSlot] = {}
         """The slot of each stored batch that a block can still include. The lane windows bound them."""
         self._max_file_heights = max_file_heights
         self._max_file_content = max_file_content
-        self._file_start_height = self._file_content = 0
+        self._file_start_height = 0
+        self._file_content = 0
         self._top_height = 0
         with ExitStack() as opened:
             self._writer = FileWriter(self.directory, disk, max_file_bytes)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 MAX_OPEN_FILES = 64
 WRITE_BUFFER_BYTES = 16 << 20
 WRITE_BUFFERS = 4
-"""A write blocks while all of them wait to be flushed."""
+"""The number of RocksDB's write buffers. A write blocks while all of them wait to be flushed."""
 _FILTER_BITS_PER_KEY = 10
 _LOG_BYTES = 1 << 20
 

@@ -155,7 +155,8 @@ class AppendFile:
         with wrap_os_errors("open", path):
             is_new = not path.exists()
             self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
-            self.size = self._padded_size = os.lseek(self._descriptor, 0, os.SEEK_END)
+            self.size = os.lseek(self._descriptor, 0, os.SEEK_END)
+            self._padded_size = self.size
         if is_new:
             disk.sync_directory(path.parent)
 
@@ -179,7 +180,8 @@ class AppendFile:
         with wrap_os_errors("truncate", self.path):
             os.ftruncate(self._descriptor, os.lseek(self._descriptor, size, os.SEEK_SET))
             self._disk.sync(self._descriptor, self.path)
-        self.size = self._padded_size = size
+        self.size = size
+        self._padded_size = size
 
     def close(self) -> None:
         """Remove any padding and close the file, if it is still open."""

@@ -202,7 +202,8 @@ class NodeStore:
             if not is_locked:
                 opened.callback(os.close, lock_home(home))
             _mark_format(home, disk)
-            self._lineage = lineage = _find_lineage(home, genesis)
+            lineage = _find_lineage(home, genesis)
+            self._lineage = lineage
             self._blocks = opened.enter_context(closing(BlockStore(home, disk, *self._options.get_file_limits())))
             self.archive: Archive | None = None
             if self._options.is_archive:
@@ -436,7 +437,9 @@ class NodeStore:
             return ()
         floor = max(finalized_view, self._vote_log.mark.view)
         # mutant: store_forgets_votes
-        return tuple(r for r in self._vote_log.records if r.kind not in VIEW_KINDS or r.number > floor)
+        return tuple(
+            record for record in self._vote_log.records if record.kind not in VIEW_KINDS or record.number > floor
+        )
 
     def _get_headers(self, finalized_view: View) -> tuple[BlockHeader, ...]:
         headers = () if self._vote_log is None else self._vote_log.headers

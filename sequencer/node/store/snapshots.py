@@ -175,7 +175,8 @@ class SnapshotStore:
                 mtime_ns = path.stat().st_mtime_ns
                 cached = self._hash_cache.get(height)
                 if cached is None or cached[0] != mtime_ns:
-                    cached = self._hash_cache[height] = (mtime_ns, _hash_file(path))
+                    cached = (mtime_ns, _hash_file(path))
+                    self._hash_cache[height] = cached
             except FileNotFoundError:  # The snapshot was pruned concurrently.
                 return None
         return cached[1]

@@ -45,7 +45,7 @@ from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES, NodeId, Sta
 STATE_DIRECTORY = "state"
 DEFAULT_CACHE_BYTES = 32 << 20
 RECORDS_PER_WRITE = 256
-"""Writing this many holds the GIL for about a millisecond."""
+"""The number of records in one database write, which then holds the GIL for about a millisecond."""
 REMEDY = (
     "check the disk, move the directories state and snapshots out of the home, and start the node again; "
     "it then replays its blocks from the genesis or from the export of the last upgrade, "

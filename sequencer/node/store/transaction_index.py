@@ -20,7 +20,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 RUN_ROWS = 16_384
 """The size at which a run is closed. It then occupies about 120 pages."""
 RUNS_PER_DOUBLING = 64
-"""That size doubles after this many runs, so the probes of a lookup grow only logarithmically on an archive node."""
+"""The number of runs after which the size of a run doubles, so that a lookup probes logarithmically many."""
 _PREFIX_BYTES = 16
 
 
@@ -49,7 +49,10 @@ FIND_TRANSACTION = f"""
 SELECT height, stage FROM runs CROSS JOIN transactions ON run = number AND prefix = substr(?, 1, {_PREFIX_BYTES})
 ORDER BY stage DESC, CASE stage WHEN {Stage.DECIDED.value} THEN -height ELSE height END LIMIT ?
 """
-"""Only a development network decides a transaction more than once, and then the latest decision comes first (A43)."""
+"""The query that looks up an item by its id.
+
+Only a development network decides a transaction more than once, and then the latest decision comes first (A43).
+"""
 
 _INSERT = f"""
 WITH RECURSIVE ids (start) AS (VALUES (1) UNION ALL SELECT start + 32 FROM ids LIMIT :count)

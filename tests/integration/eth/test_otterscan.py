@@ -115,7 +115,7 @@ async def test_search_pages_end_with_whole_blocks_and_at_the_limits(
     assert (await node.fail("ots_searchTransactionsAfter", PAYEE, 0, 0))[0] == -32602
 
     with monkeypatch.context() as patch:
-        patch.setattr("sequencer.node.rpc.eth.tracing.address_search.REPLAY_STEPS", 10**6)
+        patch.setattr("sequencer.node.rpc.eth.tracing.address_search.REPLAY_UNITS", 10**6)
         assert await search(node, "Before", PAYEE, 0, 5) == ([c, b], True, False)
         code, message = await node.fail("ots_searchTransactionsBefore", PAYEE, pair[0]["blockNumber"], 5)
         resume = int(message.split()[-1])

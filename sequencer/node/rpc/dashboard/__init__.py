@@ -23,7 +23,10 @@ CONTENT_SECURITY_POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; "
     "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 )
-"""With Trusted Types and no policy, the browser refuses to parse any string as HTML."""
+"""The content security policy of the pages.
+
+With Trusted Types and no policy, the browser refuses to parse any string as HTML.
+"""
 _HEADERS = {
     "content-security-policy": CONTENT_SECURITY_POLICY,
     "x-content-type-options": "nosniff",

@@ -50,7 +50,7 @@ class EvmBackend:
     ) -> None:
         self._predecessors = predecessors
         self.upstreams = upstreams
-        """Those of the forked rollups."""
+        """The upstream chains of the forked rollups."""
         self._on_console = on_console
         self._get_time_ns = get_time_ns
         self._archive = archive

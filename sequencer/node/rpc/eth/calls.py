@@ -102,9 +102,9 @@ class CallState:
         self.min_fee = min_fee
         """The lowest maximum fee that a call may have, unless it has none."""
         self.quotas: SimulatedQuotas | None = None
-        """None if the state may grow without a limit."""
+        """The state quotas that calls must respect, or None if the state may grow without a limit."""
         self.chain = chain
-        """In a block from before an upgrade, it has the parameters of that time."""
+        """The chain on which calls run. In a block from before an upgrade, it has the parameters of that time."""
         self._peer_states = peer_states
         self._peer_vms: dict[int, EvmVM] = {}
         """The chains that have been called so far."""
@@ -117,8 +117,9 @@ class CallState:
     def align_first_block(self) -> None:
         """Keep a call in or just after a chain's first block from reading another chain's future.
 
-        No other block is older than the states that it sees. This one has the time of a fork's pin, or that of the
-        genesis even if the chain was registered later. A call that stays on its chain keeps that time.
+        The first block has the time of a forked rollup's pin, or that of the genesis even if the chain was registered
+        later. It can therefore be older than the states of the other chains. A call that enters another chain runs at
+        the time of their newest block, whereas one that stays on its chain keeps the first block's time.
         """
         heads = (layout.read_head(state) for state in self._peer_states.values() if state is not None)
         self._group_timestamp = max((head.timestamp for head in heads), default=0)
@@ -135,7 +136,8 @@ class CallState:
             self._missing = peer
             return None
         if (vm := self._peer_vms.get(chain_id)) is None:
-            vm = self._peer_vms[chain_id] = peer.make_vm(state)
+            vm = peer.make_vm(state)
+            self._peer_vms[chain_id] = vm
         if self._is_in_sealed_block:
             environment = Environment.from_header(chain_id, layout.read_head(state))
         else:

@@ -129,9 +129,9 @@ class Chain:
         self.has_controls = genesis.has_controls(rollup)
         self.upstream = backend.upstreams.get(rollup.id)
         self.first_number = 0 if self.upstream is None else self.upstream.pin.number
-        """That of the block whose state is in the genesis. On a fork, this is the pin."""
+        """The number of the block whose state is in the genesis. On a forked rollup, this is the pin."""
         self.first_local_number = 0 if self.upstream is None else self.first_number + 1
-        """That of the first block whose header and transactions do not come from the provider of a fork."""
+        """The number of the first block whose header and transactions do not come from an upstream's provider."""
         self.open_pending = open_pending
         """Runs the waiting transactions of a development network in the next blocks."""
 
@@ -234,7 +234,7 @@ class Chain:
         return self.resolve_number(block) == self.first_number
 
     async def is_upstream(self, block: BlockId | None) -> bool:
-        """Return whether a block is a forked rollup's pin or precedes it. The provider is asked about unknown hashes."""
+        """Return whether a block is a forked rollup's pin or precedes it. The provider resolves unknown hashes."""
         if self.upstream is None or (block == "pending" and self.open_pending is not None):
             return False
         if not isinstance(block, bytes):

@@ -51,7 +51,7 @@ class _RevertWatch:
 
     def __init__(self, source: ChainSource) -> None:
         self.chain = source.chain if isinstance(source, LocalSource) and source.chain.has_controls else None
-        """None if all blocks are final."""
+        """The chain to watch for discarded blocks, or None if all blocks are final."""
         self._seen = self._observe()
 
     def _observe(self) -> tuple[int, int]:
@@ -184,7 +184,7 @@ class FilterTable:
 
     def __init__(self) -> None:
         self.pool = FairPool(MAX_FILTER_UNITS)
-        """Shared with the rollup's subscriptions."""
+        """The capacity for filters, which they share with the rollup's subscriptions."""
         self._filters: dict[int, Filter] = {}
 
     def remove_idle(self) -> None:

@@ -24,7 +24,10 @@ MAX_RESULT_BYTES = 4 << 20
 token transfers.
 """
 MAX_BLOOM_ALTERNATIVES = 128
-"""Hashing more alternatives would take long, and most Bloom filters would match one of them anyway."""
+"""The most alternative addresses or topics that are tested against Bloom filters.
+
+Hashing more alternatives would take long, and most Bloom filters would match one of them anyway.
+"""
 _LOG_JSON_BYTES = 600
 
 

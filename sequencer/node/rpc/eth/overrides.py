@@ -42,7 +42,7 @@ class _ClearedState(StateTree):
     def get(self, key: str) -> StateValue | None:
         if key in self._writes:
             return self._writes[key]
-        # None would uncover the upstream of a fork.
+        # None would uncover the upstream of a forked rollup.
         if key[:_PREFIX_LENGTH] in self._prefixes:
             return b""
         return self._base.get(key)

@@ -27,7 +27,10 @@ from sequencer.vm.evm.execution import Tracer
 WAIT_SHARE = 0.8
 """The part of `max_request_seconds` for which a call may wait, so that its own error precedes that of the request."""
 MAX_REPLAY_GAS = 3_000_000
-"""Outside development networks, a receipt replays no larger block, since each of its failures would repeat the work."""
+"""The gas of the largest block that is replayed to explain a failure.
+
+Outside development networks, a receipt replays no larger block, since each of its failures would repeat the work.
+"""
 MAX_REPLAY_SECONDS = 5.0
 
 

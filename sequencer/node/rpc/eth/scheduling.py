@@ -26,7 +26,10 @@ from sequencer.vm.evm.upstream import NotLoadedError
 
 MAX_EXECUTIONS = 32
 MAX_EXECUTIONS_PER_ADDRESS = 4
-"""Each running transaction holds its memory, its call stack and at most one thread. Further calls wait."""
+"""The number of EVM calls that one IP address may run at once.
+
+Each running transaction holds its memory, its call stack and at most one thread. Further calls wait.
+"""
 POLL_SECONDS = 0.005
 """The pause before asking again whether a thread has ended."""
 _LOG = logging.getLogger(__name__)
@@ -52,7 +55,7 @@ async def run_sliced(computation: Sliced[_T]) -> _T:
     Raises:
         RpcError: The engine refused a transaction or panicked. In a block that would stop the node, but a client's
             overrides and tracers reach states that no block can.
-        NotLoadedError: A value of a fork's upstream is missing, and `run_loading` has to handle that.
+        NotLoadedError: A value of a forked rollup's upstream is missing, and `run_loading` has to handle that.
     """
     with closing(computation):
         try:

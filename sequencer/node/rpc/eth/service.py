@@ -47,7 +47,10 @@ from sequencer.sdk import transport
 REPORT_SECONDS = 3.0
 """How long `seq_getRawBundle` waits for the executors of other rollups."""
 _PRECEDENCE = {BundleStatus.COMMITTED: 0, BundleStatus.PENDING: 1}
-"""A wrapper that has failed counts only if no gateway knows a better one."""
+"""The order in which reports on one bundle are preferred.
+
+A wrapper that has failed counts only if no gateway knows a better one.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +61,7 @@ class ExecutorRole:
     gateway_signer: Signer
     home: Path
     disk: Disk
-    """Writes the gateway's journal in that directory."""
+    """The disk through which the gateway writes its journal."""
     client: geth.GethCall | None = None
     """Set if an execution client runs the rollup."""
 
@@ -157,17 +160,19 @@ class EthereumService:
         self._gateway = gateway
         if role.client is None:
             chain = Chain(self._backend, lambda: node.genesis, rollup, limits, gateway)
-            gateway.source = local = LocalSource(node, chain)
+            local = LocalSource(node, chain)
+            gateway.source = local
             endpoint = Endpoint(node, local)
             endpoint.add_chain(local, list_chain_methods(node))
         else:
-            gateway.source = client = geth.GethSource(node, rollup, role.client, gateway, limits, self._backend.shared)
+            client = geth.GethSource(node, rollup, role.client, gateway, limits, self._backend.shared)
+            gateway.source = client
             endpoint = Endpoint(node, client)
             endpoint.add_forwarded(geth.READ_METHODS, client.read)
         endpoint.add_pool(gateway, gateway.send_transaction, limits)
         endpoint.add("eth_gasPrice", NoParams, gateway.get_gas_price)
         endpoint.add("eth_maxPriorityFeePerGas", NoParams, gateway.get_priority_fee)
-        endpoint.add(relay.SIMULATE_LEGS, api.StepsParams, lambda params: gateway.source.run_steps(params.steps))
+        endpoint.add(relay.SIMULATE_LEGS, api.LegCallsParams, lambda params: gateway.source.simulate_legs(params.steps))
         endpoint.add(relay.GET_ARRIVALS, api.ArrivalsParams, lambda params: gateway.source.list_arrivals(params.seen))
         endpoint.add(relay.GET_BUNDLE, api.HashParams, lambda params: self._find_wrapper(params.hash))
         return endpoint
@@ -263,7 +268,8 @@ class EthereumService:
 
     async def _find_wrapper(self, digest: Digest) -> api.BundleReport | None:
         """Return what this node knows about a wrapper, or about a bundle or transaction that needs one."""
-        wrapper_id = status = None
+        wrapper_id = None
+        status = None
         if self._gateway is not None:
             with trio.move_on_after(REPORT_SECONDS / 2):
                 await self._gateway.wait_for_index()

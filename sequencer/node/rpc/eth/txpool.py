@@ -18,7 +18,7 @@ from sequencer.node.rpc.eth.pool import Pool
 from sequencer.protocol.ethereum.transaction import Transaction
 
 TRANSACTION_BYTES = 600
-"""About the JSON of a transaction, apart from the fields whose size varies."""
+"""The approximate size of a transaction's JSON, apart from the fields whose size varies."""
 _Groups: TypeAlias = dict[str, list[Transaction]]
 
 

@@ -143,7 +143,12 @@ async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
     available = skip_missing(call.backend.genesis, status, height)
     oldest = available if available > height else status.oldest_height
     pruned = f"has been pruned; the oldest height kept is {oldest}"
-    reason, problem = ("future", "does not exist yet") if height > status.height else ("pruned", pruned)
+    if height > status.height:
+        reason = "future"
+        problem = "does not exist yet"
+    else:
+        reason = "pruned"
+        problem = pruned
     data = {"reason": reason, "oldest_height": oldest, "height": status.height}
     raise RpcError(ErrorCode.NOT_FOUND, f"height {height} {problem}", data)
 

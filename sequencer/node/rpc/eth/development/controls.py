@@ -33,9 +33,15 @@ from sequencer.protocol.items.control import (
 from sequencer.protocol.items.evm_bundle import make_evm_account
 
 CLIENT_VERSION = f"anvil-compatible/sequencer/v{__version__}"
-"""Hardhat's network helpers refuse a node whose version does not start with the name of one that they know."""
+"""The result of `web3_clientVersion` on a rollup with test controls.
+
+Hardhat's network helpers refuse a node whose version does not start with the name of one that they know.
+"""
 MAX_BLOCKS_PER_CALL = 200_000
-"""Every block is really sealed and stored, so many more would exceed the time limit of a request."""
+"""The most blocks that one call may mine.
+
+Every block is really sealed and stored, so many more would exceed the time limit of a request.
+"""
 
 
 class Controls:

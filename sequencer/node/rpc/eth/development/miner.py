@@ -120,7 +120,7 @@ class Miner:
             await self._wait_for_mempool()
             while self.settings.is_automatic and (ready := self.list_ready()):
                 await self.mine(Trigger.AUTOMATIC)
-                if all(entry.id in self._waiting.bundles for entry in ready):
+                if all(bundle.id in self._waiting.bundles for bundle in ready):
                     break  # They wait for their gas budget.
             yield
 
@@ -155,7 +155,7 @@ class Miner:
 
     async def mine(self, trigger: Trigger) -> None:
         """Mine the waiting items that can run and fit into a block. Call this within `take_turn`."""
-        await self.apply(MineItems(tuple(entry.item_bytes for entry in self.list_ready()), trigger))
+        await self.apply(MineItems(tuple(bundle.item_bytes for bundle in self.list_ready()), trigger))
 
     async def open_pending(self) -> EvmRunner:
         """Return a runner with the state of the `pending` block, in which the ready waiting items have run.

@@ -37,7 +37,7 @@ class WaitingList:
 
     def __init__(self) -> None:
         self.bundles: dict[Digest, EvmBundle] = {}
-        """By id, in order of arrival."""
+        """The waiting items by id, in order of arrival."""
         self.by_nonce: dict[Nonce, EvmBundle] = {}
         self.index = EvmIndex()
         self._arrivals: dict[Digest, _Arrival] = {}
@@ -111,7 +111,8 @@ class WaitingList:
         for nonce in next_nonces.items():
             offer(self.by_nonce.get(nonce))
         while heap:
-            ready.append(bundle := heappop(heap)[2])
+            _, _, bundle = heappop(heap)
+            ready.append(bundle)
             next_nonces.update(following := {key: number + 1 for key, number in bundle.nonces})
             for nonce in following.items():
                 offer(self.by_nonce.get(nonce))

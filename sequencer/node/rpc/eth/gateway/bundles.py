@@ -44,7 +44,7 @@ class Submission:
     transactions: tuple[Transaction, ...]
     valid_until: int
     wrapper_id: Digest = b""
-    """Empty while a wrapper is being prepared."""
+    """The id of the latest wrapper, or empty while a wrapper is being prepared."""
     resubmissions: int = 0
     committed_at: float | None = None
 
@@ -58,7 +58,7 @@ class BundleTable:
 
     def __init__(self, node: RpcBackend, payer: Payer, find_source: SourceFinder) -> None:
         self.submissions: dict[Digest, Submission] = {}
-        """By bundle hash."""
+        """The bundles in flight, by their hashes."""
         self.reserved: set[tuple[int | None, bytes, int]] = set()
         """The chain id, the sender and the nonce of each of their legs."""
         self._node = node
@@ -94,7 +94,7 @@ class BundleTable:
         return bundle_hash
 
     def _read(self, bundle: api.RawBundle) -> Submission:
-        """Decode a client's bundle and apply the checks that need no state, so that only valid bundles are simulated."""
+        """Decode a bundle and apply the checks that need no state, so that only valid bundles are simulated."""
         if not bundle.valid_until or bundle.valid_until > MAX_VALID_UNTIL:
             raise DecodeError("$.bundle.validUntil", f"must be a timestamp in seconds, from 1 to {MAX_VALID_UNTIL}")
         transactions = tuple(parse_leg(raw, f"$.bundle.txs[{index}]") for index, raw in enumerate(bundle.txs))

@@ -46,7 +46,10 @@ from sequencer.vm.steps.function import INVALID_TRANSACTION
 MAX_PLAIN_WRAPPERS = 8
 """The undecided plain wrappers. Further transactions wait in the pool, such as while the gas budget is spent."""
 MAX_SINGLE_WRAPPERS = 256
-"""The same on a secured rollup, where each holds one transaction (W3). Together they hold about as much gas."""
+"""The limit on undecided wrappers on a secured rollup, where each holds one transaction (W3).
+
+Together they hold about as much gas as `MAX_PLAIN_WRAPPERS` full ones.
+"""
 GETH_SEAL_SECONDS = 1.0
 """An execution client's nonces are read this long after a commit, and at most this often for one sender."""
 MAX_ACCOUNT_READS = 256
@@ -59,7 +62,7 @@ class Gateway:
     """Accepts transactions for one rollup, whose `Pool` it is, and bundles that have a leg there."""
 
     source: ChainSource
-    """Set by the creator, because a source needs its pool."""
+    """The source of the rollup's chain. It is set after construction, because it needs this gateway as its pool."""
 
     def __init__(
         self,

@@ -77,7 +77,8 @@ class TransactionPool:
         self.dropped: dict[Digest, BundleStatus] = {}
         """The latest transactions that the pool has given up on."""
         self._queues: dict[bytes, _Queue] = {}
-        self._bytes = self._arrivals = 0
+        self._bytes = 0
+        self._arrivals = 0
         self._recent: deque[Digest] = deque(maxlen=MAX_RECENT_HASHES)
 
     def add(self, transaction: Transaction, account: Account, base_fee: int, now: float) -> None:
@@ -101,7 +102,9 @@ class TransactionPool:
         if replaced is not None:
             self._remove(replaced, BundleStatus.REPLACED)
         self._queues[transaction.sender] = queue
-        queue.entries[transaction.nonce] = self.entries[transaction.hash] = Entry(transaction, now)
+        new_entry = Entry(transaction, now)
+        queue.entries[transaction.nonce] = new_entry
+        self.entries[transaction.hash] = new_entry
         self.dropped.pop(transaction.hash, None)
         self._bytes += len(transaction.raw)
         self._arrivals += 1

@@ -14,7 +14,10 @@ from sequencer.protocol.ethereum.transaction import AccessList, Transaction
 from sequencer.vm.evm.execution import PRECOMPILES, Tracer
 
 MAX_ROUNDS = 8
-"""A list changes the remaining gas, which can change what the code accesses, so the call runs until it is stable."""
+"""The most runs of a call in the search for its access list.
+
+A list changes the remaining gas, which can change what the code accesses, so the call runs until it is stable.
+"""
 
 
 class _Account(msgspec.Struct):

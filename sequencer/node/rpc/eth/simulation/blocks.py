@@ -31,7 +31,7 @@ ETHER_ADDRESS = b"\xee" * 20
 """The address from which `traceTransfers` reports transfers of ether as ERC-20 logs (ERC-7528)."""
 TRANSFER_TOPIC = keccak(b"Transfer(address,address,uint256)")
 LOG_BYTES = 1_200
-"""About the JSON of a log without its data."""
+"""The approximate size of a log's JSON without its data."""
 MIN_CALL_GAS = 21_000
 
 
@@ -80,7 +80,8 @@ class _Simulation:
         state = self._state
         parent = layout.read_head(self._state.vm.state)
         default = self._next if self._request.validation else self._next._replace(base_fee=0)
-        environment = state.environment = override_block(default, block.block_overrides)
+        environment = override_block(default, block.block_overrides)
+        state.environment = environment
         if environment.timestamp < min(parent.timestamp, default.timestamp):  # A control can set the clock back.
             problem = f"block timestamps must be in order: {environment.timestamp} < {parent.timestamp}"
             raise RpcError(SimulationCode.TIMESTAMP, f"{problem} (at {path})")
@@ -229,12 +230,12 @@ def _merge_logs(root: _Frame, emitted: Iterator[Log]) -> Iterator[Log]:
     """Yield the emitted logs and one for each transfer of ether, in the order of execution."""
     stack: list[_Frame | _FrameLog] = [root]
     while stack:
-        if isinstance(step := stack.pop(), _FrameLog):
+        if isinstance(element := stack.pop(), _FrameLog):
             yield next(emitted)
-        elif step.error is None:
-            if (value := int(step.value, 16)) and step.type not in ("DELEGATECALL", "CALLCODE"):
-                parties = (bytes.fromhex(address[2:]).rjust(32, b"\0") for address in (step.sender, step.to))
+        elif element.error is None:
+            if (value := int(element.value, 16)) and element.type not in ("DELEGATECALL", "CALLCODE"):
+                parties = (bytes.fromhex(address[2:]).rjust(32, b"\0") for address in (element.sender, element.to))
                 yield Log(ETHER_ADDRESS, (TRANSFER_TOPIC, *parties), value.to_bytes(32))
-            inner: list[tuple[int, _Frame | _FrameLog]] = [(int(log.position, 16), log) for log in step.logs]
-            inner += enumerate(step.calls)
-            stack += reversed([trace for _, trace in sorted(inner, key=lambda pair: pair[0])])
+            inner: list[tuple[int, _Frame | _FrameLog]] = [(int(log.position, 16), log) for log in element.logs]
+            inner += enumerate(element.calls)
+            stack += reversed([child for _, child in sorted(inner, key=lambda pair: pair[0])])

@@ -120,7 +120,7 @@ class Draft:
         self.runner = runner
         """The next block of the embedded rollups. A bundle without a wrapper is read and run on this one state."""
         self.legs: list[Transaction] = []
-        """A leg without a gas limit has its minimum gas."""
+        """The legs that have been added. A leg without a gas limit has its minimum gas."""
         self._max_gas = MAX_WRAPPER_GAS if needs_wrapper else rules.max_item_gas
         self._senders: dict[tuple[RollupId, bytes], _Sender] = {}
 

@@ -37,7 +37,7 @@ async def simulate(base: EvmRunner, bundle: EvmBundle, offered: Mapping[int, int
     if offered and any(_repeats_timestamp(base, rollup) for rollup in bundle.rollups):
         limits = await _cover_next_second(base, bundle, first, limits)
     pairs = zip_longest(map(describe_execution, first.executions), first.receipts)
-    results = [structs.replace(result or api.StepResult(), gas_used=receipt.gas_used) for result, receipt in pairs]
+    results = [structs.replace(result or api.LegCallResult(), gas_used=receipt.gas_used) for result, receipt in pairs]
     return Simulation(results, limits, first.failure, first.outcome.reason)
 
 

@@ -36,24 +36,24 @@ async def simulate(
 ) -> Simulation:
     """Run the legs in the next blocks of their rollups, and estimate the gas of the `open_legs`.
 
-    `is_admitted` is passed on in each `LegStep`.
+    `is_admitted` is passed on in each `LegCall`.
     """
-    simulation = Simulation([api.StepResult()] * len(legs))
+    simulation = Simulation([api.LegCallResult()] * len(legs))
     mailbox = Mailbox()
-    steps: dict[int, list[api.LegStep]] = {}
+    leg_calls: dict[int, list[api.LegCall]] = {}
     destinations: dict[bytes, int] = {}
     for index, leg in enumerate(legs):
         source = find_source(leg.chain_id, f"$.bundle.txs[{index}].chainId")
-        earlier = steps.setdefault(source.rollup.id if source.rollup.is_external else 0, [])
+        earlier = leg_calls.setdefault(source.rollup.id if source.rollup.is_external else 0, [])
         inbox = tuple((key, payload) for key, (_, payload) in mailbox.open.items() if destinations[key] == leg.chain_id)
         if index < len(legs) - 1 and not source.rollup.is_geth:  # geth permits every simulated send.
             inbox += tuple((key, payload) for key, (_, payload) in PERMIT.items())
-        step = api.LegStep(_make_call(leg), inbox, is_admitted)
-        result = await source.run_steps([*earlier, step])
+        leg_call = api.LegCall(_make_call(leg), inbox, is_admitted)
+        result = await source.simulate_legs([*earlier, leg_call])
         if index in open_legs:
-            step = await _lower_gas(source, earlier, step, leg, result)
-            simulation.limits[index] = step.call.gas or 0
-        earlier.append(step)
+            leg_call = await _lower_gas(source, earlier, leg_call, leg, result)
+            simulation.limits[index] = leg_call.call.gas or 0
+        earlier.append(leg_call)
         simulation.results[index] = result
         if not source.rollup.is_external:
             simulation.quota_error = result.quota_error
@@ -100,16 +100,20 @@ def _make_call(leg: Transaction) -> api.CallObject:
 
 
 async def _lower_gas(
-    source: ChainSource, earlier: Sequence[api.LegStep], step: api.LegStep, leg: Transaction, first: api.StepResult
-) -> api.LegStep:
+    source: ChainSource,
+    earlier: Sequence[api.LegCall],
+    leg_call: api.LegCall,
+    leg: Transaction,
+    first: api.LegCallResult,
+) -> api.LegCall:
     """Return a leg's call with an estimated gas limit that gives the same outcome as its first run.
 
     The estimate has a margin of an eighth, because the state may yet change.
     """
     gas = guess_gas_limit(leg, max(first.gas_spent, leg.min_gas)) * 9 // 8
     while gas < leg.gas:
-        lowered = structs.replace(step, call=structs.replace(step.call, gas=gas))
-        if first.code or not (await source.run_steps([*earlier, lowered])).code:
+        lowered = structs.replace(leg_call, call=structs.replace(leg_call.call, gas=gas))
+        if first.code or not (await source.simulate_legs([*earlier, lowered])).code:
             return lowered
         gas = gas * 3 // 2
-    return step
+    return leg_call

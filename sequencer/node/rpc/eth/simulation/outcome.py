@@ -18,8 +18,8 @@ from sequencer.vm.interface import LegFailure
 class Simulation:
     """The outcome of a bundle."""
 
-    results: list[api.StepResult]
-    """One for each leg. That of a leg which did not run has no output or logs."""
+    results: list[api.LegCallResult]
+    """The result of each leg. A leg that did not run has no output or logs."""
     limits: dict[int, int] = field(default_factory=dict)
     """The estimated gas limits, by the index of their leg."""
     failure: LegFailure | None = None

@@ -70,7 +70,10 @@ READ_METHODS = (
 )
 MAX_LOG_BLOCKS = 10_000
 MAX_CONCURRENT_READS = 4
-"""Reads must leave the client and its connections free for verdicts and blocks."""
+"""The number of users' reads that geth serves at once.
+
+Reads must leave the client and its connections free for verdicts and blocks.
+"""
 BASE_FEE_SECONDS = 0.25
 """How long a base fee is reused. The client seals at most one block per second."""
 START_SECONDS = 30.0
@@ -187,14 +190,14 @@ class GethSource(ForwardedSource):
             self._base_fee_expiry = trio.current_time() + BASE_FEE_SECONDS
         return self._base_fee
 
-    async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
-        advances = await self._list_advances(steps)
-        if problem := await self._check_admission(steps, advances):
-            return api.StepResult(*problem)
+    async def simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
+        advances = await self._list_advances(legs)
+        if problem := await self._check_admission(legs, advances):
+            return api.LegCallResult(*problem)
         calls = list[Json]()
         delivered = set[bytes]()
-        for step, advance in zip(steps, advances, strict=True):
-            for key, payload in step.inbox:
+        for leg, advance in zip(legs, advances, strict=True):
+            for key, payload in leg.inbox:
                 if key not in delivered:
                     delivered.add(key)
                     data = encode_call("deliver(bytes32,bytes)", key, payload)
@@ -203,15 +206,15 @@ class GethSource(ForwardedSource):
                 calls.append(
                     {
                         "from": COURIER,
-                        "to": step.call.sender or bytes(20),
+                        "to": leg.call.sender or bytes(20),
                         "value": hex(advance),
                         "gas": hex(ADVANCE_GAS),
                     }
                 )
-            gas = min(step.call.gas or MAX_WRAPPER_GAS, MAX_WRAPPER_GAS)
-            calls.append(format_call(structs.replace(step.call, gas=gas)))
+            gas = min(leg.call.gas or MAX_WRAPPER_GAS, MAX_WRAPPER_GAS)
+            calls.append(format_call(structs.replace(leg.call, gas=gas)))
         # geth derives the address of a new contract from the account's nonce, so each sender starts at its first one.
-        nonces = {to_hex(step.call.sender or bytes(20)): {"nonce": hex(step.call.nonce or 0)} for step in steps[::-1]}
+        nonces = {to_hex(leg.call.sender or bytes(20)): {"nonce": hex(leg.call.nonce or 0)} for leg in legs[::-1]}
         # Only the wrapper's limit applies, which the legs need not respect together while their gas is estimated.
         block = {
             "calls": calls,
@@ -222,16 +225,16 @@ class GethSource(ForwardedSource):
         results = from_json(simulated["calls"], list[_CallResult], "result")
         return _describe(next((result for result in results if result.error), results[-1]))
 
-    async def _list_advances(self, steps: Sequence[api.LegStep]) -> list[int]:
+    async def _list_advances(self, legs: Sequence[api.LegCall]) -> list[int]:
         """Return the wei that the courier account would advance to the sender of each leg (A57).
 
         The amount is 0 unless a new message is delivered before that leg.
         """
         advances = []
         delivered = set[bytes]()
-        for step in steps:
-            arriving = {key for key, _ in step.inbox} - delivered
-            advances.append(await self._find_advance(step.call) if arriving else 0)
+        for leg in legs:
+            arriving = {key for key, _ in leg.inbox} - delivered
+            advances.append(await self._find_advance(leg.call) if arriving else 0)
             delivered |= arriving
         return advances
 
@@ -242,19 +245,19 @@ class GethSource(ForwardedSource):
                 return wei
         return 0
 
-    async def _check_admission(self, steps: Sequence[api.LegStep], advances: Sequence[int]) -> Problem | None:
+    async def _check_admission(self, legs: Sequence[api.LegCall], advances: Sequence[int]) -> Problem | None:
         """Apply the checks with which a block admits transactions. They read the accounts at the parent (A38)."""
         accounts = dict[bytes, Account]()
         costs = Counter[bytes]()
-        for step, advance in zip(steps, advances, strict=True):
-            call = step.call
+        for leg, advance in zip(legs, advances, strict=True):
+            call = leg.call
             sender = call.sender or bytes(20)
             nonce, balance, code_hash = account = accounts.get(sender) or await self.read_account(sender)
             accounts[sender] = account._replace(nonce=nonce + 1)
             costs[sender] += (call.gas or 0) * (call.max_fee_per_gas or 0) + (call.value or 0)
             costs[sender] -= advance
             problem = None
-            if not step.is_admitted:
+            if not leg.is_admitted:
                 problem = (
                     admission.check_eoa(code_hash != EMPTY_CODE_HASH)
                     or admission.check_fee(call.max_fee_per_gas or 0, await self.get_base_fee())
@@ -282,8 +285,8 @@ def _replace_tag(value: object) -> object:
     return "latest" if tag in _HEAD_TAGS else value
 
 
-def _describe(result: _CallResult) -> api.StepResult:
-    make_result = partial(api.StepResult, gas_used=result.gas_used, gas_spent=result.max_used_gas or result.gas_used)
+def _describe(result: _CallResult) -> api.LegCallResult:
+    make_result = partial(api.LegCallResult, gas_used=result.gas_used, gas_spent=result.max_used_gas or result.gas_used)
     error = result.error
     if error is None:
         return make_result(output=result.return_data, logs=result.logs or ())

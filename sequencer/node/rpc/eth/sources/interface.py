@@ -34,7 +34,7 @@ class ChainSource(Protocol):
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         """Return the transactions that entered the pool since a position, and the current position."""
 
-    async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
+    async def simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
         """Simulate transactions one after another in the next block."""
 
     async def read_account(self, address: bytes) -> Account:

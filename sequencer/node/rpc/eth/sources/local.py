@@ -37,7 +37,7 @@ def _encode_header(header: Header) -> EncodedObject:
 class LocalSource:
     """Reads a rollup's chain from this node's own engine and store. Implements `ChainSource`.
 
-    On an embedded rollup, `run_steps` accepts legs for all embedded rollups.
+    On an embedded rollup, `simulate_legs` accepts legs for all embedded rollups.
     """
 
     def __init__(self, node: RpcBackend, chain: Chain) -> None:
@@ -88,27 +88,27 @@ class LocalSource:
     async def get_base_fee(self) -> int:
         return self.chain.next_base_fee
 
-    async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
-        return await run_loading(partial(self._run_steps, steps))  # A gateway also calls this outside any request.
+    async def simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
+        return await run_loading(partial(self._simulate_legs, legs))  # A gateway also calls this outside any request.
 
-    async def _run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
+    async def _simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
         async with self._chain.backend.slots.hold():
             runner = self._chain.backend.make_runner()
             chains = self._open_next_blocks(runner)
-            result = api.StepResult()
+            result = api.LegCallResult()
             savepoints = {vm: vm.journal.savepoint() for vm in runner.vms.values()}
-            for index, step in enumerate(steps):
-                vm, environment = chains.get(step.call.chain_id or 0) or chains[self.rollup.chain_id]
-                transaction = read_call(step.call, vm.state, vm.base_fee, self._chain.max_gas, f"$.steps[{index}].call")
+            for index, leg in enumerate(legs):
+                vm, environment = chains.get(leg.call.chain_id or 0) or chains[self.rollup.chain_id]
+                transaction = read_call(leg.call, vm.state, vm.base_fee, self._chain.max_gas, f"$.steps[{index}].call")
                 vm.pay_advance(transaction)
                 check_call(transaction, vm)
-                if step.is_admitted:
+                if leg.is_admitted:
                     skip_to_nonce(vm, transaction)
                 nonce, balance, _ = layout.read_account(vm.state, transaction.sender)
-                problem = None if step.is_admitted else check_sender(vm, transaction)
+                problem = None if leg.is_admitted else check_sender(vm, transaction)
                 if problem := problem or admission.check_account(transaction, nonce, balance):
-                    return api.StepResult(*problem)
-                inbox = Mailbox({key: (0, payload) for key, payload in step.inbox}).make_transient_storage()
+                    return api.LegCallResult(*problem)
+                inbox = Mailbox({key: (0, payload) for key, payload in leg.inbox}).make_transient_storage()
                 running = vm.execute_transaction(transaction, environment, inbox, None, chains.get)
                 if (result := describe_execution(await run_sliced(running))).code:
                     return result
@@ -122,7 +122,7 @@ class LocalSource:
         return {self.rollup.chain_id: (vm, vm.get_environment(runner.block))}
 
 
-def describe_execution(execution: Execution) -> api.StepResult:
+def describe_execution(execution: Execution) -> api.LegCallResult:
     """Return the result of a leg that ran in this program."""
     code = "HALT" if execution.error else ""
     error = execution.error or ""
@@ -134,7 +134,7 @@ def describe_execution(execution: Execution) -> api.StepResult:
         for chain_id, remote_logs in execution.remote_logs
     )
     own = tuple(map(format_log, execution.logs))
-    return api.StepResult(
+    return api.LegCallResult(
         code=code,
         error=error,
         gas_used=execution.gas_used,

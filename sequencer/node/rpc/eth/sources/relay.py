@@ -82,8 +82,6 @@ class RelaySource(ForwardedSource):
         history = await self.call("eth_feeHistory", ["0x1", "latest", []])
         return api.read_quantity(history["baseFeePerGas"][-1], "result")
 
-    async def run_steps(self, steps: Sequence[api.LegStep]) -> api.StepResult:
-        encoded = [
-            {"call": format_call(step.call), "inbox": step.inbox, "is_admitted": step.is_admitted} for step in steps
-        ]
-        return from_json(await self.call(SIMULATE_LEGS, [encoded]), api.StepResult, "result")
+    async def simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
+        encoded = [{"call": format_call(leg.call), "inbox": leg.inbox, "is_admitted": leg.is_admitted} for leg in legs]
+        return from_json(await self.call(SIMULATE_LEGS, [encoded]), api.LegCallResult, "result")

@@ -20,12 +20,12 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account, read_account
 
-STEPS_PER_CPU_SECOND = 2_000
-"""Converts the CPU time that one request may use into a number of steps. Reading a block is one step."""
-MAX_STEPS = 25_000
-REPLAY_STEPS = 10
+UNITS_PER_CPU_SECOND = 2_000
+"""The units of work that a search can do in a second of CPU time. Reading a block is one unit."""
+MAX_UNITS = 25_000
+REPLAY_UNITS = 10
 """The cost of replaying a transaction, apart from its gas."""
-GAS_PER_STEP = 50_000
+GAS_PER_UNIT = 50_000
 READ_AHEAD_BLOCKS = 16
 
 
@@ -128,13 +128,13 @@ async def _search(chain: Chain, params: api.SearchParams, numbers: range) -> tup
     found = list[list[_Match]]()
     count = 0
     size = 0
-    steps_left = min(MAX_STEPS, STEPS_PER_CPU_SECOND * limits.cpu_share * limits.max_request_seconds)
+    units_left = min(MAX_UNITS, UNITS_PER_CPU_SECOND * limits.cpu_share * limits.max_request_seconds)
     ahead: dict[int, EvmBlock] = {}
     try:
         for position, number in enumerate(numbers):
             if count >= params.size or size > limits.max_response_bytes:
                 return found, False
-            if steps_left <= 0:
+            if units_left <= 0:
                 last = number - numbers.step
                 # Foundry takes the code of an exceeded limit for throttling, and would repeat the whole search.
                 raise make_error(f"no transaction found up to the limit of one search; continue with block {last}")
@@ -142,7 +142,7 @@ async def _search(chain: Chain, params: api.SearchParams, numbers: range) -> tup
             if position % READ_AHEAD_BLOCKS == 0:
                 ahead = await _read_ahead(chain, numbers[position : position + READ_AHEAD_BLOCKS])
             block = ahead.get(number) or await require_block(chain, number)
-            steps_left -= 1 + REPLAY_STEPS * len(block.transactions) + block.header.gas_used // GAS_PER_STEP
+            units_left -= 1 + REPLAY_UNITS * len(block.transactions) + block.header.gas_used // GAS_PER_UNIT
             if block.transactions and (matches := await _match_block(chain, block, params.address)):
                 found.append(matches)
                 count += len(matches)

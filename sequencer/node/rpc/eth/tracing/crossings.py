@@ -31,7 +31,7 @@ class Frame:
 
     depth: int
     fields: dict[str, Any]
-    """Its JSON object in geth's or Parity's format, without the calls that it made."""
+    """The frame's JSON object in geth's or Parity's format, without the calls that it made."""
     chain_id: int = 0
 
     @property

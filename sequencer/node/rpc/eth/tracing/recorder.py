@@ -44,7 +44,7 @@ class TransactionTrace(NamedTuple):
     block: EvmBlock
     position: int
     json: bytes | None
-    """None if the transaction did not run."""
+    """The encoded trace, or None if the transaction did not run."""
     is_undone: bool = False
     """Whether it succeeded, but its bundle aborted."""
     has_crossed: bool = False
@@ -154,7 +154,7 @@ class Recorder:
         return self._chain.rollup.chain_id, included.hash
 
     async def _open_chains(self, block: EvmBlock) -> list[ReplayedChain]:
-        """Prepare the replay of a block: first of this chain, and then of those that calls link to it at that height."""
+        """Prepare the replay of a block: first this chain, and then those that calls link to it at that height."""
         chain = self._chain
         number = block.header.number
         if number > chain.head.number:
