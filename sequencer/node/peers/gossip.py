@@ -142,7 +142,7 @@ async def check_gossiped_items(
     Raises:
         DecodeError: The message or a checked item is invalid. A forged message thus wastes one failed check.
     """
-    checked = {}
+    checked: dict[bytes, CheckedItem] = {}
     deadline = time.perf_counter() + CHECK_SLICE_SECONDS
     for item in dict.fromkeys(decode_gossip_message(data, rules.directory_digest)):
         if time.perf_counter() >= deadline:
