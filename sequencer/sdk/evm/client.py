@@ -710,8 +710,8 @@ class EvmClient(AsyncResource):
             priority_fee = call.max_priority_fee_per_gas
             if fee is None:
                 if chain_id not in suggested:
-                    priority_fee = read_quantity(await self.request(chain_id, "eth_maxPriorityFeePerGas"), "$")
-                    suggested[chain_id] = await self.suggest_max_fee(chain_id), priority_fee
+                    suggestion = read_quantity(await self.request(chain_id, "eth_maxPriorityFeePerGas"), "$")
+                    suggested[chain_id] = await self.suggest_max_fee(chain_id), suggestion
                 fee = suggested[chain_id][0] + priority_fee
                 priority_fee = priority_fee or min(fee, suggested[chain_id][1])
             transactions.append(
