@@ -5,13 +5,10 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
-import pytest
-
 from sequencer.node.executor.geth_genesis import make_geth_genesis
 from sequencer.protocol.chain.directory import MAX_PLACES
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.attestation import (
     RootAttestation,
@@ -69,13 +66,14 @@ def test_upgrade_resets_no_registered_chain() -> None:
     assert HONEST.hex() in str(geth)
 
 
-def test_U3_gas_of_registered_chains_stays_within_the_limit_across_an_upgrade() -> None:
+def test_U3_recovery_with_more_gas_per_chain_raises_the_limit_only_for_the_registered_chains() -> None:
     network = OpenNetwork()
     network.register(*[EMBEDDED_CHAIN] * 3)
     assert "QUOTA_FULL" in network.run(network.call("register", encode(EMBEDDED_CHAIN)))[0]
     assert "NOT_ALLOWED" in network.run(network.call("register", encode(replace(EMBEDDED_CHAIN, call_group=1))))[0]
-    with pytest.raises(VerificationError, match="--registered-gas"):
-        network.upgrade("evm_gas_per_second=4000000")
+    network.upgrade("evm_gas_per_second=4000000")
+    assert network.genesis.registration.gas_per_second == 3 * 4_000_000
+    assert "QUOTA_FULL" in network.run(network.call("register", encode(EMBEDDED_CHAIN)))[0]
 
 
 def test_dead_rollup_with_a_full_backlog_holds_up_no_transfer() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 
 import httpx
 import pytest
@@ -48,7 +49,12 @@ async def test_E2_diverged_node_serves_no_results(
 ) -> None:
     cluster = NodeCluster(tmp_path, nursery, ("val0",))
     await cluster.start()
-    monkeypatch.setattr(node, "Driver", lambda *args: Driver(*args[:4], lambda cases: [False] * len(cases), *args[5:]))  # type: ignore[call-arg]
+
+    def make_rejecting_driver(**arguments: Any) -> Driver:
+        arguments["verify_batch"] = lambda cases: [False] * len(cases)
+        return Driver(**arguments)
+
+    monkeypatch.setattr(node, "Driver", make_rejecting_driver)
     await cluster.start_full_node("rejecting")
     await cluster.transfer("val0", 1)
     await assert_serves_only_its_status(cluster.nodes["rejecting"])

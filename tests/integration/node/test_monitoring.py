@@ -59,7 +59,6 @@ async def wait_for_readiness(cluster: NodeCluster, name: str, status_code: int, 
                 response = await http.get("/ready")
                 if response.status_code == status_code and problem in response.json()["problems"]:
                     return
-                await trio.sleep(0.05)
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ import pytest
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_genesis_states
-from sequencer.node.store.node_store import NodeStore
+from sequencer.node.store.chain_view import ChainView
 from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
 from sequencer.protocol.state.state_tree import StateTree
@@ -103,7 +103,7 @@ def test_A13_executor_attests_nothing_while_it_downloads_old_blocks() -> None:
 
 @pytest.mark.usefixtures("frequent_roots")
 def test_A13_lagging_votes_are_reported_even_if_no_response_proves_the_lag(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(NodeStore, "_prove_head", lambda *_: None)
+    monkeypatch.setattr(ChainView, "_prove_head", lambda *_: None)
     violation = restart_executor_far_behind().history.violations[0]
     assert (violation.rule, violation.detail) == ("A13", "attested while it lagged")
 
