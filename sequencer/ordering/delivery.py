@@ -1,7 +1,11 @@
 """Delivery of finalized blocks to execution, in height order and with all their batches (O1).
 
-Consensus finalizes only headers. A header's cut names the newest batch (the tip) of each validator's lane, and this
+Consensus finalizes only headers. A header's cut names the newest batch of each validator's lane, and this
 node may not hold those batches yet. The replica queues headers here and pops each block once its batches have arrived.
+
+For example, blocks 11 and 12 are final, and block 11 advances a lane from position 4 to 6. If this node lacks batch 6,
+`pop_ready` starts fetching it, along with whatever block 12 lacks, and returns None. Block 12 waits even if it is
+complete. Once the batch has arrived, `pop_ready` returns block 11 with its batches in the order of `total_order`.
 """
 
 from __future__ import annotations
@@ -19,8 +23,8 @@ from sequencer.protocol.primitives import Cut, Digest, Height, Instant, Position
 
 MAX_PREFETCH_BLOCKS = 8
 """While a block is stalled, batches are also fetched for this many later blocks, so that the round trips overlap."""
-BACKLOG_FETCH_DELAY_MS = 250
-"""With a longer backlog, block sync is downloading the same batches in bulk, so fetches start this much later (R2)."""
+CATCH_UP_FETCH_DELAY_MS = 250
+"""The delay of fetches while more than `MAX_PREFETCH_BLOCKS` blocks wait, as block sync brings their batches (R2)."""
 
 
 class BatchSource(Protocol):
@@ -89,16 +93,20 @@ class DeliveryQueue:
         sources: Sequence[ValidatorIndex],
         now: Instant,
     ) -> None:
+        """Request the batches that the next block lacks, and those that the few blocks after it lack."""
         if self.blocked_since_ms is None:
             self.blocked_since_ms = now.mono_ms
-        due_ms = now.mono_ms + (BACKLOG_FETCH_DELAY_MS if self.lag > MAX_PREFETCH_BLOCKS else 0)
+        due_ms = now.mono_ms
+        if self.lag > MAX_PREFETCH_BLOCKS:
+            due_ms += CATCH_UP_FETCH_DELAY_MS
         for lane, batches in enumerate(lanes):
             if batches is None:
                 self._source.fetch_for_delivery(lane, header.cut[lane], self._cut[lane].position, sources, due_ms)
-        for (before, _), (later, _) in pairwise(islice(self._waiting, MAX_PREFETCH_BLOCKS + 1)):
-            if later.height > self._prefetched_height:
-                self._prefetched_height = later.height
-                self._prefetch(before.cut, later.cut, sources, due_ms)
+        headers = [waiting for waiting, _ in self.list_waiting(MAX_PREFETCH_BLOCKS + 1)]
+        for parent, child in pairwise(headers):
+            if child.height > self._prefetched_height:
+                self._prefetched_height = child.height
+                self._prefetch(parent.cut, child.cut, sources, due_ms)
 
     def _prefetch(self, before: Cut, cut: Cut, sources: Sequence[ValidatorIndex], due_ms: int) -> None:
         for lane, (floor, tip) in enumerate(zip(before, cut, strict=True)):

@@ -2,6 +2,9 @@
 
 A block adds zero or more batches from each validator's lane. Delivery interleaves them round-robin, in a lane order
 that changes with every block.
+
+For example, a block adds the batches a1, a2 and a3 of lane A, b1 of lane B, and c1 and c2 of lane C. If the block's
+lane order is C, A, B, then its batches are executed in the order c1, a1, b1, c2, a2, a3.
 """
 
 from __future__ import annotations
@@ -36,4 +39,9 @@ def compute_batch_order(epoch_seed: Digest, header: BlockHeader, lanes: Sequence
     if not longest:
         return ()
     order = compute_lane_order(epoch_seed, header)
-    return tuple(lanes[lane][step] for step in range(longest) for lane in order if step < len(lanes[lane]))
+    batches = []
+    for index in range(longest):
+        for lane in order:
+            if index < len(lanes[lane]):
+                batches.append(lanes[lane][index])
+    return tuple(batches)

@@ -1,9 +1,6 @@
-"""The interface through which consensus queries the lanes. `lanes.Lanes` implements it.
+"""The interface through which consensus asks which batches are available. `lanes.Lanes` implements it.
 
-A lane is one validator's chain of batches, a tip identifies one batch, and a cut holds one tip per lane. Validators
-announce the batches that they hold with HAVE messages. A tip is supported once a quorum has announced it (L5).
-
-A lane's floor is its finalized position.
+The package `sequencer.ordering.lanes` defines lane tips, floors and HAVE messages.
 """
 
 from __future__ import annotations
@@ -18,19 +15,20 @@ class Availability(Protocol):
     """Non-blocking queries about the batches held by this node and its peers."""
 
     def is_available(self, lane: ValidatorIndex, tip: Tip, floor: Tip) -> bool:
-        """Return whether this node holds (floor, tip] or a weak quorum of peers has announced the tip (V6)."""
+        """Return whether this node holds the batches (floor, tip], or a weak quorum has announced `tip` (V6)."""
 
     def has_supported_tips_above(self, parent: Cut) -> bool:
-        """Return whether any lane has a supported tip above the parent's cut (L5)."""
+        """Return whether a quorum has announced any batch that the cut `parent` does not order (L5)."""
 
     def get_supported_tips(self) -> dict[ValidatorIndex, SupportedPosition]:
-        """Return the highest supported position of each lane where it is not yet finalized (L5, V8)."""
+        """Return, by lane, the highest unfinalized position that a quorum has announced, and its holders (L5, V8)."""
 
     def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool) -> Cut:
         """Return the highest cut that this validator may propose on `parent` (P2, L8).
 
-        Lane i advances by at most `limits[i]` batches. Supported tips and the validator's own tip are always eligible.
-        While `is_stable` (recent views have succeeded), so is any held tip of a lane without a penalty.
+        Lane i advances by at most `limits[i]` batches. A batch is eligible if a quorum has announced it, or if it is in
+        this validator's own lane. While `is_stable` (recent views have succeeded), so is any held batch of a lane
+        without a penalty.
         """
 
     def has_weakly_held_batches_above(self, parent: Cut) -> bool:
@@ -43,7 +41,7 @@ class Availability(Protocol):
         """Request the batches (floor, tip] of a valid proposal from `sources` (L6)."""
 
     def on_view_entered(self) -> None:
-        """Allow fetches for earlier views to be evicted (L6)."""
+        """Note that a new view has begun, so that its batch fetches may displace those for earlier votes (L6)."""
 
     def report_late(self, lane: ValidatorIndex) -> None:
         """Penalize a lane whose missing batches delayed this validator's vote (L8)."""

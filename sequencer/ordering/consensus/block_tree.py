@@ -21,7 +21,10 @@ class BlockTree:
     """Headers by digest, both above the finalized head and recently finalized."""
 
     def __init__(self, head: BlockHeader, retain_heights: int | None = None) -> None:
-        """Start at `head`. If given, `retain_heights` further limits the finalized headers retained (L7)."""
+        """Create a tree that holds only the finalized header `head`.
+
+        If `retain_heights` is given, the tree keeps at most that many finalized headers (L7).
+        """
         self._max_finalized = min(retain_heights or MAX_FINALIZED_HEADERS, MAX_FINALIZED_HEADERS)
         self.head = head
         """The newest finalized header whose ancestors are all known."""

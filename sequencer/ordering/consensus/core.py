@@ -3,6 +3,15 @@
 The replica passes peer messages and timer events to `Consensus`, which updates its state and then proposes and votes as
 far as the rules allow. It performs no I/O. The replica must perform the resulting effects in order, so that each vote
 is persisted before it is sent (G5). Handlers raise `PeerError` for an invalid message.
+
+For example, validators A, B, C and D have equal power, so any three are a quorum. If A leads view 7, then B sees:
+
+1. `on_proposal` brings A's block. B persists and broadcasts a notarize vote.
+2. `on_vote` brings the notarize votes of A and C. With B's own they notarize the block, so B broadcasts a finalize vote
+   and enters view 8.
+3. `on_vote` brings the finalize votes of A and C, and the block's header appears in `output.finalized`.
+
+If A stays silent instead, `on_timer` makes B vote to nullify view 7. Three such votes take B to view 8 without a block.
 """
 
 from __future__ import annotations
@@ -175,14 +184,14 @@ class Consensus:
         header = self._state.tree.get(self._state.finality.digest)
         if certificate is None or header is None:
             return ((), 0)
-        return (certificate.signers, self._clamp(header))
+        return (certificate.signers, self._get_stored_height(header))
 
-    def _clamp(self, header: BlockHeader) -> Height:
-        """Return the header's height, unless it follows the closing block and therefore belongs to no stored block."""
+    def _get_stored_height(self, header: BlockHeader) -> Height:
+        """Return a finalized header's height, or the head's height for a suffix block, which is never stored."""
         return self.head.height if header.is_suffix else header.height
 
     def freeze_cut(self, is_halted: bool, is_lagging: bool) -> bool:
-        """Propose only empty blocks while either flag is set. Return whether the setting changed.
+        """Make this validator propose only empty blocks while either argument is true. Return whether that changed.
 
         Args:
             is_halted: Too many commitments lack a certificate (E2).
@@ -196,11 +205,14 @@ class Consensus:
         return is_new
 
     def report_lag(self, until_ms: int) -> None:
-        """Mark this validator's proposals as lagging until a monotonic time (O1)."""
+        """Flag this validator's proposals until the monotonic time `until_ms`, to say that its execution lags (O1)."""
         self._state.lagging_until_ms = until_ms
 
     def set_pace_range(self, min_ms: int, max_ms: int) -> None:
-        """Bound the wait between receiving a parent and proposing further batches. `min_ms` takes precedence (P4)."""
+        """Set the shortest and longest time that this leader waits after a block before it proposes new batches.
+
+        If the two conflict, `min_ms` takes precedence (P4).
+        """
         self._state.min_pace_ms = min_ms
         self._state.max_pace_ms = max_ms
 
@@ -211,7 +223,7 @@ class Consensus:
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which to call `on_timer`, or None."""
         state = self._state
-        clock = self._state.clock
+        clock = state.clock
         timeout_ms = self._get_timeout()
         return get_earliest(clock.recheck_ms, clock.propose_ms, clock.forward_ms, state.fetcher.get_timer(), timeout_ms)
 
@@ -251,7 +263,7 @@ class Consensus:
         header = proposal.header
         self._verify_epoch(header.epoch)
         state.peers.record_view(peer, header.view)
-        if not state.finality.view < header.view <= state.view + MAX_FUTURE_VIEWS:
+        if not self._accepts_proposals_in(header.view):
             if header.view > state.view:
                 state.counters.proposals_beyond_window += 1
                 state.request_certificates_up_to(peer, header.view, now.mono_ms)
@@ -264,7 +276,8 @@ class Consensus:
         self._accept_justification(proposal, now)
         if len(proposal.justification) >= state.parameters.max_justification_certificates:
             # A full justification may have been truncated (P3).
-            state.request_certificates(peer, state.find_missing_justification(header), header.view - 1, now.mono_ms)
+            first_missing = state.find_missing_justification(header)
+            state.request_certificates(peer, first_missing, header.view - 1, now.mono_ms)
         self._leader.store_proposal(proposal, now)
         self._advance(now)
 
@@ -282,11 +295,12 @@ class Consensus:
         header = forwarded.header
         self._verify_epoch(header.epoch)
         leader = state.committee.get_leader(header.view)
-        if leader == state.own_index or not state.finality.view < header.view <= state.view + MAX_FUTURE_VIEWS:
+        if leader == state.own_index or not self._accepts_proposals_in(header.view):
             return
         record = state.get_record(header.view)
         held = record.proposal
-        if held is None or (held.header, held.signature) != (header, forwarded.signature):
+        is_known = held is not None and held.header == header and held.signature == forwarded.signature
+        if not is_known:
             proposal = Proposal(header, (), forwarded.signature)
             rules.verify_proposal(proposal, state.genesis_hash, state.committee, state.verifier)
             state.activity.record_verified((leader,))
@@ -303,27 +317,36 @@ class Consensus:
         self._verify_epoch(vote.epoch)
         self._state.activity.record_unverified(peer, vote)
         # A finalize vote implies that its sender holds the notarization and has left the view (V12, C3).
-        self._state.peers.record_view(peer, vote.view + (vote.kind is VoteKind.FINALIZE))
+        peer_view = vote.view + 1 if vote.kind is VoteKind.FINALIZE else vote.view
+        self._state.peers.record_view(peer, peer_view)
         has_progress = self.is_due(now)
         if vote.entry_certificate is not None and vote.entry_certificate.view + 1 > self.view:
             has_progress = True
             self._view_change.verify_and_apply(vote.entry_certificate, now)
-        if vote.view < self.view and (vote.kind is VoteKind.NULLIFY or vote.is_resend):
+        is_peer_stuck = vote.view < self.view and (vote.kind is VoteKind.NULLIFY or vote.is_resend)
+        if is_peer_stuck:
             self._respond_to_stale_vote(peer, vote.view, now)
             has_progress = True
-        if vote.view <= self.view + MAX_FUTURE_VIEWS:
-            self._state.history.add_votes(vote.view, vote.kind, (peer,))
-        # mutant: future_views_unbounded
-        if self.finalized_view < vote.view <= self.view + MAX_FUTURE_VIEWS:
-            has_progress |= self._view_change.count_vote(peer, vote, now)
-        elif vote.view == self.finalized_view and vote.view in self._state.records:
-            inspect_vote(self._state, self._state.records[vote.view], peer, vote)  # A late vote can still equivocate.
-        elif vote.view > self.view:
-            self._state.counters.votes_beyond_window += 1
-            self._state.request_certificates_up_to(peer, vote.view, now.mono_ms)
+        if self._record_vote(peer, vote, now):
+            has_progress = True
         if has_progress:
             self._advance(now)
         return has_progress or bool(self._state.unverified_evidence or self._state.effects)
+
+    def _record_vote(self, peer: ValidatorIndex, vote: Vote, now: Instant) -> bool:
+        """Count a vote unless its view is finalized or too far ahead. Return whether consensus may now advance."""
+        state = self._state
+        if vote.view <= state.view + MAX_FUTURE_VIEWS:
+            state.history.add_votes(vote.view, vote.kind, (peer,))
+        # mutant: future_views_unbounded
+        if state.finality.view < vote.view <= state.view + MAX_FUTURE_VIEWS:
+            return self._view_change.count_vote(peer, vote, now)
+        if vote.view == state.finality.view and vote.view in state.records:
+            inspect_vote(state, state.records[vote.view], peer, vote)  # A late vote can still equivocate.
+        elif vote.view > state.view:
+            state.counters.votes_beyond_window += 1
+            state.request_certificates_up_to(peer, vote.view, now.mono_ms)
+        return False
 
     def on_certificate(self, certificate: Certificate, now: Instant) -> bool:
         """Verify and apply a certificate (C2). Return whether it may have produced output.
@@ -332,7 +355,8 @@ class Consensus:
             PeerError: The certificate is invalid or belongs to another epoch.
         """
         self._verify_epoch(certificate.epoch)
-        has_progress = self._view_change.verify_and_apply(certificate, now) or self.is_due(now)
+        is_new = self._view_change.verify_and_apply(certificate, now)
+        has_progress = is_new or self.is_due(now)
         if has_progress:
             self._advance(now)
         return has_progress
@@ -369,7 +393,7 @@ class Consensus:
         self._advance(now)
 
     def on_finalized_chain(self, last: FinalizedHeader, now: Instant) -> None:
-        """Finalize up to `last`. Block sync must have proven it final and added its ancestors (R2)."""
+        """Finalize the blocks up to `last`. Block sync must have proven it final and added its ancestors (R2)."""
         self._state.finality.extend_chain_to(last)
         self._advance(now)
 
@@ -381,9 +405,11 @@ class Consensus:
         """Handle the view timeout, vote resends, certificate forwarding and fetch retries (T2, T3, T4, F1)."""
         state = self._state
         has_progress = self.is_due(now)
-        if (timeout_ms := self._get_timeout()) is not None and now.mono_ms >= timeout_ms:
+        timeout_ms = self._get_timeout()
+        if timeout_ms is not None and now.mono_ms >= timeout_ms:
             has_progress = True
-            state.counters.leaders_skipped += state.clock.is_leader_inactive and state.clock.retry_ms is None
+            if state.clock.is_leader_inactive and state.clock.retry_ms is None:
+                state.counters.leaders_skipped += 1
             self._voter.abandon_view(state.record, now)
         if state.clock.forward_ms is not None and now.mono_ms >= state.clock.forward_ms:
             self._forward_entry_certificate()
@@ -391,17 +417,21 @@ class Consensus:
             self._advance(now)
 
     def recheck(self, now: Instant) -> None:
-        """Re-evaluate pending work after a change in the lanes, the clock or `freeze_cut`."""
+        """Try again to propose and to vote, after a change in the lanes, the clock or `freeze_cut`."""
         self._advance(now)
 
     # Internals
+
+    def _accepts_proposals_in(self, view: View) -> bool:
+        """Return whether a view is unfinalized and near enough to the current one for its proposal to be stored."""
+        return self._state.finality.view < view <= self._state.view + MAX_FUTURE_VIEWS
 
     def _get_timeout(self) -> int | None:
         """Return when to abandon the view or to resend a vote, or None if this validator will do neither."""
         state = self._state
         if not state.signer.can_sign:
             return None
-        return state.clock.get_next_timeout(state.record.proposal is not None)
+        return state.clock.get_next_timeout(is_proposed=state.record.proposal is not None)
 
     def _advance(self, now: Instant) -> None:
         """Finalize, propose and vote repeatedly until the view stops changing."""
@@ -423,7 +453,8 @@ class Consensus:
         Further blocks would only lengthen the chain of headers that a lagging validator has to fetch.
         """
         state = self._state
-        if state.signer.can_sign and (proof := state.finality.closing_proof) is not None:
+        proof = state.finality.closing_proof
+        if state.signer.can_sign and proof is not None:
             state.signer.stop()
             state.effects.append(Broadcast(proof))
 

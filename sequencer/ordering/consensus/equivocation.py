@@ -22,7 +22,7 @@ from sequencer.protocol.signing import SignatureKind
 
 
 def inspect_vote(state: ConsensusState, record: ViewRecord, signer: ValidatorIndex, vote: Vote) -> None:
-    """Compare a vote with its signer's other votes and with the leader's proposal (X1, X2, X3)."""
+    """Queue evidence if a vote conflicts with its signer's other votes or with the leader's proposal (X1, X2, X3)."""
     proposal = None if vote.kind is VoteKind.NULLIFY else record.proposal
     differs_from_proposal = proposal is not None and vote.digest != proposal.header.digest
     conflicts = record.find_conflicts(signer, vote.kind, vote.digest)
@@ -36,20 +36,20 @@ def inspect_vote(state: ConsensusState, record: ViewRecord, signer: ValidatorInd
 
 
 def inspect_certificate(state: ConsensusState, record: ViewRecord, certificate: Certificate) -> None:
-    """Compare a verified certificate with its signers' stored votes and with the proposal (X1, X2, X3, C2)."""
+    """Queue evidence if a verified certificate conflicts with its signers' votes or with the proposal (X1-X3, C2)."""
     kind = certificate.kind
     digest = certificate.digest
     if record.has_conflict(kind, digest):
         for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
             signed = make_signed_vote_digest(certificate.epoch, signer, record.view, kind, digest, signature)
             _report_equivocations(state, signed, _find_conflicting_votes(record, signed, kind))
-    is_about_block = kind is not VoteKind.NULLIFY and record.proposal is not None
+    is_about_block = kind is not VoteKind.NULLIFY
     if is_about_block and record.proposal is not None and record.proposal.header.digest != digest:
         state.unverified_evidence.append(_get_signed_proposal(state, record.proposal))
 
 
 def inspect_proposal(state: ConsensusState, record: ViewRecord, proposal: Proposal) -> None:
-    """Compare a proposal with the view's first proposal and with the stored votes (X4)."""
+    """Queue evidence if a proposal conflicts with the view's first proposal or with the stored votes (X4)."""
     signed = _get_signed_proposal(state, proposal)
     first = record.proposal
     if first is not None and first.header.digest != proposal.header.digest:

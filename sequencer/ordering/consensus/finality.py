@@ -2,6 +2,13 @@
 
 A finalization certificate makes a block and all its ancestors final, but it can arrive before their headers. The
 finalized view therefore advances immediately, whereas headers are output only once the chain has no gaps.
+
+For example, the last header that was output has height 10. The finalization of block 12 arrives, and this node holds
+the header of block 12 but not that of block 11:
+
+1. `advance` makes the view of block 12 the finalized view.
+2. `extend_chain` outputs nothing and returns the digest of block 11, which consensus then fetches.
+3. Once that header is in the tree, `extend_chain` outputs block 11 without a certificate and block 12 with one.
 """
 
 from __future__ import annotations
@@ -41,7 +48,7 @@ class FinalizedHeader:
 
 
 class FinalityTracker:
-    """The finalized view and the queue of finalized headers for the replica."""
+    """Tracks the newest finalized view, and queues the finalized headers for the replica in height order."""
 
     def __init__(self, anchor: Anchor, retain_heights: int | None = None) -> None:
         self.tree = BlockTree(anchor.head, retain_heights)
@@ -90,7 +97,8 @@ class FinalityTracker:
         self._pending_certificates[certificate.digest] = certificate
         if len(self._pending_certificates) > MAX_UNFINALIZED_HEADERS:
             # Block sync will deliver the oldest block together with a proof.
-            del self._pending_certificates[next(iter(self._pending_certificates))]
+            oldest = next(iter(self._pending_certificates))
+            del self._pending_certificates[oldest]
         self._missing = None
 
     def extend_chain(self) -> Digest | None:
@@ -124,6 +132,7 @@ class FinalityTracker:
             self._append(last if header.digest == digest else FinalizedHeader(header, None))
 
     def _append(self, finalized: FinalizedHeader) -> None:
+        """Output a finalized header, unless the epoch's closing block has already been output (E4)."""
         # mutant: suffix_executed.1
         if self.closing is None:
             self.output.append(finalized)

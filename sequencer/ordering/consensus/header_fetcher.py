@@ -79,15 +79,14 @@ class HeaderFetcher:
             if fetch.due_ms > now_ms:
                 continue
             first = fetch.attempts * PEERS_PER_ATTEMPT
-            peers = {fetch.sources[(first + step) % len(fetch.sources)] for step in range(PEERS_PER_ATTEMPT)}
+            peers = {fetch.sources[(first + offset) % len(fetch.sources)] for offset in range(PEERS_PER_ATTEMPT)}
             peers.update(peer for peer, is_requested in fetch.preferred.items() if not is_requested)
             fetch.preferred = dict.fromkeys(fetch.preferred, True)
             sends.extend(Send(peer, GetBlockHeaders(digest, MAX_HEADERS_PER_RESPONSE)) for peer in sorted(peers))
             fetch.attempts += 1
+            doublings = min(max(0, fetch.attempts - ATTEMPTS_BEFORE_BACKOFF), MAX_BACKOFF_EXPONENT)
             # mutant: header_fetch_without_backoff
-            fetch.due_ms = now_ms + (
-                self._retry_ms << min(max(0, fetch.attempts - ATTEMPTS_BEFORE_BACKOFF), MAX_BACKOFF_EXPONENT)
-            )
+            fetch.due_ms = now_ms + (self._retry_ms << doublings)
         return sends
 
     def get_timer(self) -> int | None:

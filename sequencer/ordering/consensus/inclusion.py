@@ -1,7 +1,7 @@
-"""Detection of proposals that censor a lane (V8).
+"""The inclusion rule, which detects proposals that censor a lane (V8).
 
-Its tip is supported once a quorum has announced that it holds the batch. The voter withholds its vote if a proposal
-omits a lane whose tip has been supported for `inclusion_views` views.
+A batch is supported once a quorum has announced that it holds the batch. The voter withholds its vote if a proposal
+does not advance a lane whose next batch has been supported for `inclusion_views` views.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ SupportedTips = Mapping[ValidatorIndex, SupportedPosition]
 
 
 class InclusionRule:
-    """The supported tips seen on entering each recent view, and the rule's suspension state."""
+    """Remembers which batches a quorum held in recent views, to find lanes that a leader should have included."""
 
     def __init__(self, inclusion_views: int, validators: int) -> None:
         self._inclusion_views = inclusion_views
@@ -31,15 +31,15 @@ class InclusionRule:
 
     @property
     def is_enabled(self) -> bool:
-        """Whether the genesis enables the rule."""
+        """Whether the genesis enables the inclusion rule."""
         return self._inclusion_views > 0
 
     def on_view_entered(self, view: View, supported: SupportedTips) -> None:
-        """Record the tips that are supported on entry into `view`."""
+        """Record how far a quorum holds each lane at the start of `view`."""
         self._history.append((view, supported))
 
     def suspend(self, view: View) -> None:
-        """Suspend the rule because withholding a vote made `view` fail or delayed it."""
+        """Turn the inclusion rule off for a while, because withholding a vote made `view` fail or delayed it."""
         self._suspended_until = view + self._suspension_views
 
     def find_omitted_lane(

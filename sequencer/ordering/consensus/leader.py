@@ -3,7 +3,12 @@
 A cut names the newest batch of each validator's lane that the block orders. `Consensus` calls `Leader.try_propose`
 whenever its state may have changed.
 
-The spam window is the range of recent blocks whose useless items determine whether a lane is throttled.
+For example, this validator leads view 9. View 8 was nullified, and view 7 notarized a block whose cut has the positions
+(4, 2, 5, 3). That block becomes the parent, and the two certificates justify the choice. If two more batches of the
+second lane are available, the new block's cut is (4, 4, 5, 3).
+
+The leader does not always propose at once. It lets some time pass after the parent's arrival, called the *pace*, so
+that a busy chain orders many batches per block. Without new batches it proposes an empty block after `idle_ms`.
 """
 
 from __future__ import annotations
@@ -21,7 +26,7 @@ from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, Proposal, 
 from sequencer.protocol.chain.vote import Certificate, VoteKind
 from sequencer.protocol.host.effects import Broadcast
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Cut, Digest, Instant, View
+from sequencer.protocol.primitives import Cut, Digest, Instant, ValidatorIndex, View
 
 FULL_PACE_BATCHES = 3
 """A leader waits the whole `pace_ms` after a parent that ordered at least this many batches (P4)."""
@@ -72,7 +77,8 @@ def compute_pace(parent: BlockHeader, grandparent: BlockHeader | None, parameter
     """
     if grandparent is None:
         return parameters.pace_ms
-    return parameters.pace_ms * min(_count_batches(parent, grandparent), FULL_PACE_BATCHES) // FULL_PACE_BATCHES
+    batches = min(_count_batches(parent, grandparent), FULL_PACE_BATCHES)
+    return parameters.pace_ms * batches // FULL_PACE_BATCHES
 
 
 def _count_batches(block: BlockHeader, parent: BlockHeader) -> int:
@@ -135,7 +141,7 @@ class Leader:
     def try_propose(self, now: Instant) -> None:
         """Propose if this validator leads the view, has a justified parent, and the time has come (P1, P2, P4, P5)."""
         state = self._state
-        record = self._state.record
+        record = state.record
         state.clock.propose_ms = None
         is_leader = state.leader == state.own_index and state.signer.can_sign
         # mutant: leaders_stop_proposing
@@ -151,22 +157,32 @@ class Leader:
     def _propose_when_due(self, record: ViewRecord, parent: Parent, parent_header: BlockHeader, now: Instant) -> None:
         """Choose the cut, then propose it or set the proposal timer (P2, P4)."""
         state = self._state
-        cut = parent_header.cut
-        is_suffix = parent_header.is_closing or parent_header.is_suffix
-        if not (state.is_cut_frozen or is_suffix):
-            limits = state.availability.get_lane_limits(parent_header.height).proposing
-            if not state.is_stable:
-                # One batch per lane is acceptable even to voters that have not executed the spam window (L9).
-                limits = (1,) * len(limits)
-            cut = state.availability.get_proposable_cut(cut, limits, state.is_stable)
-        due_ms = now.mono_ms if is_suffix else self._compute_proposal_time(parent_header, cut)
+        if parent_header.is_closing or parent_header.is_suffix:
+            # The epoch is over. This empty block only helps to finalize the closing block (E4).
+            cut = parent_header.cut
+            due_ms = now.mono_ms
+        else:
+            cut = self._choose_cut(parent_header)
+            due_ms = self._compute_proposal_time(parent_header, cut)
         if now.mono_ms < due_ms:
             state.clock.propose_ms = due_ms
-        else:
-            header = make_header(parent_header, cut, parent, state.view, now)
-            flags = compute_flags(parent_header, header.time_ms, state.closing_time_ms)
-            flags |= FLAG_LAGGING if now.mono_ms < state.lagging_until_ms else 0
-            self._propose(record, parent, replace(header, flags=flags), now)
+            return
+        header = make_header(parent_header, cut, parent, state.view, now)
+        flags = compute_flags(parent_header, header.time_ms, state.closing_time_ms)
+        if now.mono_ms < state.lagging_until_ms:
+            flags |= FLAG_LAGGING
+        self._propose(record, parent, replace(header, flags=flags), now)
+
+    def _choose_cut(self, parent: BlockHeader) -> Cut:
+        """Return the highest cut that this validator may now propose in a child of `parent` (P2)."""
+        state = self._state
+        if state.is_cut_frozen:
+            return parent.cut
+        limits = state.availability.get_lane_limits(parent.height).proposing
+        if not state.is_stable:
+            # One batch per lane is acceptable even to voters that do not know yet which lanes are throttled (L9).
+            limits = (1,) * len(limits)
+        return state.availability.get_proposable_cut(parent.cut, limits, state.is_stable)
 
     def _compute_proposal_time(self, parent: BlockHeader, cut: Cut) -> int:
         """Return the monotonic time in ms at which to propose `cut`. An empty block waits for `idle_ms` (P4)."""
@@ -208,12 +224,14 @@ class Leader:
         """
         state = self._state
         state.get_or_fetch_header(parent.digest, range(state.committee.size), now.mono_ms)
-        signers = next(
-            (certificate.signers for certificate in parent.justification if certificate.digest == parent.digest), ()
-        )
-        for count, signer in enumerate(signers):
+        signers: tuple[ValidatorIndex, ...] = ()
+        for certificate in parent.justification:
+            if certificate.digest == parent.digest:
+                signers = certificate.signers
+                break
+        for count, signer in enumerate(signers, start=1):
             state.get_or_fetch_header(parent.digest, (signer,), now.mono_ms)
-            if state.committee.is_weak_quorum(signers[: count + 1]):
+            if state.committee.is_weak_quorum(signers[:count]):
                 break
 
     def _propose(self, record: ViewRecord, parent: Parent, header: BlockHeader, now: Instant) -> None:
@@ -229,5 +247,9 @@ class Leader:
     def _choose_parent(self) -> Parent | None:
         state = self._state
         return choose_parent(
-            state.view, state.finality.view, state.finality.digest, state.finality.certificate, state.records.get
+            view=state.view,
+            finalized_view=state.finality.view,
+            finalized_digest=state.finality.digest,
+            finalization=state.finality.certificate,
+            get_record=state.records.get,
         )

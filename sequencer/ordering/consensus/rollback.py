@@ -26,7 +26,10 @@ class RollbackDetector:
     """Compares the signatures that the network attributes to a validator with its own records."""
 
     def __init__(self, committee: Committee, own_index: ValidatorIndex, logged_view: View) -> None:
-        """`logged_view` is the highest view that was signed or finalized according to the store at startup."""
+        """Start watching for forgotten signatures of the validator `own_index`.
+
+        `logged_view` is the highest view that was signed or finalized according to the store at startup.
+        """
         self._committee = committee
         self._own_index = own_index
         self._logged_view = logged_view
@@ -41,18 +44,27 @@ class RollbackDetector:
         self._first_proposed_view = self._first_proposed_view or view
 
     def on_position(self, peer: ValidatorIndex, position: Position, lane_top: Position) -> None:
-        """Count a peer whose highest `position` in this validator's lane is at most the validator's own `lane_top`."""
+        """Record how far a peer holds this validator's lane, and update `is_lane_confirmed`.
+
+        The peer confirms the lane if its `position` is at most `lane_top`, the last batch that the validator remembers.
+        """
         if position <= lane_top:
             self._lane_confirmations.add(peer)
             self.is_lane_confirmed = self._committee.is_quorum(self._lane_confirmations)
 
     def check_certificate(self, certificate: Certificate, record: ViewRecord) -> None:
-        """Look for an unlogged vote in a verified certificate. The view must be above the finalized one."""
+        """Set `is_detected` if a verified certificate has a vote of this validator that its vote log lacks.
+
+        The certificate's view must be above the finalized one.
+        """
         if self._own_index in certificate.signers:
             self.is_detected |= record.signed.get(RecordKind(certificate.kind)) != certificate.digest
 
     def check_finalized(self, header: BlockHeader, lane_top: Position | None) -> None:
-        """Look for an unlogged proposal or batch in a finalized block. `lane_top` is None if the lane is disabled."""
+        """Set `is_detected` if a finalized block shows a proposal or batch of this validator that its vote log lacks.
+
+        `lane_top` is the position of the last logged batch, or None if the validator's lane is disabled.
+        """
         is_unlogged_view = self._logged_view < header.view < (self._first_proposed_view or header.view + 1)
         self.is_detected |= is_unlogged_view and self._committee.get_leader(header.view) == self._own_index
         self.is_detected |= lane_top is not None and header.cut[self._own_index].position > lane_top

@@ -110,10 +110,13 @@ class ConsensusState:
         self.move_to(max(self.finality.view + 1, signer.highest_view))
         self.entry_certificate: Certificate | None = None
         """The certificate that made this node enter the current view, or None at startup (F1, F3)."""
-        self.clock: ViewClock = make_view_clock(self.view, self.finality.view, committee, parameters, 0, 0)
+        self.clock: ViewClock = make_view_clock(
+            self.view, self.finality.view, committee, parameters, backoff=0, now_ms=0
+        )
         self.min_pace_ms = 0
+        """The shortest time that this leader waits after a block before it proposes new batches (P4)."""
         self.max_pace_ms = parameters.pace_ms
-        """The execution delay and the pace limit, which bound the time between this node's blocks (P4)."""
+        """The longest such time, unless `min_pace_ms` is longer (P4)."""
         self.is_interactive = False
         """Whether this is a development network, which does not make a lone client wait (P4)."""
         self.is_cut_frozen = False
@@ -136,7 +139,10 @@ class ConsensusState:
 
     @property
     def is_stable(self) -> bool:
-        """Whether recent views have been finalized. Optimistic tips and the inclusion rule require this (P2, V8)."""
+        """Whether recent views have been finalized.
+
+        Only then do leaders propose batches without waiting for HAVEs, and voters apply the inclusion rule (P2, V8).
+        """
         return self.view - self.finality.view <= MAX_STABLE_VIEW_GAP
 
     def move_to(self, view: View) -> None:
@@ -259,11 +265,13 @@ def _count_future_votes(state: ConsensusState) -> int:
 
 
 def _count_future_proposals(state: ConsensusState) -> tuple[int, int]:
-    """Return the per-leader maxima of stored future proposals and of future views led."""
+    """Return the most proposals stored for one leader's future views, and the most such views that one leader has."""
     stored: Counter[ValidatorIndex] = Counter()
     led: Counter[ValidatorIndex] = Counter()
     for view in range(state.view + 1, state.view + 1 + MAX_FUTURE_VIEWS):
         record = state.records.get(view)
-        led[state.committee.get_leader(view)] += 1
-        stored[state.committee.get_leader(view)] += record is not None and record.proposal is not None
-    return max(stored.values()), max(led.values())
+        leader = state.committee.get_leader(view)
+        led[leader] += 1
+        if record is not None and record.proposal is not None:
+            stored[leader] += 1
+    return max(stored.values(), default=0), max(led.values())

@@ -1,8 +1,13 @@
-"""View timeouts and the timers derived from them (T1-T6).
+"""Decide how long a validator waits in a view before it votes to skip that view (T1-T6).
 
 The view timeout is an estimate of one message delay. It grows by a factor of 1.5 as views fail, and `TimeoutBackoff`
 carries that growth over to later blocks. Consensus creates a `ViewClock` with the deadlines of each view that it
 enters. `ActivityTracker` identifies leaders that are not worth waiting for.
+
+For example, the view timeout is 300 ms and there are batches to order from the start of a view. The validator votes to
+nullify the view after 900 ms if no proposal has come, or after 1,500 ms if a proposal has come but no certificate. It
+then repeats its vote every 1,500 ms. In a view without work, these deadlines count from the end of `idle_ms`. If views
+keep failing, the view timeout grows to 450 ms, then to 675 ms, and so on up to `max_view_timeout_ms`.
 """
 
 from __future__ import annotations
@@ -29,7 +34,7 @@ FINALITY_DELAYS = 2
 
 
 def compute_growth_views(committee: Committee) -> int:
-    """Return the number of consecutive failed views per step of timeout growth (T1).
+    """Return how many consecutive views must fail for the view timeout to grow once (T1).
 
     Failures point to a short timeout only once they outnumber the longest possible run of Byzantine leaders.
     """
@@ -37,8 +42,12 @@ def compute_growth_views(committee: Committee) -> int:
 
 
 def compute_growth(view: View, finalized_view: View, committee: Committee) -> int:
-    """Return the growth steps due to unfinalized views before `view`. The first two do not count (T1)."""
-    return max(0, view - 1 - finalized_view - 2) // compute_growth_views(committee)
+    """Return how many times the view timeout has grown because of the unfinalized views before `view` (T1).
+
+    The first two unfinalized views do not count.
+    """
+    unfinalized_views = view - finalized_view - 1
+    return max(0, unfinalized_views - 2) // compute_growth_views(committee)
 
 
 def compute_view_timeout(
@@ -52,7 +61,7 @@ def compute_view_timeout(
 
 
 class TimeoutBackoff:
-    """The part of the timeout exponent that persists across finalizations (T6).
+    """Keeps the view timeout raised from one block to the next, by a factor of 1.5 ** `exponent` (T6).
 
     Without it, a slow network would need several failed views for every block. Views also fail because of faulty
     leaders or withheld votes, so the exponent rises only as far as measured latency requires. It falls as soon as the
@@ -66,40 +75,58 @@ class TimeoutBackoff:
         """Recent block latencies, enough to include one from a correct leader."""
 
     def on_finalized(self, abandoned_views: int, latency_ms: int, committee: Committee, parameters: Parameters) -> None:
-        """Adjust the exponent after a finalization.
+        """Raise or lower the view timeout's exponent, according to how long a newly finalized block took.
 
         `abandoned_views` counts this validator's nullify votes since the previous finalization, so views skipped in
         catch-up have no effect. `latency_ms` runs from the block's arrival to its finalization, and is 0 if unknown.
         """
-        leaders = committee.max_faulty_leader_run + 1
-        before = self.exponent
-        # mutant: runaway_backoff.1
-        growth = abandoned_views // compute_growth_views(committee)
-        while self.exponent < min(before + growth, _MAX_EXPONENT):
-            # mutant: runaway_backoff.2
-            if latency_ms <= _compute_covered_latency(self.exponent, committee, parameters):
-                break
-            self.exponent += 1
-        if latency_ms > 0:
-            self._latencies_ms = [*self._latencies_ms, latency_ms][-leaders:]
-        while self.exponent > 0 and len(self._latencies_ms) == leaders:
-            median_ms = sorted(self._latencies_ms)[leaders // 2]
-            # mutant: runaway_backoff.3
-            if median_ms > _compute_covered_latency(self.exponent - 1, committee, parameters):
-                break
-            self.exponent -= 1
-        self._stable_finalizations = 0 if self.exponent > before else self._stable_finalizations + 1
+        previous_exponent = self.exponent
+        self._raise_exponent(abandoned_views, latency_ms, committee, parameters)
+        self._lower_exponent(latency_ms, committee, parameters)
+        if self.exponent > previous_exponent:
+            self._stable_finalizations = 0
+        else:
+            self._stable_finalizations += 1
         if self._stable_finalizations == DECAY_FINALIZATIONS:
             self.exponent = max(0, self.exponent - 1)
             self._stable_finalizations = 0
 
+    def _raise_exponent(
+        self, abandoned_views: int, latency_ms: int, committee: Committee, parameters: Parameters
+    ) -> None:
+        """Raise the exponent for the abandoned views, but only until the timeout suffices for `latency_ms`."""
+        # mutant: runaway_backoff.1
+        growth = abandoned_views // compute_growth_views(committee)
+        highest = min(self.exponent + growth, _MAX_EXPONENT)
+        while self.exponent < highest:
+            # mutant: runaway_backoff.2
+            if latency_ms <= _compute_covered_latency(self.exponent, committee, parameters):
+                break
+            self.exponent += 1
+
+    def _lower_exponent(self, latency_ms: int, committee: Committee, parameters: Parameters) -> None:
+        """Record a block's latency, and lower the exponent as far as the median of recent latencies allows."""
+        samples = committee.max_faulty_leader_run + 1
+        if latency_ms > 0:
+            self._latencies_ms.append(latency_ms)
+            del self._latencies_ms[:-samples]
+        while self.exponent > 0 and len(self._latencies_ms) == samples:
+            median_ms = sorted(self._latencies_ms)[samples // 2]
+            # mutant: runaway_backoff.3
+            if median_ms > _compute_covered_latency(self.exponent - 1, committee, parameters):
+                break
+            self.exponent -= 1
+
 
 def _compute_covered_latency(exponent: int, committee: Committee, parameters: Parameters) -> int:
-    """Return the longest block latency in ms that this backoff exponent covers."""
-    return FINALITY_DELAYS * compute_view_timeout(0, 0, committee, parameters, exponent)
+    """Return the longest time in ms from proposal to finalization for which the timeout with `exponent` suffices."""
+    timeout_ms = compute_view_timeout(
+        view=0, finalized_view=0, committee=committee, parameters=parameters, backoff=exponent
+    )
+    return FINALITY_DELAYS * timeout_ms
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class ViewClock:
     """The timers of one view. Points in time are monotonic milliseconds, and None means not scheduled."""
 
@@ -166,11 +193,11 @@ def make_view_clock(
 ) -> ViewClock:
     """Return the clock for a view entered at `now_ms`."""
     timeout_ms = compute_view_timeout(view, finalized_view, committee, parameters, backoff)
-    return ViewClock(now_ms, timeout_ms, parameters.idle_ms)
+    return ViewClock(entered_ms=now_ms, timeout_ms=timeout_ms, idle_ms=parameters.idle_ms)
 
 
 class ActivityTracker:
-    """Tracks the last verified message from each validator, measured in views entered by this node (T5)."""
+    """Tracks how many views ago each validator was last heard from, so that silent leaders can be skipped (T5)."""
 
     def __init__(self, committee: Committee, own_index: ValidatorIndex | None) -> None:
         self._committee = committee
@@ -180,7 +207,7 @@ class ActivityTracker:
         self._latest_votes: dict[ValidatorIndex, tuple[int, Vote]] = {}
 
     def on_view_entered(self) -> None:
-        """Advance time by one view."""
+        """Count a newly entered view. A validator's silence is measured in such views."""
         self._views_entered += 1
 
     def record_verified(self, signers: Iterable[ValidatorIndex]) -> None:
@@ -193,7 +220,7 @@ class ActivityTracker:
         self._latest_votes[peer] = self._views_entered, vote
 
     def is_inactive(self, leader: ValidatorIndex, verify: Callable[[Vote], bool]) -> bool:
-        """Return whether `leader` has been silent for n views while a quorum was active (n validators)."""
+        """Return whether `leader` has been silent for more views than there are validators, while a quorum was not."""
         if leader == self._own_index or self._is_recent(self._last_active[leader]):
             return False
         active = [

@@ -2,6 +2,13 @@
 
 Every vote and certificate passes through `ViewChange`, including this validator's own. It also casts the finalize vote,
 which is allowed only at the moment when a notarization is first obtained (V12).
+
+For example, a validator is in view 7. What it does next depends on the certificate that it forms or receives:
+
+- With a notarization of view 7, it votes to finalize, unless it has voted to nullify, and enters view 8.
+- With a nullification of view 7, it enters view 8.
+- With a finalization of view 6, it makes that block final, discards the records of older views and stays in view 7.
+- With any certificate of view 20, it enters view 21, because a quorum is already that far.
 """
 
 from __future__ import annotations
@@ -28,11 +35,13 @@ class ViewChange:
     # Votes
 
     def count_vote(self, peer: ValidatorIndex, vote: Vote, now: Instant) -> bool:
-        """Store a peer's vote unverified and try to form a certificate. Return whether action may follow (C1)."""
+        """Store a peer's vote unverified and try to form a certificate. Return whether consensus may advance (C1)."""
         record = self._state.get_record(vote.view)
         inspect_vote(self._state, record, peer, vote)
-        is_certified = record.get_certificate(vote.kind) is not None
-        if is_certified or not record.add_vote(peer, vote, self._state.committee, is_verified=False):
+        is_stored = False
+        if record.get_certificate(vote.kind) is None:
+            is_stored = record.add_vote(peer, vote, self._state.committee, is_verified=False)
+        if not is_stored:
             self._state.counters.votes_redundant += 1
             return False
         has_progress = self._try_certify(record, vote.kind, vote.digest, now)
@@ -113,14 +122,7 @@ class ViewChange:
             return
         if record.has_certificate(certificate):
             return
-        record.certificates[certificate.kind] = certificate
-        self._state.obtained.append(certificate)
-        self._state.history.add_certificate(certificate)
-        self._state.activity.record_verified(certificate.signers)
-        if certificate.view > self._state.finality.view:
-            self._state.signer.check_logged(certificate, record)
-        if certificate.kind is not VoteKind.FINALIZE and certificate.view > self._state.finality.view:
-            self._state.signer.add_justification(certificate)
+        self._store_certificate(record, certificate)
         if certificate.kind is VoteKind.NOTARIZE:
             self._on_notarized(record, certificate, now)
         elif certificate.kind is VoteKind.NULLIFY:
@@ -130,6 +132,18 @@ class ViewChange:
         if certificate.view >= self._state.view:
             # mutant: view_skipped
             self.enter_view(certificate.view + 1, certificate, now)
+
+    def _store_certificate(self, record: ViewRecord, certificate: Certificate) -> None:
+        """Add a new certificate to its view's record, and queue it for forwarding and for the vote log."""
+        state = self._state
+        record.certificates[certificate.kind] = certificate
+        state.obtained.append(certificate)
+        state.history.add_certificate(certificate)
+        state.activity.record_verified(certificate.signers)
+        if certificate.view > state.finality.view:
+            state.signer.check_logged(certificate, record)
+            if certificate.kind is not VoteKind.FINALIZE:
+                state.signer.add_justification(certificate)
 
     def _on_notarized(self, record: ViewRecord, certificate: Certificate, now: Instant) -> None:
         """Vote to finalize if the rules allow it, and fetch the block's header if it is missing (V12, C2)."""
@@ -144,20 +158,30 @@ class ViewChange:
 
     def _on_finalized(self, record: ViewRecord, certificate: Certificate, now: Instant) -> None:
         """Update the timeout backoff, advance finality and prune older views (C4, T6)."""
-        passed = range(self._state.finality.view + 1, certificate.view + 1)
-        abandoned_views = sum(
-            RecordKind.NULLIFY in other.signed for view, other in self._state.records.items() if view in passed
-        )
-        # If a later view ended first, missing votes caused the delay, so it does not measure the network.
-        is_late = certificate.view < self._state.view - 1
-        latency_ms = 0 if record.seen_ms is None or is_late else now.mono_ms - record.seen_ms
-        self._state.backoff.on_finalized(abandoned_views, latency_ms, self._state.committee, self._state.parameters)
-        self._state.finality.advance(certificate)
-        self._state.signer.prune_justification(self._state.finality.view)
-        for view in [view for view in self._state.records if view < self._state.finality.view]:
-            del self._state.records[view]
-        if certificate.view < self._state.view:
+        state = self._state
+        self._update_backoff(record, now)
+        state.finality.advance(certificate)
+        state.signer.prune_justification(state.finality.view)
+        old_views = [view for view in state.records if view < state.finality.view]
+        for view in old_views:
+            del state.records[view]
+        if certificate.view < state.view:
             self._shorten_view(now)
+
+    def _update_backoff(self, finalized: ViewRecord, now: Instant) -> None:
+        """Tell the timeout backoff how long a newly finalized block took, and how many views failed before it (T6)."""
+        state = self._state
+        abandoned_views = 0
+        for view, record in state.records.items():
+            if state.finality.view < view <= finalized.view and RecordKind.NULLIFY in record.signed:
+                abandoned_views += 1
+        # If a later view ended first, missing votes caused the delay, so it does not measure the network.
+        is_late = finalized.view < state.view - 1
+        if finalized.seen_ms is None or is_late:
+            latency_ms = 0
+        else:
+            latency_ms = now.mono_ms - finalized.seen_ms
+        state.backoff.on_finalized(abandoned_views, latency_ms, state.committee, state.parameters)
 
     def _shorten_view(self, now: Instant) -> None:
         """Recompute the current view's timeout after an earlier view was finalized (T1)."""
@@ -189,18 +213,20 @@ class ViewChange:
         if state.inclusion.is_enabled:
             state.inclusion.on_view_entered(view, state.availability.get_supported_tips())
         state.activity.on_view_entered()
-        state.clock.is_leader_inactive = state.signer.can_sign and state.activity.is_inactive(
-            state.leader, lambda vote: state.verify_vote(state.leader, vote)
-        )
+        if state.signer.can_sign:
+            state.clock.is_leader_inactive = state.activity.is_inactive(
+                state.leader, lambda vote: state.verify_vote(state.leader, vote)
+            )
 
     def _suspend_inclusion_if_costly(self, now: Instant) -> None:
         """Suspend the inclusion rule if it withheld a vote in this view and the view failed or was delayed (V8)."""
         state = self._state
-        record = self._state.record
+        record = state.record
         if record.omitted_lane is None:
             return
-        has_failed = not record.certificates.keys() & {VoteKind.NOTARIZE, VoteKind.FINALIZE}
-        if has_failed or now.mono_ms - record.proposal_received_ms > state.clock.timeout_ms:
+        has_block = VoteKind.NOTARIZE in record.certificates or VoteKind.FINALIZE in record.certificates
+        was_delayed = now.mono_ms - record.proposal_received_ms > state.clock.timeout_ms
+        if not has_block or was_delayed:
             state.inclusion.suspend(record.view)
 
     def extend_finalized_chain(self, now: Instant) -> None:

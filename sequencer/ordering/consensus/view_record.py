@@ -2,6 +2,10 @@
 
 Votes are stored unverified. Their signatures are checked only when they would form a quorum, which avoids verifying
 votes that no certificate needs.
+
+For example, three of four validators are a quorum. `add_vote` stores the notarize votes of A and B, and no signature is
+checked. After C's vote, `assemble_certificate` verifies all three. If B's signature is invalid, it discards that vote
+and reports B. When D's vote arrives, it verifies only that one and returns a certificate of A, C and D.
 """
 
 from __future__ import annotations
@@ -78,7 +82,8 @@ class ViewRecord:
         digests = [digest for (kind, digest), others in self._votes.items() if kind is vote.kind and signer in others]
         if vote.digest in digests or len(digests) >= MAX_DIGESTS_PER_SIGNER:
             return False
-        if (key := (vote.kind, vote.digest)) not in self._votes:
+        key = (vote.kind, vote.digest)
+        if key not in self._votes:
             self._votes[key] = Tally(committee)
         self._votes[key].add(signer, _StoredVote(vote.signature, is_verified))
         return True
@@ -101,13 +106,16 @@ class ViewRecord:
         ]
         for held in self.certificates.values():
             if _is_conflicting(kind, digest, held.kind, held.digest) and signer in held.signers:
-                conflicts.append((held.kind, held.digest, held.signatures[held.signers.index(signer)]))
+                signature = held.signatures[held.signers.index(signer)]
+                conflicts.append((held.kind, held.digest, signature))
         return conflicts
 
     def has_conflict(self, kind: VoteKind, digest: Digest) -> bool:
         """Return whether any signer's vote, or any certificate, conflicts with this kind and digest (X1, X2, X3)."""
-        held = [*self._votes, *((certificate.kind, certificate.digest) for certificate in self.certificates.values())]
-        return any(_is_conflicting(kind, digest, *other) for other in held)
+        held = list(self._votes)
+        for certificate in self.certificates.values():
+            held.append((certificate.kind, certificate.digest))
+        return any(_is_conflicting(kind, digest, held_kind, held_digest) for held_kind, held_digest in held)
 
     def verify_vote(
         self,
@@ -133,7 +141,7 @@ class ViewRecord:
     def assemble_certificate(
         self, kind: VoteKind, digest: Digest, genesis_hash: Digest, committee: Committee, verifier: Verifier
     ) -> tuple[Certificate | None, tuple[ValidatorIndex, ...]]:
-        """Verify the votes for `digest` if they reach a quorum, and discard the invalid ones (C1).
+        """Form a certificate if a quorum has cast this vote, verifying the signatures and dropping bad ones (C1).
 
         Return the certificate, or None without a valid quorum, and the signers of the invalid votes.
         """
@@ -155,9 +163,8 @@ class ViewRecord:
             return None, tuple(invalid_signers)
         signers = tuple(sorted(votes))
         signatures = tuple(votes[signer].signature for signer in signers)
-        return Certificate(kind, committee.epoch, self.view, digest, encode_signers(signers), signatures), tuple(
-            invalid_signers
-        )
+        certificate = Certificate(kind, committee.epoch, self.view, digest, encode_signers(signers), signatures)
+        return certificate, tuple(invalid_signers)
 
 
 def _is_conflicting(one: VoteKind, digest: Digest, other: VoteKind, other_digest: Digest) -> bool:

@@ -25,7 +25,10 @@ class ViewVotes:
 
 
 class VoteHistory:
-    """Keeps the `MAX_VIEWS` highest views. A vote comes from its authenticated sender, but may have a bad signature."""
+    """Records who voted in the `MAX_VIEWS` highest views.
+
+    A vote counts for its authenticated sender, even if its signature turns out to be invalid.
+    """
 
     def __init__(self) -> None:
         self._views: dict[View, ViewVotes] = {}

@@ -3,6 +3,11 @@
 Each new signature is preceded by an effect that appends it to the vote log, so a restart cannot cause an equivocation.
 The record includes its justification: the notarizations and nullifications that led to the view. The caller checks
 `voting_rules` first and broadcasts the result.
+
+For example, a validator votes to notarize block X in view 7. `cast` emits `PersistVote`, the caller adds `Broadcast`,
+and the driver sends the vote only once the record is on disk. If the validator crashes earlier, nobody has seen the
+vote. If it crashes later, it finds the record in `logged` after the restart. It can then repeat its vote for X, but it
+will neither notarize another block in view 7 nor sign anything new in an earlier view.
 """
 
 from __future__ import annotations
@@ -25,7 +30,7 @@ _VOTE_KINDS = (VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE)
 
 
 class VoteSigner:
-    """The consensus key and recovered vote log for one epoch. `signer` is None on a node that does not vote."""
+    """Logs and signs a validator's votes and proposals in one epoch. `signer` is None on a node that does not vote."""
 
     def __init__(
         self,
@@ -82,7 +87,7 @@ class VoteSigner:
 
     def prune_justification(self, finalized_view: View) -> None:
         """Discard queued certificates up to the finalized view, which no vote needs any more (R1)."""
-        for key in [key for key in self._unlogged if key[0] <= finalized_view]:
+        for key in self._list_unlogged(finalized_view):
             del self._unlogged[key]
 
     def stop(self) -> None:
@@ -98,13 +103,15 @@ class VoteSigner:
         effects: list[Effect],
         header: BlockHeader | None = None,
     ) -> Vote:
-        """Append the vote's log record to `effects`, add it to `record`, and return the signed vote.
+        """Sign and return a new vote, after noting it in `record` and appending the effect that logs it to `effects`.
 
         A notarize vote is logged with its `header`, and every vote with its justification. If all validators crash at
         once, their logs may hold the only remaining copies (R1).
         """
         logged = RecordKind(kind)
-        justification = self._pop_justification(record.view if kind is VoteKind.FINALIZE else record.view - 1)
+        # A finalize vote depends on its own view's notarization, and other votes only on earlier views.
+        last_view = record.view if kind is VoteKind.FINALIZE else record.view - 1
+        justification = self._pop_justification(last_view)
         effects.append(PersistVote(VoteRecord(logged, self._epoch, record.view, digest), header, justification))
         record.signed[logged] = digest
         return self.sign_vote(record.view, kind, digest)
@@ -115,9 +122,10 @@ class VoteSigner:
         return Vote(kind, self._epoch, view, digest, signature)
 
     def sign_proposal(self, record: ViewRecord, header: BlockHeader, effects: list[Effect]) -> bytes:
-        """Append the proposal's log record to `effects` and return the signature (P5)."""
+        """Return the signature of a new proposal, after appending the effect that logs it to `effects` (P5)."""
         logged = VoteRecord(RecordKind.PROPOSAL, self._epoch, header.view, header.digest)
-        effects.append(PersistVote(logged, header, self._pop_justification(record.view - 1)))
+        justification = self._pop_justification(record.view - 1)
+        effects.append(PersistVote(logged, header, justification))
         record.signed[RecordKind.PROPOSAL] = header.digest
         if self.rollback is not None:
             self.rollback.on_proposed(header.view)
@@ -145,8 +153,12 @@ class VoteSigner:
 
     def _pop_justification(self, last_view: View) -> tuple[Certificate, ...]:
         """Remove and return the unlogged certificates up to `last_view`, by view and with nullifications first."""
-        keys = [key for key in self._unlogged if key[0] <= last_view]
-        return tuple(self._unlogged.pop(key) for key in sorted(keys, key=lambda key: (key[0], -key[1])))
+        certificates = [self._unlogged.pop(key) for key in self._list_unlogged(last_view)]
+        certificates.sort(key=lambda certificate: (certificate.view, -certificate.kind))
+        return tuple(certificates)
+
+    def _list_unlogged(self, last_view: View) -> list[tuple[View, VoteKind]]:
+        return [(view, kind) for view, kind in self._unlogged if view <= last_view]
 
     def _sign(self, kind: SignatureKind, view: View, digest: Digest) -> bytes:
         assert self._signer is not None  # Callers check `can_sign`.
@@ -156,7 +168,15 @@ class VoteSigner:
 def attach_entry_certificate(vote: Vote, entry: Certificate | None, is_resend: bool) -> Vote:
     """Return the vote with the resend flag and the certificate that opened its view (F3, V11)."""
     # mutant: no_certificate_forwarding.4, entry_not_attached
-    return Vote(vote.kind, vote.epoch, vote.view, vote.digest, vote.signature, is_resend, entry)
+    return Vote(
+        kind=vote.kind,
+        epoch=vote.epoch,
+        view=vote.view,
+        digest=vote.digest,
+        signature=vote.signature,
+        is_resend=is_resend,
+        entry_certificate=entry,
+    )
 
 
 def _is_view_record(record: VoteRecord) -> bool:

@@ -2,6 +2,11 @@
 
 `voting_rules` decides whether a vote is allowed. `Voter` acts on the result by voting, or by fetching the headers and
 batches that are missing. `Consensus` calls it on timeouts and whenever its state may have changed.
+
+For example, a proposal advances a lane from position 4 to 6. This validator holds only batch 5, and no peer has
+announced batch 6. The rules answer `Wait`, so the voter schedules a fetch from the lane's owner and the leader. When
+the batch arrives, `try_notarize` runs again, gets `Accept` and votes. Had the proposal moved the lane back to position
+3, the answer would be `Reject`, and the voter would vote to nullify the view without waiting for the timeout.
 """
 
 from __future__ import annotations
@@ -33,7 +38,7 @@ class Voter:
     def try_notarize(self, now: Instant) -> None:
         """Evaluate the current proposal, then vote for it, nullify the view, or wait for missing data (V1, V10)."""
         state = self._state
-        record = self._state.record
+        record = state.record
         state.clock.recheck_ms = None
         if record.proposal is None or not state.signer.can_sign:
             return
@@ -75,9 +80,12 @@ class Voter:
         return result
 
     def _check_inclusion(self, header: BlockHeader, parent: BlockHeader) -> rules.RuleResult:
-        """Withhold the vote if the proposal omits an overdue lane. This applies only while views succeed (V8)."""
+        """Return `Wait` if the proposal omits a lane whose batches a quorum has long held, or else `Accept` (V8).
+
+        The rule applies only while views succeed.
+        """
         state = self._state
-        record = self._state.record
+        record = state.record
         if (
             not state.inclusion.is_enabled
             or state.is_cut_frozen
@@ -90,7 +98,8 @@ class Voter:
         omitted = state.inclusion.find_omitted_lane(header.view, state.leader, header.cut, parent.cut, supported)
         if omitted is None:
             return rules.Accept()
-        state.counters.proposals_omitting_lane += record.omitted_lane is None
+        if record.omitted_lane is None:
+            state.counters.proposals_omitting_lane += 1
         record.omitted_lane = omitted
         return rules.Wait(f"lane {omitted}")
 
@@ -99,13 +108,14 @@ class Voter:
         state = self._state
         leader = state.committee.get_leader(header.view)
         for lane, floor in result.missing_batches:
-            sources = state.exclude_self(dict.fromkeys((*state.record.forwarders, lane, leader)))
+            distinct_holders = dict.fromkeys((*state.record.forwarders, lane, leader))
+            sources = state.exclude_self(distinct_holders)
             state.availability.fetch(lane, header.cut[lane], floor, sources, now.mono_ms)
 
     def _record_late_lanes(self, record: ViewRecord, result: rules.Wait, now: Instant) -> None:
         """Record the lanes whose batches have been missing for too long (L8).
 
-        The penalty applies only if the batches eventually arrive, because the leader may have invented the tip.
+        The penalty applies only if the batches eventually arrive, because the leader may have invented them.
         """
         state = self._state
         if not result.missing_batches:
@@ -140,14 +150,20 @@ class Voter:
     def follow_leader_nullify(self, now: Instant) -> None:
         """Abandon the view immediately if its leader has voted to nullify it (V11)."""
         state = self._state
-        record = self._state.record
-        leader = self._state.leader
+        record = state.record
+        leader = state.leader
         is_abandoned = not state.signer.can_sign or state.clock.retry_ms is not None
         if is_abandoned or not record.has_vote(leader, VoteKind.NULLIFY, ZERO_DIGEST):
             return
-        if record.verify_vote(
-            leader, VoteKind.NULLIFY, ZERO_DIGEST, state.genesis_hash, state.committee, state.verifier
-        ):
+        is_valid = record.verify_vote(
+            signer=leader,
+            kind=VoteKind.NULLIFY,
+            digest=ZERO_DIGEST,
+            genesis_hash=state.genesis_hash,
+            committee=state.committee,
+            verifier=state.verifier,
+        )
+        if is_valid:
             self.abandon_view(record, now)
         else:
             state.effects.append(BanPeer(leader, f"invalid signature on a nullify vote for view {state.view}"))

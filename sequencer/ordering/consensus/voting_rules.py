@@ -4,7 +4,13 @@ The `may_*` functions stop this validator from signing conflicting messages. All
 `highest_logged_view`, the view reached before a restart (R1). The `check_*` functions validate a proposal and return
 `Accept`, `Wait` or `Reject`.
 
-A block's cut holds one tip (batch position and digest) for each validator's lane of batches.
+A block's cut holds one lane tip (batch position and digest) for each validator's lane of batches.
+
+An example shows why the rules are safe. Of four validators one is faulty, and three have voted to finalize block X in
+view 7. At least two of the three are correct, and `may_finalize` and `may_nullify` keep them from also voting to
+nullify that view. The other two are no quorum, so view 7 is never nullified. For the same reason, `may_notarize` rules
+out a second notarized block in view 7. A later proposal that bypasses X would need one of these two certificates to
+pass `check_parent_certified`. Every later notarized block therefore descends from X.
 """
 
 from __future__ import annotations
@@ -38,7 +44,7 @@ class Wait:
     recheck_ms: int | None = None
     """The monotonic time at which the result changes even without new input."""
     missing_batches: tuple[tuple[ValidatorIndex, Tip], ...] = ()
-    """Each unavailable lane, with its tip in the parent block (V6)."""
+    """Each unavailable lane, with its lane tip in the parent block (V6)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +58,7 @@ RuleResult = Accept | Wait | Reject
 
 
 def verify_proposal(proposal: Proposal, genesis_hash: Digest, committee: Committee, verifier: Verifier) -> None:
-    """Check that the cut has one tip per lane and that the view's leader signed the proposal (V2).
+    """Check that a proposal's cut has one entry per lane and that the view's leader signed the proposal (V2).
 
     Raises:
         PeerError: Either check fails.
@@ -68,7 +74,7 @@ def verify_proposal(proposal: Proposal, genesis_hash: Digest, committee: Committ
 
 
 def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
-    """Allow one proposal per view, and none after a nullify vote (P1)."""
+    """Return whether the leader may propose: once per view, and never after a nullify vote (P1)."""
     # mutant: second_proposal
     return (
         record.proposal is None
@@ -79,7 +85,7 @@ def may_propose(record: ViewRecord, highest_logged_view: View) -> bool:
 
 
 def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
-    """Allow one notarize vote, only in the current view and never after a nullify vote (V1)."""
+    """Return whether a notarize vote is allowed: once, in the current view, and never after a nullify vote (V1)."""
     # mutant: notarize_twice
     return (
         record.view == current_view
@@ -91,7 +97,7 @@ def may_notarize(record: ViewRecord, current_view: View, finalized_view: View, h
 
 
 def may_nullify(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
-    """Allow one nullify vote, only in the current view and never after a finalize vote (V11)."""
+    """Return whether a nullify vote is allowed: once, in the current view, and never after a finalize vote (V11)."""
     # mutant: nullify_after_finalize.1
     return (
         record.view == current_view
@@ -103,7 +109,9 @@ def may_nullify(record: ViewRecord, current_view: View, finalized_view: View, hi
 
 
 def may_finalize(record: ViewRecord, current_view: View, finalized_view: View, highest_logged_view: View) -> bool:
-    """Allow one finalize vote, unless the validator has left the view, voted to nullify it or seen it nullified.
+    """Return whether a finalize vote is allowed.
+
+    A validator may cast one, unless it has left the view, voted to nullify it or seen it nullified.
 
     Call this only at the moment when the view's notarization is first obtained (V12).
     """
@@ -124,7 +132,10 @@ def check_parent_certified(
     finalized_digest: Digest,
     get_record: Callable[[View], ViewRecord | None],
 ) -> RuleResult:
-    """Require a notarized or finalized parent, a nullification of each skipped view (V3), no reserved flag (V9)."""
+    """Check that a proposal's parent is notarized or finalized, and that each view in between is nullified (V3).
+
+    A proposal that sets the reserved flag is rejected as well (V9).
+    """
     # mutant: unknown_flags
     if header.flags & FLAG_OPTIMISTIC:
         return Reject("V9")
@@ -148,7 +159,10 @@ def check_parent_certified(
 
 
 def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: int) -> RuleResult:
-    """Require the flag of a closing block or of its descendants, which must not add batches (E3, E4)."""
+    """Check that a block's flags say correctly whether it closes the epoch or follows the closing block (E3).
+
+    A block that follows the closing block must not add batches (E4).
+    """
     # mutant: closing_flag_unchecked
     if header.flags & ~(FLAG_OPTIMISTIC | FLAG_LAGGING) != compute_flags(parent, header.time_ms, closing_time_ms):
         return Reject("E3")
@@ -159,23 +173,23 @@ def check_epoch_end(header: BlockHeader, parent: BlockHeader, closing_time_ms: i
 
 def check_cut(cut: Cut, parent: Cut, max_advance: int) -> RuleResult:
     """Reject a cut that moves a lane back, changes a digest in place, or advances a lane too far (V5)."""
-    for tip, before in zip(cut, parent, strict=True):
+    for tip, parent_tip in zip(cut, parent, strict=True):
         # mutant: lane_advance_unbounded.2
-        if not before.position <= tip.position <= before.position + max_advance:
+        if not parent_tip.position <= tip.position <= parent_tip.position + max_advance:
             return Reject("V5")
-        if tip.position == before.position and tip.digest != before.digest:
+        if tip.position == parent_tip.position and tip.digest != parent_tip.digest:
             return Reject("V5")
     return Accept()
 
 
 def check_lane_limits(cut: Cut, parent: Cut, limits: LaneLimits) -> RuleResult:
     """Reject a cut that advances a lane beyond its spam limit. One batch is always allowed (L9)."""
-    steps = [tip.position - before.position for tip, before in zip(cut, parent, strict=True)]
-    if max(steps) <= 1:
+    advances = [tip.position - parent_tip.position for tip, parent_tip in zip(cut, parent, strict=True)]
+    if max(advances) <= 1:
         return Accept()
     if limits.voting is None:
         return Wait("execution of the spam window")
-    is_within = all(step <= limit for step, limit in zip(steps, limits.voting, strict=True))
+    is_within = all(advance <= limit for advance, limit in zip(advances, limits.voting, strict=True))
     return Accept() if is_within else Reject("L9")
 
 
@@ -195,9 +209,9 @@ def check_time(header: BlockHeader, parent: BlockHeader, drift_ms: int, now: Ins
 def check_availability(cut: Cut, parent: Cut, availability: Availability) -> RuleResult:
     """Wait until this node or a weak quorum of peers holds the new batches of every lane (V6)."""
     missing = tuple(
-        (lane, before)
-        for lane, (tip, before) in enumerate(zip(cut, parent, strict=True))
-        if tip.position > before.position and not availability.is_available(lane, tip, before)
+        (lane, parent_tip)
+        for lane, (tip, parent_tip) in enumerate(zip(cut, parent, strict=True))
+        if tip.position > parent_tip.position and not availability.is_available(lane, tip, parent_tip)
     )
     # mutant: availability_unchecked
     return Wait("batches", missing_batches=missing) if missing else Accept()

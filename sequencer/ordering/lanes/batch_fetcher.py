@@ -1,7 +1,7 @@
 """Fetching of missing batches (L6).
 
 `Lanes` starts a fetch when it lacks batches needed to vote on a proposal or to deliver a finalized block to execution.
-A fetch follows one lane from a tip down to its floor, the highest position that is not needed.
+A fetch follows one lane from the newest wanted batch down to a floor, the highest position that is not needed.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ MAX_REQUESTS_PER_PEER = 8
 MAX_DELIVERY_ATTEMPTS = 64
 """Attempts before a fetch for delivery ends. They suffice to try every peer of the largest committee."""
 MAX_VOTE_ATTEMPTS = 8
-"""Attempts before a fetch for a vote ends. The limit is low because the leader may have invented the tip."""
+"""Attempts before a fetch for a vote ends. The limit is low because the leader may have invented the batch."""
 
 FindMissing = Callable[[ValidatorIndex, Tip, Position], Tip | None]
 
@@ -97,7 +97,7 @@ class BatchFetcher:
         due_ms: int,
         is_delivery: bool = False,
     ) -> None:
-        """Schedule a fetch of (floor, tip] for `due_ms`, or add `sources` to an existing fetch.
+        """Schedule a fetch of the batches (floor, tip] for `due_ms`, or add `sources` to an existing fetch.
 
         If the table is full, a fetch for delivery evicts the oldest fetch for a vote. A fetch for a vote can evict only
         one from an earlier view.
@@ -158,19 +158,20 @@ class BatchFetcher:
         due = [key for key, fetch in self._fetches.items() if fetch.due_ms <= now_ms or fetch.needs_recheck]
         load = self.count_requests(now_ms) if due else Counter()
         for key in due:
+            lane, _ = key
             fetch = self._fetches[key]
-            missing = find_missing(key[0], fetch.tip, fetch.floor)
+            missing = find_missing(lane, fetch.tip, fetch.floor)
             if missing is None or fetch.attempts >= fetch.max_attempts:
                 if missing is None and fetch.is_delivery and fetch.peers:
-                    self._last_responsive[key[0]] = fetch.peers
+                    self._last_responsive[lane] = fetch.peers
                 del self._fetches[key]
-            elif fetch.is_due(missing, now_ms) and not self._coalesce(key[0], fetch, missing, now_ms):
-                sends.extend(self._send_requests(key[0], fetch, missing, load, now_ms))
+            elif fetch.is_due(missing, now_ms) and not self._coalesce(lane, fetch, missing, now_ms):
+                sends.extend(self._send_requests(lane, fetch, missing, load, now_ms))
             fetch.needs_recheck = False
         return sends
 
     def on_view_entered(self) -> None:
-        """Make all fetches for votes evictable, so that invented tips cannot block the next view."""
+        """Let new fetches displace those for earlier votes, so that invented batches cannot block the next view."""
         for fetch in self._fetches.values():
             fetch.is_stale = not fetch.is_delivery
 
@@ -210,7 +211,7 @@ class BatchFetcher:
             fetch.requested = missing
             fetch.attempts = 0
         first = fetch.attempts * PEERS_PER_ATTEMPT
-        candidates = {fetch.sources[(first + step) % len(fetch.sources)] for step in range(PEERS_PER_ATTEMPT)}
+        candidates = {fetch.sources[(first + offset) % len(fetch.sources)] for offset in range(PEERS_PER_ATTEMPT)}
         fetch.peers = tuple(peer for peer in sorted(candidates) if load[peer] < MAX_REQUESTS_PER_PEER)
         fetch.is_postponed = not fetch.peers
         fetch.attempts += 1

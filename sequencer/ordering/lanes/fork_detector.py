@@ -3,7 +3,7 @@
 The lanes record every verified batch here. The first signed header at each position is retained even after the batch is
 pruned. Findings are queued for the evidence pool, which verifies them.
 
-It forks if its owner signs two batches for one position.
+A lane forks if its owner signs two batches for one position.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ MAX_TRACKED_POSITIONS = 256
 
 
 class ForkDetector:
-    """The first signed header seen at each recent position of each lane."""
+    """Detects lane forks by remembering the first signed batch header at each recent position of each lane."""
 
     def __init__(self, lanes: int) -> None:
         self._signed: list[OrderedDict[Position, SignedDigest]] = [OrderedDict() for _ in range(lanes)]
@@ -48,7 +48,8 @@ class ForkDetector:
                 signed.popitem(last=False)
         elif first.digest != batch.digest:
             found = find_equivocation(first, make_signed_batch_digest(header, batch.signature))
-            self.evidence.extend([found] if found is not None else [])
+            if found is not None:
+                self.evidence.append(found)
 
     def report_invalid(self, batch: Batch, max_bytes: int) -> None:
         """Report a batch that exceeds `max_bytes` or contradicts its header. Its signature is unverified (X7).
@@ -61,20 +62,22 @@ class ForkDetector:
             self.evidence.append(InvalidBatch(batch.header, batch.signature, batch.payload))
 
     def inspect_have(self, lane: ValidatorIndex, position: Position, digest: Digest) -> None:
-        """Report the local header if a peer announces another digest. That peer can then prove the fork (X5)."""
+        """Queue the known batch header as possible evidence if a peer announces another batch at its position (X5).
+
+        That peer can then prove the lane fork.
+        """
         first = self._signed[lane].get(position)
         if first is not None and first.digest != digest:
             self.evidence.append(first)
 
     def find_conflicts(self, signed: SignedDigest) -> list[SignedDigest]:
         """Return the header recorded at the lane and position of `signed`, if any."""
-        if signed.signer < len(self._signed):
-            first = self._signed[signed.signer].get(signed.number)
-        else:
-            first = None
+        if signed.signer >= len(self._signed):
+            return []
+        first = self._signed[signed.signer].get(signed.number)
         return [] if first is None else [first]
 
     @property
     def has_evidence(self) -> bool:
-        """Whether any findings are queued."""
+        """Whether any possible evidence of misbehaviour waits for the evidence pool."""
         return bool(self.evidence)

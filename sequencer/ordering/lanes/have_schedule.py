@@ -1,8 +1,13 @@
-"""Decide when this validator broadcasts a HAVE, and which lanes it names (L4).
+"""Decide when this validator broadcasts a HAVE, which announces the batches that it holds (L4).
 
 If every validator announced every lane to every peer, each would receive a quadratic number of entries per block. While
 views succeed, leaders do not wait for HAVEs, and a finalized batch needs none. A batch is therefore *deferred*: it is
 announced only if it stays unfinalized for longer than batches recently have.
+
+For example, batches have recently been finalized 150 ms after they arrived, so the deferral is twice that, 300 ms. A
+batch that is finalized within that time is never announced. Otherwise its HAVE goes out with this validator's next
+vote. With a `have_interval_ms` of 200, the HAVE waits 12 ms for such a vote. It is then sent alone, but no sooner than
+200 ms after the previous HAVE.
 """
 
 from __future__ import annotations
@@ -33,13 +38,17 @@ class HaveSchedule:
         self.is_stable = False
         """Whether recent views have been finalized. Otherwise leaders need HAVEs, and nothing is deferred (P2)."""
         self._allowed_ms = 0
+        """The earliest time at which the next HAVE may be sent without a vote."""
         self._pending_since_ms: int | None = None
+        """Since when there has been something to announce."""
         self._is_urgent = False
         self._reported_floors = state.get_floors()
-        self._samples = self._latency_ms = 0
+        self._samples = 0
+        self._latency_ms = 0
+        """The moving average of the time from a batch's arrival to its finalization."""
 
     def hurry(self) -> None:
-        """Schedule a HAVE that is not deferred. It names only the lanes that are due."""
+        """Schedule a HAVE without the usual deferral. It still omits the lanes whose batches are deferred."""
         self._is_urgent = True
 
     def on_floor_advanced(self, index: ValidatorIndex) -> None:
@@ -61,26 +70,29 @@ class HaveSchedule:
             self._pending_since_ms = None if oldest_ms is None else max(self._pending_since_ms, oldest_ms)
 
     def poll(self, now_ms: int) -> None:
-        """Notice new changes, and broadcast a HAVE if one is due without a vote."""
+        """Broadcast a HAVE if it has waited long enough for a vote with which it could be sent."""
         if self._pending_since_ms is None and (self._state.dirty or self._is_urgent):
             self._pending_since_ms = now_ms
-        if (due_ms := self.get_timer()) is not None and now_ms >= due_ms:
+        due_ms = self.get_timer()
+        if due_ms is not None and now_ms >= due_ms:
             self.flush(now_ms)
 
     def flush(self, now_ms: int) -> None:
-        """Broadcast a HAVE if anything is pending."""
+        """Broadcast a HAVE now, unless there is nothing to announce or everything is still deferred."""
         state = self._state
         pending_ms = self._get_pending_time()
         if pending_ms is None or now_ms < pending_ms:
             return
         deferral_ms = self._deferral_ms
-        deferred = {
-            index: None
-            for index in state.dirty
-            if now_ms < state.lanes[index].oldest_added_ms + deferral_ms and self._reputation.is_trusted(index)
-        }
-        tops = ((index, state.lanes[index].top) for index in state.dirty if index not in deferred)
-        entries = tuple(HaveEntry(index, *top) for index, top in tops if state.lanes[index].chain)
+        deferred: dict[ValidatorIndex, None] = {}
+        entries = []
+        for index in state.dirty:
+            lane = state.lanes[index]
+            is_recent = now_ms < lane.oldest_added_ms + deferral_ms
+            if is_recent and self._reputation.is_trusted(index):
+                deferred[index] = None
+            elif lane.chain:
+                entries.append(HaveEntry(index, lane.top.position, lane.top.digest))
         late = tuple(sorted(state.late))
         self._reported_floors = state.get_floors()
         state.dirty = deferred
@@ -89,11 +101,12 @@ class HaveSchedule:
         self._allowed_ms = now_ms + self._parameters.have_interval_ms
         self._pending_since_ms = self._find_oldest_arrival()
         # mutant: have_before_persist.1
-        state.effects.append(Broadcast(Have(entries, self._reported_floors, late, self._epoch)))
+        state.effects.append(Broadcast(Have(tuple(entries), self._reported_floors, late, self._epoch)))
 
     def get_timer(self) -> int | None:
         """Return the monotonic time in ms at which a HAVE is due without a vote, or None if nothing has changed."""
-        if (pending_ms := self._get_pending_time()) is None:
+        pending_ms = self._get_pending_time()
+        if pending_ms is None:
             return None
         # mutant: have_before_persist.2
         linger_ms = self._parameters.have_interval_ms // LINGER_DIVISOR
@@ -101,16 +114,20 @@ class HaveSchedule:
 
     @property
     def _deferral_ms(self) -> int:
+        """How long a batch may stay unfinalized before this validator announces it."""
         if not self.is_stable or self._samples < LATENCY_SAMPLES:
             return 0
         wanted_ms = max(2 * self._latency_ms, self._parameters.have_interval_ms // 2)
         return min(wanted_ms, 2 * self._parameters.view_timeout_base_ms)
 
     def _get_pending_time(self) -> int | None:
-        """Return from when a HAVE accompanies a vote, or None if nothing has changed."""
+        """Return the earliest time at which a HAVE may be sent with a vote, or None if there is nothing to announce."""
         if not (self._state.dirty or self._is_urgent):
             return None
-        return (self._pending_since_ms or 0) + (0 if self._is_urgent else self._deferral_ms)
+        since_ms = self._pending_since_ms or 0
+        if self._is_urgent:
+            return since_ms
+        return since_ms + self._deferral_ms
 
     def _find_oldest_arrival(self) -> int | None:
         """Return when the oldest unfinalized batch of the unannounced lanes arrived."""

@@ -1,8 +1,8 @@
 """Tracking of the batches that peers have announced for one lane (L4, L5).
 
-A HAVE for a tip states that the peer holds that batch and its unfinalized ancestors. A tip is supported if a quorum has
-announced it, so a leader can safely propose it. It is weakly held if a weak quorum of peers has announced it. A correct
-peer then holds the data, and this validator may vote without it.
+A HAVE for a lane tip states that the peer holds that batch and its unfinalized ancestors. A batch is supported if a
+quorum has announced it, so a leader can safely propose it. It is weakly held if a weak quorum of peers has announced
+it. A correct peer then holds the data, and this validator may vote without it.
 
 With n validators, each batch is announced n times. Recording an announcement therefore takes constant time, and
 consensus is told only about the few that complete a quorum or a weak quorum.
@@ -19,7 +19,7 @@ from sequencer.protocol.committee import Committee, Tally
 from sequencer.protocol.primitives import Position, Tip, ValidatorIndex
 
 MAX_HAVES_PER_PEER = 4
-"""Several recent tips are stored per peer, because a proposal may name a tip older than the latest HAVE."""
+"""Several recent lane tips are stored per peer, because a proposal may name one that is older than the latest HAVE."""
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class _Progress:
 
 
 class HaveTracker:
-    """Each peer's most recently announced tips of one lane."""
+    """Tracks which batches of one lane each peer has recently announced."""
 
     def __init__(self, committee: Committee, lane: Lane, own_index: ValidatorIndex | None) -> None:
         self._committee = committee
@@ -42,7 +42,7 @@ class HaveTracker:
         self._own_index = own_index
         self._is_quorum_alone = own_index is not None and committee.is_quorum_power(committee.powers[own_index])
         self._announcers: dict[Tip, Tally[int]] = {}
-        """The peers that have announced each tip, each with the serial number of its announcement."""
+        """The peers that have announced each lane tip, each with the serial number of its announcement."""
         self._serial = 0
         self.holders: frozenset[ValidatorIndex] = frozenset()
         """Peers that had announced the finalized position when it became final. Delivery fetches from them (L6)."""
@@ -51,7 +51,7 @@ class HaveTracker:
         self._update()
 
     def record(self, peer: ValidatorIndex, tip: Tip) -> bool:
-        """Record a peer's HAVE for an unfinalized tip. Return whether this may allow a vote or a proposal."""
+        """Record that a peer has announced an unfinalized batch. Return whether this may allow a vote or a proposal."""
         if self._version != self._lane.version:
             self._update()
         announcers = self._announcers.get(tip)
@@ -74,11 +74,11 @@ class HaveTracker:
 
     @property
     def largest_size(self) -> int:
-        """The largest number of tips stored for any peer."""
+        """The largest number of announcements stored for any peer."""
         return max(Counter(peer for peers in self._announcers.values() for peer in peers).values(), default=0)
 
     def prune(self, position: Position) -> None:
-        """Update `holders` and discard the tips at or below the newly finalized position."""
+        """Discard the announcements up to a newly finalized position, and note in `holders` who had reached it."""
         self.holders = self._find_announcers(tip for tip in self._announcers if tip.position >= position)
         self._announcers = {tip: peers for tip, peers in self._announcers.items() if tip.position > position}
         self._version = None
@@ -86,7 +86,7 @@ class HaveTracker:
     def get_supported_position(self) -> Position:
         """Return the highest position of the local chain that a quorum holds, or else the finalized position (L5).
 
-        Only announced tips on the local chain count, because the ancestry of other tips is unknown.
+        Only announced batches on the local chain count, because the ancestry of others is unknown.
         """
         if not self._announcers and not self._is_quorum_alone:
             return self._lane.floor.position  # This is the usual case, because peers defer their HAVEs (L4).
@@ -95,7 +95,7 @@ class HaveTracker:
         return self._supported.position
 
     def is_weakly_held(self, tip: Tip) -> bool:
-        """Return whether a weak quorum of peers has announced a tip that is not on the local chain (L5)."""
+        """Return whether a weak quorum of peers has announced a batch that is not on the local chain (L5)."""
         return tip in self._announcers and self._announcers[tip].is_weak_quorum()
 
     def find_holders(self, position: Position) -> frozenset[ValidatorIndex]:
@@ -125,7 +125,7 @@ class HaveTracker:
                 self._version = None
 
     def _evict(self, peer: ValidatorIndex) -> None:
-        """Discard the peer's oldest tip if it has too many."""
+        """Discard the peer's oldest announcement if it has too many."""
         announced = sorted((peers[peer], tip) for tip, peers in self._announcers.items() if peer in peers)
         if len(announced) <= MAX_HAVES_PER_PEER:
             return
@@ -142,7 +142,10 @@ class HaveTracker:
         self._version = self._lane.version
 
     def _compute_progress(self, tips: Iterable[Tip], is_enough: Callable[[int], bool]) -> _Progress:
-        """Count the announcers of `tips`, and this validator at the top of its chain."""
+        """Return the highest position that enough voting power holds, according to the announcements of `tips`.
+
+        This validator counts as holding its whole local chain.
+        """
         reached: dict[Position, set[ValidatorIndex]] = {}
         if self._own_index is not None and self._lane.chain:
             reached[self._lane.top.position] = {self._own_index}

@@ -1,8 +1,8 @@
 """The local copy of one validator's lane, a hash chain of batches (L3, L4).
 
-The floor is the lane's finalized tip. The chain is the gapless run of batches above the floor that this node announces
-in HAVE messages. A digest on the chain is never replaced, so the node never announces two batches for one position.
-Forks from a Byzantine owner are stored beside the chain, because consensus may still finalize them.
+The floor is the lane's highest finalized batch. The chain is the gapless run of batches above the floor that this node
+announces in HAVE messages. A digest on the chain is never replaced, so the node never announces two batches for one
+position. The batches of a lane fork are stored beside the chain, because consensus may still finalize them.
 
 A batch is pushed if its owner sent it unrequested, and delivered once its block is executed and stored.
 """
@@ -24,7 +24,7 @@ It exceeds a busy lane's unfinalized batches, so that one gap does not cause lat
 RETAINED_DIVISOR = 4
 """The cache of delivered batches holds the lane's memory budget divided by this value. The store serves older ones."""
 MAX_FORK_BATCHES = 96
-"""Limit per lane on unfinalized batches outside the chain: forks, and fetched batches above a gap."""
+"""Limit per lane on unfinalized batches outside the chain: lane forks, and fetched batches above a gap."""
 
 
 class Lane:
@@ -34,12 +34,12 @@ class Lane:
         self._max_memory_bytes = max_memory_bytes
         self.max_retained_bytes = max_memory_bytes // RETAINED_DIVISOR
         self.floor = floor
-        """The finalized tip."""
+        """The highest finalized batch."""
         self.chain: dict[Position, Digest] = {}
         self.version = 0
         """Incremented whenever the chain or floor changes, to invalidate caches."""
         self.top = floor
-        """The highest tip on the chain, or the floor if the chain is empty."""
+        """The highest batch on the chain, or the floor if the chain is empty."""
         self.restored_position = floor.position
         """The top position restored at startup, which may exceed the normal window (I11)."""
         self._added_ms: dict[Position, int] = {}
@@ -120,8 +120,8 @@ class Lane:
         """Load persisted batches, given in write order, and return those that form the chain (R1).
 
         Each position is bound to its digest in `choices`, or else to the first batch written, because that batch may
-        have been announced. This holds even if it does not fit the chain now. It may extend a fork whose finalization
-        was lost in the restart.
+        have been announced. This holds even if it does not fit the chain now. It may extend a lane fork whose
+        finalization was lost in the restart.
         """
         for batch in batches:
             self.store(batch)
@@ -136,7 +136,7 @@ class Lane:
     def extend(self, now_ms: int = 0) -> list[Batch]:
         """Append all stored batches that continue the chain and return them in order (L4).
 
-        Excess forks are evicted only afterwards, so that a long sync response is not mistaken for forks.
+        Batches outside the chain are evicted only afterwards, so that a long sync response is not lost.
         """
         added = []
         following = self._find_next()
@@ -150,7 +150,7 @@ class Lane:
         return added
 
     def choose(self, position: Position) -> Digest | None:
-        """Fix the digest announced at a forked position and return it for the caller to log (L4).
+        """Fix which batch this node announces at a position with several, and return its digest to be logged (L4).
 
         Return None if the position is not forked, has no digest yet, or is already logged.
         """
@@ -190,7 +190,7 @@ class Lane:
         return None
 
     def advance_floor(self, tip: Tip) -> None:
-        """Move the floor to a newly finalized tip and prune the chain up to it."""
+        """Make the newly finalized batch `tip` the lane's floor, and remove the positions up to it from the chain."""
         if tip.position <= self.floor.position:
             return
         self.chain = {position: digest for position, digest in self.chain.items() if position > tip.position}
@@ -201,9 +201,8 @@ class Lane:
         self._logged = {position for position in self._logged if position > tip.position}
         self.floor = tip
         self._update_top()
-        for digest in [
-            digest for digest, batch in self.reorder_buffer.items() if batch.header.position <= tip.position
-        ]:
+        obsolete = [digest for digest, batch in self.reorder_buffer.items() if batch.header.position <= tip.position]
+        for digest in obsolete:
             del self.reorder_buffer[digest]
 
     def release(self, delivered: Position) -> list[Digest]:

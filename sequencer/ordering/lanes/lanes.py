@@ -1,8 +1,5 @@
 """The entry point of batch dissemination (L1-L9).
 
-A tip identifies one batch, a cut holds one tip per lane, and a lane's floor is its finalized tip. Validators announce
-their batches in HAVE messages, and a tip is supported once a quorum has announced it.
-
 The replica passes batches, HAVEs and timer events to `Lanes` and performs the resulting effects in order, so that a
 batch is durable before it is sent or announced. Handlers raise `PeerError` for an invalid message.
 
@@ -64,7 +61,7 @@ class Lanes:
         has_vote_log: bool = True,
         spam: SpamWindow | None = None,
     ) -> None:
-        """Start from the finalized `cut`.
+        """Create every lane, starting at its finalized batch in `cut`.
 
         The node creates batches only if it has a `signer`, continuing after `own_top`, its last logged batch.
         `has_vote_log` is False on observers.
@@ -119,15 +116,15 @@ class Lanes:
     # Availability
 
     def is_available(self, lane: ValidatorIndex, tip: Tip, floor: Tip) -> bool:
-        """Return whether this node holds (floor, tip] or a weak quorum of peers has announced the tip (V6)."""
+        """Return whether this node holds the batches (floor, tip], or a weak quorum has announced `tip` (V6)."""
         return self._tips.is_available(lane, tip, floor)
 
     def has_supported_tips_above(self, parent: Cut) -> bool:
-        """Return whether any lane has a supported tip above the parent's cut (L5)."""
+        """Return whether a quorum has announced any batch that the cut `parent` does not order (L5)."""
         return self._tips.has_supported_tips_above(parent)
 
     def get_supported_tips(self) -> dict[ValidatorIndex, SupportedPosition]:
-        """Return the highest supported position of each lane where it is not yet finalized (L5, V8)."""
+        """Return, by lane, the highest unfinalized position that a quorum has announced, and its holders (L5, V8)."""
         return self._tips.get_supported_tips()
 
     def get_proposable_cut(self, parent: Cut, limits: Sequence[int], is_stable: bool) -> Cut:
@@ -143,7 +140,7 @@ class Lanes:
         return self._spam.get_limits(parent)
 
     def fetch(self, lane: ValidatorIndex, tip: Tip, floor: Tip, sources: Sequence[ValidatorIndex], now_ms: int) -> None:
-        """Fetch (floor, tip] for a vote, after a delay if the push may still arrive (L6).
+        """Fetch the batches (floor, tip] that a vote needs, after a delay if their owner may still push them (L6).
 
         Forked lanes are skipped. Their owner could fill the disk with batches that are never finalized, and correct
         leaders no longer advance them (L8).
@@ -154,7 +151,7 @@ class Lanes:
             self._fetcher.request(lane, tip, floor.position, sources, now_ms + self._get_fetch_delay(lane, tip))
 
     def on_view_entered(self) -> None:
-        """Allow fetches for earlier views to be evicted (L6)."""
+        """Note that a new view has begun, so that its batch fetches may displace those for earlier votes (L6)."""
         self._fetcher.on_view_entered()
 
     def report_late(self, lane: ValidatorIndex) -> None:
@@ -180,7 +177,7 @@ class Lanes:
         )
 
     def on_finalized(self, cut: Cut, now: Instant) -> None:
-        """Advance the floors to a finalized cut (L3)."""
+        """Mark each lane's batches up to `cut` as finalized, which lets the lane grow further (L3)."""
         self._reputation.on_block()
         oldest_ms = None
         for index, tip in enumerate(cut):
@@ -205,7 +202,10 @@ class Lanes:
             self.own.max_advance = limits[self._own_index]
 
     def on_delivered(self, cut: Cut) -> list[Digest]:
-        """Release the batches up to an executed and stored cut. Return their digests, including forks (L7)."""
+        """Release the batches up to `cut`, whose block is executed and stored, and return their digests (L7).
+
+        The result includes the batches of lane forks at the same positions.
+        """
         return [digest for index, tip in enumerate(cut) for digest in self._state.lanes[index].release(tip.position)]
 
     # Events
@@ -255,7 +255,10 @@ class Lanes:
         return True
 
     def add_certificate(self, item_id: Digest, item: bytes, now: Instant) -> bool:
-        """Like `add_item`, but ahead of client items if possible, because pending bundles wait for this one (A14)."""
+        """Queue an executors' certificate for this validator's next batch, and return whether there was room.
+
+        It goes ahead of client items if possible, because pending bundles wait for it (A14).
+        """
         is_urgent = self.own is not None and self.own.add_urgent(item_id, item, now.mono_ms)
         return is_urgent or self.add_item(item_id, item, now)
 
@@ -274,7 +277,7 @@ class Lanes:
         self._receiver.add_verified(batches, now)
 
     def on_get_batches(self, peer: ValidatorIndex, request: GetBatches) -> bool:
-        """Serve a fetch from memory. Return False if the requested tip is not there (L6)."""
+        """Send a peer the batches that it requests. Return False if the newest of them is not in memory (L6)."""
         return self._receiver.on_get_batches(peer, request)
 
     def on_have(self, peer: ValidatorIndex, have: Have) -> bool:
@@ -341,7 +344,7 @@ class Lanes:
             self._haves.flush(now.mono_ms)
 
     def make_full_have(self) -> Have:
-        """Return a HAVE for all unfinalized tips, to include in a HELLO (F5)."""
+        """Return a HAVE that announces the newest unfinalized batch of every lane, to include in a HELLO (F5)."""
         entries = tuple(HaveEntry(index, *lane.top) for index, lane in enumerate(self._state.lanes) if lane.chain)
         return Have(entries if self._own_index is not None else (), self._state.get_floors(), (), self._epoch)
 
@@ -353,13 +356,16 @@ class Lanes:
     # Internals
 
     def _announce_if_penalized(self, lane: ValidatorIndex) -> None:
-        """End the lane's deferral if leaders wait for HAVEs before they propose it (L4, L8)."""
+        """Announce a penalized lane's new batches without delay, because leaders wait for its HAVEs (L4, L8)."""
         if lane in self._state.dirty and not self._reputation.is_trusted(lane):
             self._haves.hurry()
             self.output.availability_changed = True  # The step loop then recomputes the timer.
 
     def _get_fetch_delay(self, lane: ValidatorIndex, tip: Tip) -> int:
-        """Return how many ms to wait for a push. It can arrive only if its connected owner pushed no later one (L6)."""
+        """Return how many ms to wait for the lane's owner to push the batch `tip` before fetching it (L6).
+
+        Waiting is useful only if the owner is connected and its pushes have not reached that position yet.
+        """
         may_arrive = tip.position > self._push_positions.get(lane, tip.position)
         return self._parameters.view_timeout_base_ms // 2 if may_arrive else 0
 

@@ -4,7 +4,9 @@
 acknowledgements in a sliding window. `Lanes` persists the batches and sends the ones that `poll_pushes` selects.
 A connection is reliable while it is open, so each batch is pushed once per connection.
 
-The floor is the lane's finalized position.
+The floor is the lane's finalized position. For example, the window is 64 batches and the floor is 100, so the validator
+may sign batches up to position 164. Suppose that it has reached 160 when a peer connects, which reports the floor 90
+and holds batches up to 120. That peer is sent the batches 121 to 154, and the rest once it reports a higher floor.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ class _PeerProgress:
 
 
 class OwnLane:
-    """The queue of unbatched items and the push state of each peer."""
+    """Packs this validator's items into signed batches, and tracks which batches each peer still needs."""
 
     def __init__(
         self,
@@ -120,15 +122,20 @@ class OwnLane:
         return True
 
     def on_finalized(self, previous_floor: Position, floor: Position) -> None:
-        """Notice when leaders order only one batch per block, as they do for a while after a restart (L1, L9)."""
-        self._is_congested = floor == previous_floor + 1 and self.top.position - floor >= CONGESTED_BATCHES
+        """Record whether the lane is congested, given that a block has moved its finalized position to `floor`.
+
+        Congestion arises if leaders order only one batch per block, as they do for a while after a restart (L1, L9).
+        """
+        ordered = floor - previous_floor
+        unfinalized = self.top.position - floor
+        self._is_congested = ordered == 1 and unfinalized >= CONGESTED_BATCHES
 
     def get_flush_time(self, floor: Position) -> int | None:
         """Return when to build the next batch, or None if the queue is empty or the window above `floor` is full.
 
         The interval counts from the previous batch, so a quiet lane sends at once and a busy one fills its batches. It
-        is multiplied by the number of blocks needed to order the backlog. Otherwise small batches would fill the
-        window, and every item would wait behind all of them (rule L1).
+        is multiplied by the number of blocks needed to order the unfinalized batches. Otherwise small batches would
+        fill the window, and every item would wait behind all of them (rule L1).
         """
         # mutant: lane_window_ignored.1
         if self._waiting_since_ms is None or self.top.position + 1 > floor + self._parameters.lane_window:
@@ -137,16 +144,18 @@ class OwnLane:
             return self._waiting_since_ms
         if self.top.position == floor and self.interval_ms <= self._parameters.batch_interval_ms:
             return self._waiting_since_ms  # As in Nagle's algorithm, items wait only while a batch is in flight.
+        interval_ms = self._compute_interval(unfinalized=self.top.position - floor)
+        return max(self._waiting_since_ms, self._built_ms + interval_ms)
+
+    def _compute_interval(self, unfinalized: int) -> int:
+        """Return the time in ms between two small batches while the lane has `unfinalized` batches."""
         if self._is_congested:
-            return max(
-                self._waiting_since_ms,
-                self._built_ms + CONGESTED_BATCHES * max(self.interval_ms, self._parameters.pace_ms),
-            )
-        if self._urgent and self.top.position - floor < min(self.max_advance, CONGESTED_BATCHES):
+            return CONGESTED_BATCHES * max(self.interval_ms, self._parameters.pace_ms)
+        if self._urgent and unfinalized < min(self.max_advance, CONGESTED_BATCHES):
             # The verdicts on one bundle arrive within moments of each other, and should reach the same block.
-            return max(self._waiting_since_ms, self._built_ms + self.interval_ms // URGENT_INTERVAL_DIVISOR)
-        blocks = -((floor - self.top.position) // self.max_advance)
-        return max(self._waiting_since_ms, self._built_ms + max(1, blocks) * self.interval_ms)
+            return self.interval_ms // URGENT_INTERVAL_DIVISOR
+        blocks_needed = (unfinalized + self.max_advance - 1) // self.max_advance
+        return max(1, blocks_needed) * self.interval_ms
 
     def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
         """Sign the next batch and return it with its item ids. The caller must persist it before sending it."""
@@ -174,6 +183,7 @@ class OwnLane:
         return batch, tuple(item_id for item_id, _ in taken)
 
     def _pop_items(self) -> list[tuple[Digest, bytes]]:
+        """Remove and return as many items from the front of the queue as fit into one batch."""
         taken: list[tuple[Digest, bytes]] = []
         size = ITEM_OVERHEAD_BYTES
         for item_id, item in self._waiting[:MAX_BATCH_ITEMS]:
@@ -212,7 +222,8 @@ class OwnLane:
         if receiver is None:
             return
         receiver.delivered = max(receiver.delivered, delivered)
-        receiver.pushed = max(receiver.pushed, min(max(delivered, held), self.top.position))
+        acknowledged = min(max(delivered, held), self.top.position)
+        receiver.pushed = max(receiver.pushed, acknowledged)
         if receiver.pushed < self.top.position:
             self._dirty[peer] = None
 
@@ -227,7 +238,8 @@ class OwnLane:
             last = min(self.top.position, receiver.delivered + self._parameters.lane_window)
             # mutant: pushed_newest_first
             for position in range(max(receiver.pushed, lane.floor.position) + 1, last + 1):
-                if (batch := lane.get_batch_at(position)) is None:
+                batch = lane.get_batch_at(position)
+                if batch is None:
                     break  # The disk has lost it. Pushing continues once it is fetched or finalized.
                 pushes.append((peer, batch))
                 receiver.pushed = position

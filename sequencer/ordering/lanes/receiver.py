@@ -2,6 +2,10 @@
 
 A batch arrives either pushed by the validator that owns its lane, or in response to a fetch. `Lanes` passes both kinds
 here. An invalid batch raises `PeerError`. A valid one that exceeds a limit is dropped, and fetched when needed.
+
+For example, this node holds a lane up to position 5, and the owner pushes batch 7. That batch waits in the reorder
+buffer. When batch 6 arrives, both are persisted and join the lane. If the owner then pushes a different batch for the
+still unfinalized position 6, that batch is dropped, the two signatures become evidence, and the lane is frozen.
 """
 
 from __future__ import annotations
@@ -20,6 +24,9 @@ from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_MESSAGE_BYTES, Batches, GetBatches
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, Instant, Tip, ValidatorIndex
+
+_FRAMING_BYTES = 1_024
+"""The room that a response leaves for each batch's header and signature, and once more for the message itself."""
 
 
 class BatchReceiver:
@@ -58,12 +65,15 @@ class BatchReceiver:
         if lane.get_batch(batch.digest) is not None or batch.digest in lane.reorder_buffer:
             return
         self._verify_batch(batch)
+        is_next = lane.may_extend(batch)
+        # A buffered batch must leave capacity for its missing parent.
+        reserve_bytes = 0 if is_next else self._parameters.max_batch_bytes
         if lane.get_conflict(batch) is not None:
             self._reputation.freeze(peer)  # The owner has forked its lane (X5).
             counters.batches_rejected += 1
-        elif not lane.has_capacity(batch, 0 if lane.may_extend(batch) else self._parameters.max_batch_bytes):
-            counters.batches_over_budget += 1  # A buffered batch must leave capacity for its missing parent.
-        elif lane.may_extend(batch):
+        elif not lane.has_capacity(batch, reserve_bytes):
+            counters.batches_over_budget += 1
+        elif is_next:
             lane.count_pushed(batch)
             self._state.store(batch)
             self._state.extend(peer, now.mono_ms)
@@ -73,21 +83,20 @@ class BatchReceiver:
             counters.batches_rejected += 1
 
     def on_batches(self, response: Batches, now: Instant) -> None:
-        """Store the requested part of a fetch response, which must be a chain from the requested tip down (L6).
+        """Verify and store the requested batches of a fetch response, which must form a chain, newest first (L6).
 
         Positions are checked too. A batch signed for a far higher position would never be finalized or pruned.
         """
-        if response.batches:
-            first = Tip(response.batches[0].header.position, response.batches[0].digest)
-        else:
-            first = None
-        low = None if first is None else self._fetcher.get_lowest_requested(response.lane, first)
-        if first is None or low is None:
+        if not response.batches:
+            return
+        first = Tip(response.batches[0].header.position, response.batches[0].digest)
+        low = self._fetcher.get_lowest_requested(response.lane, first)
+        if low is None:
             return
         batches = response.batches[: first.position - low + 1]
         expected = first
         for batch in batches:
-            if (batch.header.position, batch.digest, batch.header.lane) != (*expected, response.lane):
+            if batch.header.lane != response.lane or Tip(batch.header.position, batch.digest) != expected:
                 raise PeerError(f"fetched batches of lane {response.lane} do not form a chain", check="batches.chain")
             self._verify_batch(batch)
             expected = Tip(expected.position - 1, batch.header.parent)
@@ -105,7 +114,7 @@ class BatchReceiver:
             self._fetcher.on_batches_received(index)
 
     def on_get_batches(self, peer: ValidatorIndex, request: GetBatches) -> bool:
-        """Serve a fetch from memory. Return False if the requested tip is not there (L6)."""
+        """Send a peer the batches that it requests. Return False if the newest of them is not in memory (L6)."""
         if request.lane >= len(self._state.lanes):
             raise PeerError(f"batch request names lane {request.lane}, which does not exist", check="get_batches.lane")
         found = self._collect_batches(request)
@@ -124,21 +133,21 @@ class BatchReceiver:
             batch = self._state.lanes[request.lane].get_batch(digest)
             if batch is None or batch.header.position != position:
                 break
-            size += len(batch.payload) + 1_024
-            if size > MAX_MESSAGE_BYTES - 1_024:
+            size += len(batch.payload) + _FRAMING_BYTES
+            if size > MAX_MESSAGE_BYTES - _FRAMING_BYTES:
                 break
             found.append(batch)
             digest = batch.header.parent
         return found
 
     def _verify_epoch(self, batch: Batch) -> None:
-        # Batches of different epochs never count as a fork, so an owner could sign any number per position (X5).
+        # Batches of different epochs never count as a lane fork, so an owner could sign many per position (X5).
         epoch = batch.header.epoch
         if epoch != self._committee.epoch:
             raise PeerError(f"batch has epoch {epoch}, expected {self._committee.epoch}", check="batch.epoch")
 
     def _verify_batch(self, batch: Batch) -> None:
-        """Check the epoch, payload and signature, and pass the batch to the fork detector."""
+        """Check the epoch, payload and signature, and pass the batch to the detector of lane forks."""
         header = batch.header
         max_bytes = self._parameters.max_batch_bytes
         self._verify_epoch(batch)

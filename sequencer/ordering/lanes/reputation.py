@@ -42,7 +42,7 @@ class LaneReputation:
         """The total number of penalties imposed."""
 
     def on_block(self) -> None:
-        """Advance time by one finalized block."""
+        """Count a finalized block. Penalties and complaints expire after a number of such blocks."""
         self._blocks += 1
 
     def is_trusted(self, lane: ValidatorIndex) -> bool:

@@ -49,7 +49,7 @@ class SpamWindow:
     """Item counts per lane and class for the most recently executed blocks."""
 
     def __init__(self, base: Height, lag: int, max_advance: int, lanes: int, epoch_start: Height = 0) -> None:
-        """Start recording after height `base`.
+        """Create an empty spam window that records the blocks above height `base`.
 
         A block's window ends `lag` heights below its parent and lies above `epoch_start`, where the lanes began.
         """
@@ -116,9 +116,8 @@ class SpamWindow:
 
 def _is_spam(counts: Counter[tuple[ValidatorIndex, ItemClass]], lane: ValidatorIndex, relayed: int) -> bool:
     total = sum(counts[lane, item_class] for item_class in ItemClass)
-    useless = counts[lane, ItemClass.REJECTED] + max(
-        0, counts[lane, ItemClass.DUPLICATE] - DUPLICATES_PER_RELAYED * relayed
-    )
+    excess_duplicates = max(0, counts[lane, ItemClass.DUPLICATE] - DUPLICATES_PER_RELAYED * relayed)
+    useless = counts[lane, ItemClass.REJECTED] + excess_duplicates
     return SPAM_DIVISOR * useless > total
 
 

@@ -48,14 +48,17 @@ class LanesOutput:
     batched_items: OutputQueue[Digest] = field(default_factory=OutputQueue)
     """Ids of the items that were sealed into this validator's batches."""
     availability_changed: bool = False
-    """Set when more tips may be available. The consumer resets it."""
+    """Set when more batches may be available. The consumer resets it."""
 
 
 class LanesState:
     """The batches and received HAVEs of all lanes, and the pending effects."""
 
     def __init__(self, committee: Committee, cut: Cut, own_index: ValidatorIndex | None, has_vote_log: bool) -> None:
-        """Start from the finalized `cut`. Fork choices are logged only if `has_vote_log` is set."""
+        """Create every lane, starting at its finalized batch in `cut`.
+
+        The choice between the batches of a lane fork is logged only if `has_vote_log` is set.
+        """
         self._epoch = committee.epoch
         self._has_vote_log = has_vote_log
         self.max_memory_bytes = MAX_LANES_MEMORY_BYTES // len(cut)
@@ -82,14 +85,15 @@ class LanesState:
 
     def extend(self, index: ValidatorIndex, now_ms: int) -> None:
         """Extend a lane's chain as far as the stored batches allow, and schedule a HAVE if it grew (L4)."""
-        added = self.lanes[index].extend(now_ms) + self._store_buffered(self.lanes[index], now_ms)
+        added = self.lanes[index].extend(now_ms)
+        added += self._store_buffered(self.lanes[index], now_ms)
         if added:
             self._log_choices(index, added)
             self.dirty[index] = None
             self.output.availability_changed = True
 
     def restore(self, batches: Iterable[Batch], log: Iterable[VoteRecord]) -> dict[ValidatorIndex, list[Batch]]:
-        """Load persisted batches and fork choices, and return the batches grouped by lane (L4, R1)."""
+        """Load the persisted batches and the choices made at lane forks, and return the batches by lane (L4, R1)."""
         stored: dict[ValidatorIndex, list[Batch]] = {}
         choices = self._read_choices(log)
         for batch in batches:
@@ -105,7 +109,7 @@ class LanesState:
         return stored
 
     def _read_choices(self, log: Iterable[VoteRecord]) -> list[dict[Position, Digest]]:
-        """Return each lane's logged fork choices by position (L4)."""
+        """Return, by lane and position, the digests that this node chose to announce where a lane forked (L4)."""
         choices: list[dict[Position, Digest]] = [{} for _ in self.lanes]
         for record in log:
             lane, position = split_have_number(record.number)
