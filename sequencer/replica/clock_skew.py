@@ -17,7 +17,7 @@ MAX_DRIFT_FRACTION = 0.25
 
 
 class ClockSkewEstimator:
-    """Samples the age of finalized blocks."""
+    """Estimates the error of the local wall clock from how old blocks appear to be when they become final."""
 
     def __init__(self) -> None:
         self._samples: deque[tuple[int, int]] = deque(maxlen=SAMPLES)

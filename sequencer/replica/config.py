@@ -26,7 +26,7 @@ class ReplicaConfig:
     """The settings of a replica. Only its keys and its last epoch can change while it runs."""
 
     genesis: Genesis
-    """It need not list the rollups that have registered. The engine's genesis does."""
+    """The network's genesis. Unlike the engine's, it need not list the rollups that have registered since."""
     keys: tuple[PrivateKeys, ...]
     """A validator's keys, or none on a full node. It has several while it rotates them."""
     verifier: Verifier
@@ -59,7 +59,10 @@ class ReplicaConfig:
 
     @property
     def snapshot_interval_heights(self) -> int:
-        """Only blocks below the second newest snapshot can be pruned, so a short retention needs more snapshots."""
+        """The greatest number of blocks between two snapshots.
+
+        Only blocks below the second newest snapshot can be pruned, so a short retention needs more snapshots.
+        """
         interval = self.genesis.parameters.snapshot_interval_heights
         if self.local_retain_heights:
             return min(interval, max(1, self.local_retain_heights // 2))
@@ -81,7 +84,7 @@ class ReplicaConfig:
         return None, None
 
     def find_key_mismatch(self, committee: Committee) -> str | None:
-        """Describe the keys of this member that differ from its registered ones and that the network needs, if any."""
+        """Return a warning if this validator's encryption or L1 key is needed but is not the registered one."""
         index, keys = self.find_member(committee)
         if index is None or keys is None:
             return None

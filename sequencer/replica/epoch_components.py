@@ -1,6 +1,10 @@
 """The components that belong to one committee. They know validators by their indices in it.
 
 A replica builds them at startup, for each new epoch, and after state sync has installed a snapshot.
+
+For example, the validator with id 7 may have index 2 in epoch 3 and index 0 in epoch 4. When epoch 3 ends,
+`for_next_epoch` builds empty lanes and a new consensus on top of the closing block, and keeps the engine and the
+`Services`. If that consensus then sends a message to index 0, `address` turns the index into the id 7 for the driver.
 """
 
 from __future__ import annotations
@@ -55,12 +59,13 @@ class EpochComponents:
         replay = Replay(config, recovery, None)
         head = replay.engine.header
         committee = replay.engine.committees.get_committee(head.epoch)
-        return cls(config, Services(config, follower, replay.engine, committee), recovery, replay, committee, head)
+        services = Services(config, follower, replay.engine, committee)
+        return cls(config=config, services=services, recovery=recovery, replay=replay, committee=committee, head=head)
 
     def after_snapshot(
         self, config: ReplicaConfig, recovery: RecoveredState, restored: ExecutionEngine | None
     ) -> EpochComponents:
-        """Build the components that replace these once a snapshot is installed (R2)."""
+        """Build new components from a snapshot that state sync has just installed (R2)."""
         replay = Replay(config, recovery, restored)
         head = replay.engine.header
         committee = replay.engine.committees.get_committee(head.epoch)
@@ -108,7 +113,7 @@ class EpochComponents:
         """
         assert self.may_take_seat
         engine = self.engine
-        header = self.engine.header
+        header = engine.header
         epoch = self.committee.epoch
         head = header if header.epoch == epoch else header.get_base(self.committee.size)
         stored = self.stored
@@ -121,12 +126,15 @@ class EpochComponents:
             snapshot_header=header,
             commitment=self.certifier.certificate,
             batches=tuple(unordered),
-            headers=tuple(header for header in stored.headers if header.view > head.view),
+            headers=tuple(voted for voted in stored.headers if voted.view > head.view),
             certificates=tuple(certificate for certificate in stored.certificates if certificate.view > head.view),
             vote_log_epoch=epoch,
         )
-        # A block in progress may be waiting for this validator's shares, so it starts again on a copy of the state.
-        replay = Replay(config, recovery, (engine.copy() if header.height else None) if engine.is_busy else engine)
+        restored: ExecutionEngine | None = engine
+        if engine.is_busy:
+            # A block in progress may be waiting for this validator's shares, so it starts again on a copy of the state.
+            restored = engine.copy() if header.height else None
+        replay = Replay(config, recovery, restored)
         replay.snapshot_schedule = self.snapshot_schedule
         self.services.rebind(replay.engine, self.committee)
         return EpochComponents(
@@ -161,12 +169,16 @@ class EpochComponents:
         self.snapshot_schedule: SnapshotSchedule = replay.snapshot_schedule
         self.replayed = replay.blocks
         # No block follows a state from before the genesis, so the node takes its seat after state sync (U4).
-        index, keys = config.find_member(committee) if head.height >= genesis.header.height else (None, None)
+        index = None
+        keys = None
+        if head.height >= genesis.header.height:
+            index, keys = config.find_member(committee)
         self.index: ValidatorIndex | None = index
         """This node's index in `committee`, or None if it is not a member."""
         self.key_mismatch = config.find_key_mismatch(committee)
         # An observer keeps this key. Shares depend only on the finalized block, so they cannot conflict (H7).
-        self.shares = ShareExchange(committee, index, None if keys is None else keys.decryption_key, head.height)
+        decryption_key = None if keys is None else keys.decryption_key
+        self.shares = ShareExchange(committee, index, decryption_key, head.height)
         self._redirected_fetches = 0
 
         # mutant: old_epoch_wal.2
@@ -262,16 +274,17 @@ class EpochComponents:
         if recovery.snapshot_header is not None and recovery.snapshot_header.epoch == head.epoch:
             return recovery.snapshot_header
         closing = replay.closing or recovery.snapshot_header
-        return (closing or replace(self.config.genesis.header, height=0)).get_base(self.committee.size)
+        if closing is None:
+            closing = replace(self.config.genesis.header, height=0)
+        return closing.get_base(self.committee.size)
 
     def _is_own(self, batch: Batch) -> bool:
         try:
-            return (
-                self.config.find_member(self.services.follower.get_committee(batch.header.epoch))[0]
-                == batch.header.lane
-            )
+            committee = self.services.follower.get_committee(batch.header.epoch)
         except UnknownEpochError:
             return False
+        own_index, _ = self.config.find_member(committee)
+        return own_index == batch.header.lane
 
     def _check_vote_log(self, head: BlockHeader, keys: PrivateKeys | None) -> tuple[Tip | None, str | None]:
         """Return this validator's latest undelivered batch, and the reason why it must not sign, if any (D1, D3)."""
@@ -311,25 +324,23 @@ class EpochComponents:
 
     def list_abandoned(self, committee: Committee) -> list[Batch]:
         """Return the unordered batches of the validators that are not connected or not in the next committee (E5)."""
-        return [
-            batch
-            for index, validator in enumerate(self.committee.validators)
-            if index != self.index and not (validator.id in self.services.peers and validator.id in committee.indices)
-            for batch in self.lanes.list_unfinalized(index)
-        ]
+        abandoned: list[Batch] = []
+        for index, validator in enumerate(self.committee.validators):
+            will_requeue = validator.id in self.services.peers and validator.id in committee.indices
+            if index != self.index and not will_requeue:
+                abandoned.extend(self.lanes.list_unfinalized(index))
+        return abandoned
 
     def make_membership(self) -> Membership:
         """Return the current committee and the validators to stay connected to (E6)."""
         epoch = self.committee.epoch
-        committees = [
-            *map(
-                self.engine.committees.get_committee, range(max(self.config.genesis.first_epoch, epoch - 1), epoch + 2)
-            )
-        ]
+        oldest_epoch = max(self.config.genesis.first_epoch, epoch - 1)
+        committees = [self.engine.committees.get_committee(number) for number in range(oldest_epoch, epoch + 2)]
         if self.services.follower.epoch > epoch + 1:
             committees.append(self.services.follower.committee)
         validators = {validator.id: validator for committee in committees for validator in committee.validators}
-        return Membership(self.committee, self.index, tuple(validators[validator] for validator in sorted(validators)))
+        ordered = tuple(validators[validator_id] for validator_id in sorted(validators))
+        return Membership(self.committee, self.index, ordered)
 
     def make_link_report(self, now: Instant) -> LinkReport:
         """Return this member's report of the validators that it cannot reach, signed if it may sign (F7)."""
@@ -349,7 +360,7 @@ class EpochComponents:
         return report.sign(self.config.genesis.hash, keys.signer)
 
     def address(self, effects: list[Effect]) -> list[Effect]:
-        """Replace the index of the peer with its id in the effects of this epoch's components."""
+        """Return `effects` with each peer's index in the committee replaced by its id, which the driver uses."""
         return [self._address(effect) if isinstance(effect, Send | BanPeer) else effect for effect in effects]
 
     def _address(self, effect: Send | BanPeer) -> Effect:

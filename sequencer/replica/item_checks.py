@@ -38,7 +38,7 @@ class BatchCheck:
 
 @dataclass(frozen=True, slots=True)
 class SubmissionCheck:
-    """A check of the prefix of a client request that fits the admission window."""
+    """A check of the items in a client's request for which the mempool has room."""
 
     request: int
     items: Sequence[bytes]
@@ -48,7 +48,7 @@ class SubmissionCheck:
 
 @dataclass(frozen=True, slots=True)
 class GossipCheck:
-    """A check of the prefix of a gossip message that fits the admission window."""
+    """A check of the items in a gossip message for which the mempool has room."""
 
     items: Sequence[bytes]
     charges: Sequence[Charge]
@@ -68,12 +68,15 @@ CheckedBatch: TypeAlias = tuple[tuple[bytes, CheckedItem], ...]
 
 
 class ItemChecks:
-    """The checks in progress and the cached results for batches."""
+    """Asks the driver to decode and verify items, and caches the results of batches until they are executed."""
 
     def __init__(
         self, admitted: Mapping[bytes, CheckedItem], lanes: int = 1, max_bytes: int = MAX_CHECKED_BYTES
     ) -> None:
-        """`admitted` is a live view of the mempool's transactions by their encoding."""
+        """Create an empty cache of `max_bytes`, which is divided among `lanes` lanes.
+
+        `admitted` is a live view of the mempool's transactions by their encoding.
+        """
         self._admitted = admitted
         self._max_bytes = max_bytes
         self._lane_share = max_bytes // lanes
@@ -168,11 +171,12 @@ class ItemChecks:
     def _start_waiting(self, lane: ValidatorIndex) -> None:
         waiting = self._waiting[lane]
         while waiting and lane not in self._running and self._lane_bytes[lane] < self._lane_share:
-            digest = self._running[lane] = next(iter(waiting))
+            digest = next(iter(waiting))
+            self._running[lane] = digest
             self._start_batch(waiting.pop(digest))
 
     def _charge(self, check: BatchCheck, results: list[CheckedItem]) -> None:
-        """Count results that wait for a later block, or discard them if they do not fit. They are then recomputed."""
+        """Count a batch's results against the cache's limit, or discard them to be recomputed if they do not fit."""
         size = BATCH_OVERHEAD_BYTES + sum(map(estimate_decoded_bytes, check.items, results))
         if self._lane_bytes.total() + size > self._max_bytes:
             del self._batches[check.digest]

@@ -2,8 +2,12 @@
 
 A block and a batch each have a fixed cost, so short intervals buy low latency with CPU time. Two signals set them:
 
-* The *pace limit* caps the pace. It falls while the driver has time to spare, and rises while it has none.
+* The *pace limit* caps a leader's wait between blocks. It falls while the driver has time to spare, and else rises.
 * The *execution delay* lengthens the intervals beyond their parameters while finalized blocks queue for execution.
+
+For example, the limit starts at a `pace_ms` of 150, and the driver reports that it is busy for 25% of the time. A limit
+of 50 ms would bring the load to the target of 75%, and the pacer goes half of the way, to 100 ms. If the next report is
+90%, the limit rises at once to 120 ms.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ MAX_LAG_MS = 60_000
 
 
 class Pacer:
-    """The intervals of one node. Until its load has been measured, they are those of the parameters."""
+    """Adapts the time between a node's blocks and batches to its load, starting from the genesis parameters."""
 
     def __init__(self, parameters: Parameters) -> None:
         self._parameters = parameters
@@ -33,25 +37,41 @@ class Pacer:
         """The monotonic time until which executors are presumed to be behind (O1)."""
 
     def on_load(self, busy_percent: int) -> None:
-        """Raise the pace limit to the value at which the load would meet its target, or lower it halfway there."""
+        """Adjust the longest wait between blocks to the share of time for which the node has been busy.
+
+        The pace limit rises to the value at which the load would meet its target, or falls halfway there.
+        """
         full_ms = self._parameters.pace_ms
         percent = max(busy_percent, (busy_percent + TARGET_BUSY_PERCENT) // 2)
-        scaled_ms = -(-self.max_pace_ms * percent // TARGET_BUSY_PERCENT)
-        self.max_pace_ms = min(max(scaled_ms, -(-full_ms // MIN_PACE_DIVISOR)), full_ms)
+        scaled_ms = _divide_rounding_up(self.max_pace_ms * percent, TARGET_BUSY_PERCENT)
+        lowest_ms = _divide_rounding_up(full_ms, MIN_PACE_DIVISOR)
+        self.max_pace_ms = min(max(scaled_ms, lowest_ms), full_ms)
 
     def update(self, execution_delay_ms: int) -> None:
-        """Take the latest execution delay."""
+        """Set the shortest wait between blocks to the time for which finalized blocks now queue for execution."""
         # Peers give up on a leader after three view timeouts (T2), so it may use at most half of that time.
         self.min_pace_ms = min(execution_delay_ms, self._parameters.view_timeout_base_ms * 3 // 2)
 
     def on_lag(self, since_ms: int | None, now_ms: int) -> None:
-        """Note since when a final block has awaited execution. Executors get it afterwards, and need as long again."""
-        if since_ms is not None and now_ms - since_ms > TOLERATED_LAG_TICKS * self._parameters.idle_ms:
-            self.lagging_until_ms = max(self.lagging_until_ms, now_ms + min(now_ms - since_ms, MAX_LAG_MS))
+        """Extend `lagging_until_ms` if a finalized block has awaited execution for too long, namely since `since_ms`.
+
+        Executors get the block only after this node has executed it, and are presumed to need as long again.
+        """
+        if since_ms is None:
+            return
+        lag_ms = now_ms - since_ms
+        if lag_ms > TOLERATED_LAG_TICKS * self._parameters.idle_ms:
+            self.lagging_until_ms = max(self.lagging_until_ms, now_ms + min(lag_ms, MAX_LAG_MS))
 
     @property
     def batch_interval_ms(self) -> int:
         """The minimum time between small batches, which shrinks in proportion to the pace limit."""
         interval_ms = self._parameters.batch_interval_ms
         full_ms = self._parameters.pace_ms
-        return max(interval_ms * self.max_pace_ms // full_ms if full_ms else interval_ms, self.min_pace_ms * 2 // 3)
+        if full_ms:
+            interval_ms = interval_ms * self.max_pace_ms // full_ms
+        return max(interval_ms, self.min_pace_ms * 2 // 3)
+
+
+def _divide_rounding_up(dividend: int, divisor: int) -> int:
+    return (dividend + divisor - 1) // divisor

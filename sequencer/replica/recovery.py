@@ -2,6 +2,11 @@
 
 `Replay` calls `recover` at startup and after state sync. A validator that has lost data it signed could equivocate
 by accident, so it restarts as an observer, which follows the chain without signing.
+
+For example, the store has a snapshot of height 1,000 and blocks up to 1,040. `recover` loads the snapshot and executes
+the 40 blocks again. Suppose that they order this validator's lane up to position 17, and that its vote log records a
+batch 18. If the store has that batch, `find_own_tip` lets the lane continue at 19. If not, the node becomes an
+observer.
 """
 
 from __future__ import annotations
@@ -9,7 +14,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Container
 from dataclasses import dataclass, replace
-from functools import partial
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.batch import decode_payload
@@ -95,12 +99,14 @@ def execute_block(
     items = [item for batch in block.batches for item in decode_payload(batch.payload)]
     # An admitted INBOX item can hold forged forced items, and its entries shift the indices of all later items (B4).
     # Decrypted items shift the indices of all others (H8).
-    if block.shares:
-        end = 0
-    else:
-        end = next((i for i, item in enumerate(items) if is_inbox_item(item)), len(items))
-    check = partial(config.check_item, rules=engine.genesis.item_rules)
-    checked = [(item, check(item, is_verified=i < end and i in admitted)) for i, item in enumerate(items)]
+    are_indices_valid = not block.shares
+    rules = engine.genesis.item_rules
+    checked = []
+    for index, item in enumerate(items):
+        if is_inbox_item(item):
+            are_indices_valid = False
+        is_verified = are_indices_valid and index in admitted
+        checked.append((item, config.check_item(item, rules, is_verified=is_verified)))
     engine.begin(block.header, checked, config.verifier)
     return engine.complete(block.shares)
 
@@ -119,17 +125,17 @@ def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> Executio
 
 
 def find_own_tip(index: ValidatorIndex, stored: RecoveredState, cut: Cut) -> tuple[Tip | None, str | None]:
-    """Return a validator's latest undelivered batch, and an observer reason if a signed batch is lost (L1, D1).
+    """Return a validator's newest stored batch above `cut`, and why it must not sign if one is lost (L1, D1).
 
     `stored` must hold the records of one epoch only.
     """
-    tips = {batch.header.position: batch.digest for batch in stored.batches if batch.header.lane == index}
+    digests = {batch.header.position: batch.digest for batch in stored.batches if batch.header.lane == index}
     signed = {record.number: record.digest for record in stored.votes if record.kind is RecordKind.OWN_BATCH}
     for position in sorted(signed):
-        if position > cut[index].position and tips.get(position) != signed[position]:
+        if position > cut[index].position and digests.get(position) != signed[position]:
             return None, f"this validator signed batch {position}, but it is missing from the store"
-    if not tips:
+    if not digests:
         return None, None
-    top = max(tips)
+    top = max(digests)
     # mutant: own_tip_not_restored
-    return (Tip(top, tips[top]), None) if top > cut[index].position else (None, None)
+    return (Tip(top, digests[top]), None) if top > cut[index].position else (None, None)

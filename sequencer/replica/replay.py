@@ -1,4 +1,4 @@
-"""Replay the stored blocks, and rebuild from them what snapshots omit."""
+"""Execute the stored blocks again at startup, and rebuild the certifier and spam statistics, which snapshots omit."""
 
 from __future__ import annotations
 
@@ -22,8 +22,9 @@ class Replay:
     """The execution state and the certifier after the stored blocks above the latest snapshot."""
 
     def __init__(self, config: ReplicaConfig, recovery: RecoveredState, restored: ExecutionEngine | None) -> None:
-        """Execute the blocks. `restored` is an engine that already holds the state after the snapshot, if any."""
-        self._genesis = genesis = config.genesis
+        """Execute the stored blocks above the snapshot. `restored` is an engine that has loaded it already, if any."""
+        genesis = config.genesis
+        self._genesis = genesis
         logged = {record.number: record.digest for record in recovery.votes if record.kind is RecordKind.COMMITMENT}
         self.certifier = CommitmentCertifier(
             genesis_hash=genesis.hash,

@@ -2,6 +2,11 @@
 
 A validator pauses while its store may be an old backup, becomes an observer once that is proved (D3), and stops for
 good when it detects a safety violation (C2, E2).
+
+For example, an operator restores yesterday's backup, in which the validator's lane ends at batch 40. The newest stored
+block is old, so the validator signs no proposal, consensus vote or batch until a quorum confirms that it holds no later
+batch of that lane. The peers hold batch 55, so that confirmation never comes. Once the node sees a finalized block that
+orders batch 41, it records the rollback in its vote log and continues as an observer.
 """
 
 from __future__ import annotations
@@ -24,9 +29,9 @@ from sequencer.replica.certification.certifier import CommitmentCertifier
 from sequencer.replica.config import ReplicaConfig
 
 
-@dataclass(eq=False)
+@dataclass(eq=False, kw_only=True)
 class SigningGuard:
-    """Controls the signing components of one epoch."""
+    """Pauses or stops a validator's signing in one epoch when a signature could conflict with an earlier one."""
 
     _config: ReplicaConfig
     _committee: Committee
@@ -68,7 +73,8 @@ class SigningGuard:
             self._pause_until_confirmed(self._vote_signer.rollback)
 
     def _pause_until_confirmed(self, rollback: RollbackDetector) -> None:
-        self._vote_signer.is_paused &= not rollback.is_lane_confirmed
+        if rollback.is_lane_confirmed:
+            self._vote_signer.is_paused = False
         if self._lanes.own is not None:
             self._lanes.own.is_paused = not rollback.is_lane_confirmed
 
@@ -84,13 +90,14 @@ class SigningGuard:
         own = self._lanes.own
         if rollback is not None and not rollback.is_lane_confirmed:
             was_paused = self._vote_signer.is_paused
-            rollback.on_position(peer, position, U64_MAX if own is None else own.top.position)
+            lane_top = U64_MAX if own is None else own.top.position
+            rollback.on_position(peer, position, lane_top)
             self._pause_until_confirmed(rollback)
             if was_paused and not self._vote_signer.is_paused:
                 self._consensus.recheck(now)
 
     def check_finalized(self, header: BlockHeader) -> None:
-        """Look for a proposal or batch that this validator has forgotten (D3)."""
+        """Check whether a finalized block shows a proposal or batch that this validator has signed and lost (D3)."""
         rollback = self._vote_signer.rollback
         own = self._lanes.own
         if rollback is not None:
@@ -131,7 +138,7 @@ class SigningGuard:
 
     @property
     def role(self) -> str:
-        """One of "validator", "observer", "executor" and "full"."""
+        """The node's role: "validator", "observer", "executor" or "full"."""
         if self._index is None:
             return "full" if self._config.executor is None else "executor"
         if self.observer_reason is None and self.alarm is None:

@@ -42,7 +42,11 @@ MAX_DEFERRED_BYTES = 128 << 20
 
 
 def verify_fetched(fetched: FetchedSnapshot, genesis: Genesis, storage: StateStorage | None) -> FetchedSnapshot:
-    """Return the snapshot with its large states listed, or raise `StoreError` unless it matches its commitment."""
+    """Check a downloaded snapshot against its commitment, and return it with the large states that it omits.
+
+    Raises:
+        StoreError: The snapshot does not match the commitment.
+    """
     if fetched.omitted is not None:
         return fetched
     verify_snapshot(fetched.data, fetched.manifest.commitment)
@@ -80,7 +84,7 @@ def restore_fetched(
 
 
 class SnapshotInstaller:
-    """Holds the verified state and the deferred events during an installation."""
+    """Holds a verified snapshot's state, and defers the replica's events, while the store installs that snapshot."""
 
     def __init__(self) -> None:
         self.engine: ExecutionEngine | None = None
@@ -105,7 +109,10 @@ class SnapshotInstaller:
         return InstallSnapshot(manifest, snapshot, states)
 
     def begin_without_engine(self, effect: InstallSnapshot) -> InstallSnapshot:
-        """Like `begin` for an executor's snapshot, which can be restored only once the store has its rollup's state."""
+        """Start installing an executor's snapshot, and return `effect`.
+
+        There is no engine yet, because one can be restored only once the store has the state of the executor's rollup.
+        """
         self.is_running = True
         return effect
 

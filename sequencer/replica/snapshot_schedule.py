@@ -33,16 +33,19 @@ class SnapshotLimits:
 
 
 class SnapshotSchedule:
-    """Counts the history since the latest snapshot."""
+    """Counts the items and bytes executed since the latest snapshot, to decide when the next one is due."""
 
     def __init__(self, engine: ExecutionEngine, interval_heights: int, limits: SnapshotLimits) -> None:
         self._interval_heights = interval_heights
         self._limits = limits
-        self._items = self._bytes = self._target_items = self._saved_writes = 0
+        self._items = 0
+        self._bytes = 0
+        self._target_items = 0
+        self._saved_writes = 0
         self.reset(engine)
 
     def record(self, block: FinalizedBlock, executed: ExecutedBlock) -> None:
-        """Count an executed or replayed block."""
+        """Count an executed or replayed block towards the next snapshot."""
         self._items += len(executed.results)
         self._bytes += BLOCK_OVERHEAD_BYTES + ITEM_OVERHEAD_BYTES * len(executed.results)
         self._bytes += sum(len(batch.payload) for batch in block.batches)
@@ -58,8 +61,9 @@ class SnapshotSchedule:
         return is_at_height or self._bytes >= self._limits.max_bytes or self._items >= self._target_items
 
     def reset(self, engine: ExecutionEngine) -> None:
-        """Start counting from the engine's current state."""
-        self._items = self._bytes = 0
+        """Start counting towards the next snapshot from the engine's current state."""
+        self._items = 0
+        self._bytes = 0
         self._saved_writes = engine.measure_writes()
         amortized = engine.capture_snapshot().estimate_entry_count() // STATE_ENTRIES_PER_ITEM
         self._target_items = min(max(amortized, self._limits.min_items), self._limits.max_items)

@@ -1,4 +1,9 @@
-"""Decide when a node that is behind downloads blocks, and when it downloads a snapshot instead (R2)."""
+"""Decide when a node that is behind downloads blocks, and when it downloads a snapshot instead (R2).
+
+For example, a validator that is 50 blocks behind downloads those blocks and executes them. If a weak quorum of its
+peers is `retain_heights` blocks ahead, or has pruned the next block, it looks for a snapshot and downloads only the
+blocks after that. An executor takes a snapshot only if blocks are pruned, and an archive node never does.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +53,7 @@ class SyncScheduler:
         self._update_blocked_since(now)
         epoch = self._epoch
         services = self._services
-        delivered = self._epoch.pipeline.supplied_height
+        delivered = epoch.pipeline.supplied_height
         self._update_trust(now)
         self._snapshot_need = self._find_snapshot_need()
         if self._snapshot_need is SnapshotNeed.NONE:
@@ -61,13 +66,14 @@ class SyncScheduler:
         if self._may_sync_blocks:
             services.block_sync.idle_rollup = services.idle_rollup
             request = services.block_sync.poll(
-                delivered,
-                self._blocked_since_ms,
-                now,
-                epoch.consensus.head.height,
-                epoch.pipeline.lacks_shares,
+                delivered=delivered,
+                blocked_since_ms=self._blocked_since_ms,
+                now=now,
+                finalized=epoch.consensus.head.height,
+                lacks_shares=epoch.pipeline.lacks_shares,
             )
-            effects.extend(() if request is None else (request,))
+            if request is not None:
+                effects.append(request)
 
     def probe_peers(self) -> None:
         """Ask the peers whether the chain has advanced, although none has said so (F9)."""
@@ -79,7 +85,10 @@ class SyncScheduler:
 
     @property
     def _may_sync_blocks(self) -> bool:
-        """Whether blocks could be of use. Those after a closing block cannot be verified before the next epoch."""
+        """Whether the node may request blocks now.
+
+        It may not without a trusted committee, while state sync is busy, or between a closing block and the next epoch.
+        """
         epoch = self._epoch
         services = self._services
         if services.follower.is_before_trust or self._is_trust_expired:
@@ -92,7 +101,7 @@ class SyncScheduler:
 
     @property
     def _is_trust_expired(self) -> bool:
-        """Whether peers' blocks could bear the signatures of validators that have withdrawn their stake (E13)."""
+        """Whether the newest known committee is too old to trust, as its stake may have been withdrawn (E13)."""
         epoch = self._epoch
         services = self._services
         if services.state_sync.first_trusted_epoch is not None or epoch.config.genesis.is_development:
@@ -116,36 +125,48 @@ class SyncScheduler:
 
         This runs last so that the store has handled all other effects before it installs the snapshot.
         """
+        state_sync = self._services.state_sync
+        for fetched in state_sync.output.fetched.drain():
+            self._on_snapshot_fetched(fetched, effects, now)
+        self._finish_rollup_recovery(effects, now)
+        effects.extend(state_sync.output.bans.drain())
+
+    def _on_snapshot_fetched(self, fetched: FetchedSnapshot, effects: list[out.Effect], now: Instant) -> None:
+        """Verify a downloaded snapshot, and install it or request the states that it still lacks."""
         epoch = self._epoch
         services = self._services
-        for fetched in services.state_sync.output.fetched.drain():
-            if self._is_unneeded(fetched):
-                services.state_sync.on_unneeded(now)
-                continue
-            if (engine := self._restore(fetched, effects, now)) is None:
-                continue
-            if epoch.config.executor is None:
-                effects.append(services.installer.begin(engine, fetched.manifest, fetched.data))
-                continue
-            recovery = RollupRecovery(epoch.config, fetched, engine, epoch.engine)
-            if recovery.requirement is not None:
-                services.installer.recovery = recovery
-                effects.append(out.FetchRollupState(recovery.requirement))
-            else:
-                effects.append(
-                    self._install_with_rollup(recovery, None, epoch.engine.get_head(epoch.config.executor.rollup))
-                )
-        if self._fetched_state is not None and (waiting := services.installer.recovery) is not None:
-            download = self._fetched_state
-            self._fetched_state = None
-            services.installer.recovery = None
-            if isinstance(result := download.result, str):
-                services.state_sync.on_incomplete(result, now)
-            elif self._is_unneeded(waiting.fetched):
-                services.state_sync.on_unneeded(now)
-            else:
-                effects.append(self._install_with_rollup(waiting, result, download.head))
-        effects.extend(services.state_sync.output.bans.drain())
+        if self._is_unneeded(fetched):
+            services.state_sync.on_unneeded(now)
+            return
+        engine = self._restore(fetched, effects, now)
+        if engine is None:
+            return
+        if epoch.config.executor is None:
+            effects.append(services.installer.begin(engine, fetched.manifest, fetched.data))
+            return
+        recovery = RollupRecovery(epoch.config, fetched, engine, epoch.engine)
+        if recovery.requirement is not None:
+            services.installer.recovery = recovery
+            effects.append(out.FetchRollupState(recovery.requirement))
+        else:
+            head = epoch.engine.get_head(epoch.config.executor.rollup)
+            effects.append(self._install_with_rollup(recovery, None, head))
+
+    def _finish_rollup_recovery(self, effects: list[out.Effect], now: Instant) -> None:
+        """Install or abandon an executor's snapshot once the download of its rollup's state has ended (A49)."""
+        services = self._services
+        download = self._fetched_state
+        waiting = services.installer.recovery
+        if download is None or waiting is None:
+            return
+        self._fetched_state = None
+        services.installer.recovery = None
+        if isinstance(download.result, str):
+            services.state_sync.on_incomplete(download.result, now)
+        elif self._is_unneeded(waiting.fetched):
+            services.state_sync.on_unneeded(now)
+        else:
+            effects.append(self._install_with_rollup(waiting, download.result, download.head))
 
     def _restore(self, fetched: FetchedSnapshot, effects: list[out.Effect], now: Instant) -> ExecutionEngine | None:
         """Return a snapshot's engine, or None after rejecting it or starting to download its next large state."""
@@ -166,7 +187,7 @@ class SyncScheduler:
         return None
 
     def on_rollup_state(self, fetched: RollupStateFetched) -> None:
-        """Keep the result of a download until `install_snapshot`."""
+        """Keep the downloaded state of this executor's rollup, or the error, until `install_snapshot` runs."""
         self._fetched_state = fetched
 
     def _is_unneeded(self, fetched: FetchedSnapshot) -> bool:
@@ -191,9 +212,12 @@ class SyncScheduler:
         )
 
     def _get_shares_missing_since(self) -> int | None:
-        """Return since when the next block has lacked shares. With no broadcast to expect, sync is due now (H10)."""
+        """Return since when the next block has lacked decryption shares, or None if it lacks none (H10).
+
+        If no validator will still broadcast them to this node, the time is backdated so that sync starts at once.
+        """
         epoch = self._epoch
-        since_ms = self._epoch.shares.waiting_since_ms
+        since_ms = epoch.shares.waiting_since_ms
         if since_ms is None:
             return None
         is_certified = epoch.has_ended or epoch.certifier.certified_height > epoch.engine.height
@@ -210,16 +234,18 @@ class SyncScheduler:
         return get_earliest(timer, services.block_sync.get_timer(self._blocked_since_ms))
 
     def _update_trust(self, now: Instant) -> None:
-        """Find the first epoch whose snapshots can be believed, by its start and never by peers' claims (E13)."""
+        """Tell state sync the first epoch that is recent enough for its snapshots to be trusted (E13).
+
+        Only verified start times of epochs count, and never the claims of peers.
+        """
         genesis = self._epoch.config.genesis
         trusted = self._services.follower.trusted_change
         starts = [(self._epoch.committee.epoch, self._epoch.start_time_ms)]
         if trusted is not None:
             starts.append((trusted.epoch + 1, trusted.commitment.time_ms))
         oldest_ms = now.wall_ms - genesis.parameters.epoch_ms - get_trusting_period_ms(genesis)
-        self._services.state_sync.first_trusted_epoch = min(
-            (epoch for epoch, ms in starts if ms > oldest_ms), default=None
-        )
+        recent_epochs = [epoch for epoch, start_ms in starts if start_ms > oldest_ms]
+        self._services.state_sync.first_trusted_epoch = min(recent_epochs, default=None)
 
     def _find_snapshot_need(self) -> SnapshotNeed:
         """Return whether the node should run state sync, and why (R2).
@@ -248,9 +274,8 @@ class SyncScheduler:
 
     def _compute_need(self) -> SnapshotNeed:
         retain_heights = self._epoch.config.retain_heights
-        knows_heights = (
-            self._services.state_sync.has_requested or self._epoch.index is not None
-        )  # A member's peers send it HELLOs.
+        # A member learns the heights of its peers from their HELLOs.
+        knows_heights = self._services.state_sync.has_requested or self._epoch.index is not None
         return self._services.block_sync.get_snapshot_need(
             self._epoch.pipeline.supplied_height, retain_heights, knows_heights
         )

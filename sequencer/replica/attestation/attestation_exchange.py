@@ -57,15 +57,21 @@ class AttestationExchange:
         self._follow_directory()
 
     def _follow_directory(self) -> None:
+        """Adopt the engine's current rollups and executor keys, and start attesting once this node's rollup exists."""
         self._genesis = self._engine.genesis
         identity = self._identity
         self._pool.set_genesis(self._genesis)
-        if identity is not None and (executors := self._genesis.item_rules.executor_sets.get(identity.rollup)):
-            self._attester = self._attester or Attester(identity, self._genesis, self._engine)
-            self._is_seated = executors.public_keys[identity.index] == identity.signer.public_key
+        if identity is None:
+            return
+        executors = self._genesis.item_rules.executor_sets.get(identity.rollup)
+        if not executors:
+            return
+        if self._attester is None:
+            self._attester = Attester(identity, self._genesis, self._engine)
+        self._is_seated = executors.public_keys[identity.index] == identity.signer.public_key
 
     def rebind(self, engine: ExecutionEngine) -> None:
-        """Switch to the engine of a snapshot, or offer the certificates to the lane of a new epoch (R2, E5)."""
+        """Continue with `engine` after state sync or in a new epoch, and offer all certificates again (R2, E5)."""
         if engine is not self._engine:
             self._engine = engine
             self._pool.rebind(engine)

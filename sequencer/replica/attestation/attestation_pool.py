@@ -4,6 +4,11 @@ An executor votes by signing an attestation: a verdict on a bundle, its rollup's
 assertion. If a rollup tolerates f_r Byzantine executors, f_r + 1 matching votes form a certificate.
 `AttestationExchange` feeds the pool and puts its certificates in the validator's lane.
 
+For example, a rollup has three executors and tolerates one faulty one. Executor 0 votes YES on a bundle and executor 1
+votes NO, which gives two tallies with one vote each. When executor 2 votes YES under the same assumption as executor 0,
+their signatures form a certificate, which `drain_new_candidates` returns. Once a block has decided the bundle,
+`on_executed` removes both tallies.
+
 A verdict depends on an assumption about earlier bundles, so an executor may vote on one bundle several times. A
 certificate is a candidate for the log if it would take effect now, and either f_r + 1 executors still support it or the
 log has confirmed its assumption. All limits are per executor, so one cannot evict another's votes.
@@ -46,8 +51,10 @@ MAX_OUTPUTS_PER_EXECUTOR = 65_536
 """The limit on leg outputs and asserted results across one executor's stored votes. One vote can carry 1,024."""
 MAX_VERIFIED_PER_EXECUTOR = 2_048
 """The limit on one executor's verified votes per block. Further votes are dropped until they are republished."""
-MAX_SPECULATIVE_CHECKS, MAX_FINAL_CHECKS = 16, 2
-"""The limits on one executor's verified votes on one bundle, before and after its assumption is final."""
+MAX_SPECULATIVE_CHECKS = 16
+"""The limit on one executor's verified votes on one bundle before the log has fixed the bundle's assumption."""
+MAX_FINAL_CHECKS = 2
+"""The limit on one executor's verified votes on one bundle after the log has fixed the bundle's assumption."""
 IDLE_HEIGHTS = 16
 """A registered rollup that has been idle for this many blocks can report only once in as many."""
 RETENTION_HEIGHTS = 64
@@ -128,7 +135,10 @@ class AttestationPool:
         own_rollup: RollupId | None,
         has_lane: bool,
     ) -> None:
-        """An executor without a lane ignores votes for `own_rollup`, because it computes those results itself."""
+        """Create an empty pool that judges votes by the executed `state`.
+
+        An executor without a lane ignores votes for `own_rollup`, because it computes those results itself.
+        """
         self._genesis = genesis
         self._verifier = verifier
         self._state = state
@@ -136,7 +146,7 @@ class AttestationPool:
         self._tallies: dict[Digest, _Tally] = {}
         self._by_bundle: dict[RollupBundle, list[_Tally]] = {}
         self._certified: dict[Digest, _Tally] = {}
-        """Those that may still take effect."""
+        """The tallies that have a certificate which may still take effect."""
         self._expiring: dict[Height, dict[Digest, _Tally]] = {}
         """The tallies of everything but verdicts, by the height that they name."""
         self._reports: dict[Height, set[tuple[Seat, AttestationKind]]] = {}
@@ -159,27 +169,40 @@ class AttestationPool:
     def rebind(self, state: ExecutedStateView) -> None:
         """Switch to the state installed by state sync and prune the bundles that it has decided (R2)."""
         self._state = state
-        for bundle_id in [check for check in self._checks if state.get_deadline(check) is None]:
+        decided = [bundle_id for bundle_id in self._checks if state.get_deadline(bundle_id) is None]
+        for bundle_id in decided:
             self._remove_bundle(bundle_id)
 
     def set_genesis(self, genesis: Genesis) -> None:
-        """Follow a new directory, and drop the votes of each rollup in which a key was replaced (A52)."""
+        """Adopt a new list of rollups and executors, and drop the votes of each rollup whose keys changed (A52)."""
         before = self._genesis.item_rules.executor_sets
         after = genesis.item_rules.executor_sets
         self._genesis = genesis
         self._count_seats(genesis)
-        if changed := {rollup for rollup, executors in before.items() if after.get(rollup) != executors}:
-            for tally in [tally for tally in self._tallies.values() if tally.attestation.rollup in changed]:
+        changed = {rollup for rollup, executors in before.items() if after.get(rollup) != executors}
+        if changed:
+            self._forget_rollups(changed)
+
+    def _forget_rollups(self, rollups: set[RollupId]) -> None:
+        """Drop the votes of some rollups, and restore the allowances of their seats."""
+        for tally in list(self._tallies.values()):
+            if tally.attestation.rollup in rollups:
                 self._remove(tally)
-            self._newly_supported = [
-                tally for tally in self._newly_supported if tally.attestation.rollup not in changed
-            ]
-            self._newest = {key: height for key, height in self._newest.items() if key[0] not in changed}
-            for checks in self._checks.values():  # A stolen key must not use up the allowance of its successor.
-                for key in [(seat, is_final) for seat, is_final in checks if seat[0] in changed]:
-                    del checks[key]
-            for reports in self._reports.values():
-                reports -= {(seat, kind) for seat, kind in reports if seat[0] in changed}
+        self._newly_supported = [tally for tally in self._newly_supported if tally.attestation.rollup not in rollups]
+        for rollup, kind in list(self._newest):
+            if rollup in rollups:
+                del self._newest[rollup, kind]
+        # A stolen key must not use up the allowance of its successor.
+        for checks in self._checks.values():
+            for seat, is_final in list(checks):
+                rollup, _ = seat
+                if rollup in rollups:
+                    del checks[seat, is_final]
+        for reports in self._reports.values():
+            for seat, kind in list(reports):
+                rollup, _ = seat
+                if rollup in rollups:
+                    reports.remove((seat, kind))
 
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table, using the largest of the per-executor tables (I11)."""
@@ -207,7 +230,7 @@ class AttestationPool:
         return list(self._select(tallies))
 
     def pop_prediction_changed(self) -> bool:
-        """Return whether a verdict certified since the last call could change a prediction."""
+        """Return whether a verdict that was certified since the last call could change this executor's own verdicts."""
         changed = self._prediction_changed
         self._prediction_changed = False
         return changed
@@ -228,7 +251,7 @@ class AttestationPool:
         self._paid_seat_count = self._seat_count - dormant
 
     def _add(self, vote: ExecutorVote) -> bool:
-        """Return False if the vote has turned out to be invalid."""
+        """Verify and store a vote, hold it until its bundle is ordered, or ignore it. Return False if it is invalid."""
         attestation = vote.attestation
         executors = self._genesis.item_rules.executor_sets.get(attestation.rollup)
         if executors is None or vote.executor >= len(executors.public_keys):
@@ -239,12 +262,7 @@ class AttestationPool:
         if self._is_known(vote):
             self._record_latest(vote)
         elif isinstance(attestation, VerdictAttestation) and self._state.get_deadline(attestation.bundle_id) is None:
-            if self._state.get_decided_status(attestation.bundle_id) is None:
-                has_share = attestation.rollup not in self._genesis.dormant_rollups
-                has_room = self._early.add(
-                    attestation.bundle_id, vote, self._state.height, self._paid_seat_count, has_share
-                )
-                self.counters.postponed += not has_room
+            self._hold_if_early(attestation.bundle_id, vote)
         elif self._is_useful(vote):
             if not self._verify(vote):
                 self.counters.rejected += 1
@@ -253,40 +271,61 @@ class AttestationPool:
             self._record_latest(vote)
         return True
 
+    def _hold_if_early(self, bundle_id: Digest, vote: ExecutorVote) -> None:
+        """Keep an unverified vote on a bundle that is not pending, unless the bundle has already been decided."""
+        if self._state.get_decided_status(bundle_id) is not None:
+            return
+        has_share = vote.attestation.rollup not in self._genesis.dormant_rollups
+        has_room = self._early.add(bundle_id, vote, self._state.height, self._paid_seat_count, has_share)
+        if not has_room:
+            self.counters.postponed += 1
+
     def _may_change_prediction(self, attestation: Attestation) -> bool:
-        """Return whether an executor without a lane can use a vote. An early one is judged when its bundle arrives."""
+        """Return whether an attestation is another rollup's verdict that could change this executor's own verdicts."""
         if attestation.rollup == self._ignored_rollup or not isinstance(attestation, VerdictAttestation):
             return False
-        return self._state.get_deadline(attestation.bundle_id) is None or _changes_prediction(attestation, self._state)
+        if self._state.get_deadline(attestation.bundle_id) is None:
+            return True  # The vote may be early. It is judged again when its bundle arrives.
+        return _changes_prediction(attestation, self._state)
 
     def on_executed(self, decided: Iterable[Digest], waiting: Iterable[Digest] = ()) -> None:
         """Prune expired votes and those on `decided` bundles, and verify those on bundles that are newly `waiting`."""
         self._verified.clear()
-        for bundle_id in decided if self._checks else ():
-            self._remove_bundle(bundle_id)
+        if self._checks:
+            for bundle_id in decided:
+                self._remove_bundle(bundle_id)
+        self._expire_reports()
+        if self._early.weight:
+            for bundle_id in waiting:
+                for vote in self._early.pop(bundle_id):
+                    self._add(vote)
+        self._early.expire(self._state.height)
+
+    def _expire_reports(self) -> None:
+        """Drop the votes on roots, heartbeats and assertions that are `RETENTION_HEIGHTS` blocks old."""
         floor = self._state.height - RETENTION_HEIGHTS
-        for height in [expiry for expiry in self._expiring if expiry <= floor]:
+        expired = [height for height in self._expiring if height <= floor]
+        for height in expired:
             for tally in list(self._expiring[height].values()):
                 self._remove(tally)
             del self._expiring[height]
-        self._reports = {height: report for height, report in self._reports.items() if height + IDLE_HEIGHTS > floor}
-        for bundle_id in waiting if self._early.weight else ():
-            for vote in self._early.pop(bundle_id):
-                self._add(vote)
-        self._early.expire(self._state.height)
+        self._reports = {height: seats for height, seats in self._reports.items() if height + IDLE_HEIGHTS > floor}
 
     def get_candidates(self) -> Iterator[InclusionCandidate]:
         """Yield every certificate that should be put in the log now."""
         return self._select(list(self._certified.values()))
 
     def _select(self, tallies: Iterable[_Tally]) -> Iterator[InclusionCandidate]:
+        """Yield the certificates of `tallies` that would take effect now, and stop offering those that never will."""
         for tally in tallies:
             attestation = tally.attestation
             certificate = tally.certificate
-            if attestation.number < self._newest.get((attestation.rollup, attestation.KIND), 0):
+            is_superseded = attestation.number < self._newest.get((attestation.rollup, attestation.KIND), 0)
+            if is_superseded:
                 self._certified.pop(attestation.digest, None)
             elif certificate is not None and (tally.is_supported or self._is_assumption_final(attestation)):
-                if (rejection := self._state.check_certificate(attestation)) is None:
+                rejection = self._state.check_certificate(attestation)
+                if rejection is None:
                     yield certificate._replace(urgent_height=self._get_urgent_height(attestation))
                 elif isinstance(attestation, VerdictAttestation) and rejection.reason is not Reason.PENDING_FULL:
                     self._certified.pop(attestation.digest, None)
@@ -303,7 +342,7 @@ class AttestationPool:
         return compute_urgent_height(deadline, self._genesis.item_rules.min_decide_within)
 
     def _is_assumption_final(self, attestation: Attestation) -> bool:
-        """Return whether the log has fixed the bundle's assumption.
+        """Return whether the log has decided all the earlier outcomes and inputs on which a verdict depends.
 
         From then on the order of an executor's votes is ignored, so replayed votes cannot hide the right verdict.
         """
@@ -320,7 +359,7 @@ class AttestationPool:
         """Return whether the vote is still relevant and within its executor's verification budget."""
         attestation = vote.attestation
         seat = (vote.attestation.rollup, vote.executor)
-        if self._state.lacks_bond(*seat):
+        if self._state.lacks_bond(attestation.rollup, vote.executor):
             return False
         if self._verified[seat] >= MAX_VERIFIED_PER_EXECUTOR:
             self.counters.postponed += 1
@@ -338,6 +377,7 @@ class AttestationPool:
         return checks[seat, False] < MAX_SPECULATIVE_CHECKS
 
     def _verify(self, vote: ExecutorVote) -> bool:
+        """Return whether a vote's signature is valid, and if so count the vote against its executor's allowances."""
         try:
             vote.verify(self._genesis, self._verifier)
         except PeerError:
@@ -346,9 +386,13 @@ class AttestationPool:
         seat = (vote.attestation.rollup, vote.executor)
         self._verified[seat] += 1
         if isinstance(attestation, VerdictAttestation):
-            self._checks.setdefault(attestation.bundle_id, Counter())[seat, self._is_assumption_final(attestation)] += 1
-        elif (height := find_report_height(attestation, self._genesis, self._state)) is not None:
-            self._reports.setdefault(height, set()).add((seat, attestation.KIND))
+            checks = self._checks.setdefault(attestation.bundle_id, Counter())
+            is_final = self._is_assumption_final(attestation)
+            checks[seat, is_final] += 1
+        else:
+            height = find_report_height(attestation, self._genesis, self._state)
+            if height is not None:
+                self._reports.setdefault(height, set()).add((seat, attestation.KIND))
         return True
 
     def _store(self, vote: ExecutorVote) -> None:
@@ -372,13 +416,11 @@ class AttestationPool:
             self._certify(tally)
 
     def _certify(self, tally: _Tally) -> None:
-        votes = [ExecutorVote(tally.attestation, executor, s) for executor, s in tally.signatures.items()]
+        attestation = tally.attestation
+        votes = [ExecutorVote(attestation, executor, signature) for executor, signature in tally.signatures.items()]
         certificate = make_executor_certificate(votes)
         item = certificate.item_bytes
-        tally.certificate = InclusionCandidate(
-            compute_subject(tally.attestation), compute_item_id(item, certificate), item
-        )
-        attestation = tally.attestation
+        tally.certificate = InclusionCandidate(compute_subject(attestation), compute_item_id(item, certificate), item)
         self._certified[attestation.digest] = tally
         if not isinstance(attestation, VerdictAttestation):
             key = (attestation.rollup, attestation.KIND)
@@ -388,7 +430,10 @@ class AttestationPool:
         self.counters.certificates += 1
 
     def _record_latest(self, vote: ExecutorVote) -> None:
-        """Record this as the executor's latest vote and move it to the end of the eviction order."""
+        """Mark a stored vote as its executor's latest, which withdraws its support for other verdicts on the bundle.
+
+        The vote also becomes the last of that executor to be evicted.
+        """
         tally = self._tallies[vote.attestation.digest]
         attestation = vote.attestation
         self._by_executor[attestation.rollup, vote.executor].move_to_end(attestation.digest)
@@ -413,7 +458,8 @@ class AttestationPool:
         stored = self._by_executor.get(key, OrderedDict())
         count = _count_outputs(attestation)
         while len(stored) >= MAX_VOTES_PER_EXECUTOR or self._outputs[key] + count > MAX_OUTPUTS_PER_EXECUTOR:
-            self._drop_vote(self._tallies[next(iter(stored))], executor)
+            oldest = next(iter(stored))
+            self._drop_vote(self._tallies[oldest], executor)
             self.counters.evicted += 1
 
     def _drop_vote(self, tally: _Tally, executor: int) -> None:
@@ -450,7 +496,11 @@ class AttestationPool:
 
 
 def find_report_height(attestation: Attestation, genesis: Genesis, state: ExecutedStateView) -> Height | None:
-    """Return the height whose allowance roots, a heartbeat or an assertion use, or None if they have none (A14)."""
+    """Return the height under which a vote on roots, a heartbeat or an assertion is counted for rate limiting (A14).
+
+    A node verifies one vote per executor, kind and returned height. An idle registered rollup's heights are rounded
+    down to a multiple of `IDLE_HEIGHTS`. None means that the vote is not verified at all.
+    """
     rollup = attestation.rollup
     height = attestation.number
     if not genesis.get_first_height(rollup):
@@ -464,7 +514,10 @@ def find_report_height(attestation: Attestation, genesis: Genesis, state: Execut
 
 
 def compute_subject(attestation: Attestation) -> Digest:
-    """Return the key that ranks validators for inclusion. A rollup's verdicts on one bundle share a key."""
+    """Return the digest that decides in which order validators put an attestation's certificate into their lanes.
+
+    All verdicts of one rollup on one bundle have the same subject.
+    """
     if isinstance(attestation, VerdictAttestation):
         return hash_tagged(Tag.RANK, attestation.bundle_id, attestation.rollup.to_bytes(4, "big"))
     return attestation.digest
@@ -481,7 +534,10 @@ def concerns_other_rollups(attestation: Attestation) -> bool:
 
 
 def _changes_prediction(verdict: VerdictAttestation, state: ExecutedStateView) -> bool:
-    """Speculation assumes a YES, unless the rollup is suspended or another one waits for its outputs (A14)."""
+    """Return whether a certified verdict tells the executors of other rollups something new (A14).
+
+    They assume a YES anyway, unless the verdict's rollup is suspended or they wait for its outputs.
+    """
     if verdict.verdict is Verdict.NO or state.is_suspended(verdict.rollup):
         return True
     return state.has_referenced_legs(verdict.bundle_id, verdict.rollup)
@@ -500,5 +556,8 @@ def _count_signers(tallies: Iterable[_Tally]) -> Counter[int]:
 
 
 def compute_urgent_height(deadline: Height, min_decide_within: int) -> Height:
-    """Return the height from which further delay would let faulty leaders force a timeout (A21)."""
+    """Return the height from which every validator includes a verdict at once, because its deadline is near (A21).
+
+    Any further delay would let faulty leaders force a timeout.
+    """
     return deadline - min_decide_within + 1

@@ -10,7 +10,10 @@
 An attestation depends only on the log and on its stated assumption. Correct executors therefore sign the same bytes,
 and they need no vote log to restart safely.
 
-A verdict's assumption is a hash of the earlier outcomes and inputs that it relies on.
+A verdict's assumption is a hash of the earlier outcomes and inputs that it relies on. For example, Alice has 10 coins,
+and the undecided bundles B1 and B2 each spend 8 of them. The attester signs YES on B1, and NO on B2 under the
+assumption that B1 commits. If another rollup then rejects B1, the attester signs YES on B2 under the assumption that B1
+aborts. The two votes on B2 do not conflict, because only one of their assumptions can come true.
 """
 
 from __future__ import annotations
@@ -49,8 +52,9 @@ from sequencer.replica.attestation.speculation import CertifiedVerdicts, Specula
 from sequencer.replica.attestation.watcher import Watcher
 
 REPUBLISH_HEIGHTS = 4
+"""The minimum number of blocks after which a verdict that is not in the log is published again."""
 REPUBLISH_TICKS = 2
-"""A verdict that is not in the log is published again after that many blocks and this many times `idle_ms`.
+"""The minimum block time before a verdict is published again, in multiples of `idle_ms`.
 
 While blocks are frequent, their number alone would be shorter than the round trip of a distant executor.
 """
@@ -78,7 +82,7 @@ class ExecutorIdentity:
     """Whether it uploads challenges and assertions. Only a deliberately faulty executor does not (W13)."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ExecutorStatus:
     """An executor's state as shown in the node status."""
 
@@ -115,7 +119,7 @@ class Attester:
     """Produces the votes of one executor, within the limits that other nodes will verify."""
 
     def __init__(self, identity: ExecutorIdentity, genesis: Genesis, engine: ExecutionEngine) -> None:
-        """`engine` must execute the rollup named by `identity`."""
+        """Create the attester of the executor `identity`, whose rollup `engine` must execute."""
         self._identity = identity
         self._genesis = genesis
         self._engine = engine
@@ -130,7 +134,7 @@ class Attester:
         self._due: dict[AttestationKind, Attestation] = {}
         """The latest roots, heartbeat and assertion that are waiting to be signed."""
         self._reported: dict[AttestationKind, Height | None] = {}
-        """The height whose allowance the last of each has used."""
+        """The result of `find_report_height` for the latest roots, heartbeat and assertion."""
         self._state_changed = True
         self._votes_published = 0
         """The number of votes published since the last block."""
@@ -205,19 +209,24 @@ class Attester:
         self._votes_published = 0
         self._passes = 0
         self._visits = 0
+        if self._can_attest():
+            self._schedule_reports(executed.header.height)
+
+    def _schedule_reports(self, height: Height) -> None:
+        """Queue the roots, the heartbeat and the assertion that are due after the block at `height`, if any."""
         rollup = self._identity.rollup
-        height = executed.header.height
-        if not self._can_attest():
-            return
-        if (roots := find_due_roots(self._engine, rollup)) is not None:
+        roots = find_due_roots(self._engine, rollup)
+        if roots is not None:
             if self.geth is None:
                 self._due[AttestationKind.ROOT] = roots
             else:
                 self._awaited_roots.append((self.geth.sealed_number, roots))
         if self._engine.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
             self._due[AttestationKind.HEARTBEAT] = HeartbeatAttestation(rollup, height)
-        if self.watcher is not None and (assertion := self.watcher.on_executed(self._engine)) is not None:
-            self._due[AttestationKind.ASSERTION] = assertion
+        if self.watcher is not None:
+            assertion = self.watcher.on_executed(self._engine)
+            if assertion is not None:
+                self._due[AttestationKind.ASSERTION] = assertion
 
     def sign_due_votes(self, certified: CertifiedVerdicts, verdicts_changed: bool) -> list[ExecutorVote]:
         """Return the new and republished votes to gossip.
@@ -226,16 +235,12 @@ class Attester:
         `verdicts_changed` reports that other rollups have added relevant verdicts to `certified`.
         """
         has_budget = self._passes < MAX_PASSES_PER_BLOCK and self._visits < MAX_VISITS_PER_BLOCK
-        if not (self._state_changed or (verdicts_changed and has_budget)) or not self._can_attest():
+        needs_pass = self._state_changed or (verdicts_changed and has_budget)
+        if not needs_pass or not self._can_attest():
             return []
         self._passes += 1
         self._visits += len(self._engine.pending)
-        votes: list[ExecutorVote] = []
-        if self.geth is not None:
-            self._complete_roots(self.geth)
-        if self.geth is None or self.geth.is_ready:
-            votes.extend(map(self._sign, filter(self._use_allowance, self._due.values())))
-            self._due.clear()
+        votes = self._sign_reports()
         self._votes_published += len(votes)
         for verdict in self._speculation.predict(certified):
             vote = self._vote(verdict)
@@ -248,18 +253,36 @@ class Attester:
         self._state_changed = False
         return votes
 
+    def _sign_reports(self) -> list[ExecutorVote]:
+        """Sign the queued roots, heartbeat and assertion. They stay queued while geth is unavailable or behind."""
+        if self.geth is not None:
+            self._complete_roots(self.geth)
+            if not self.geth.is_ready:
+                return []
+        votes = []
+        for attestation in self._due.values():
+            if self._use_allowance(attestation):
+                votes.append(self._sign(attestation))
+        self._due.clear()
+        return votes
+
     def _use_allowance(self, attestation: Attestation) -> bool:
-        """Return whether other nodes would verify a vote on roots, a heartbeat or an assertion (A14)."""
+        """Count roots, a heartbeat or an assertion against the peers' rate limit, and return whether it fits (A14)."""
         height = find_report_height(attestation, self._engine.genesis, self._engine)
         previous = self._reported.get(attestation.KIND)
         self._reported[attestation.KIND] = height
         return height not in (None, previous)
 
     def _complete_roots(self, geth: ExecutionSession) -> None:
-        """Schedule the latest roots whose block geth has built (A38)."""
-        while self._awaited_roots and self._awaited_roots[0][0] <= (geth.final_number or 0):
-            number, roots = self._awaited_roots.popleft()
-            if (block_hash := geth.get_block_hash(number)) is not None:
+        """Add geth's block hash to the roots that were waiting for it, and queue the latest for signing (A38)."""
+        built_number = geth.final_number or 0
+        while self._awaited_roots:
+            number, roots = self._awaited_roots[0]
+            if number > built_number:
+                break
+            self._awaited_roots.popleft()
+            block_hash = geth.get_block_hash(number)
+            if block_hash is not None:
                 self._due[AttestationKind.ROOT] = structs.replace(roots, receipt_root=block_hash)
 
     def _vote(self, verdict: VerdictAttestation) -> ExecutorVote | None:
@@ -278,7 +301,7 @@ class Attester:
         return vote
 
     def _republish(self) -> Iterator[ExecutorVote]:
-        """Yield the overdue votes that would still take effect."""
+        """Yield the votes to gossip again: those that have long been missing from the log and would still count."""
         height = self._engine.height
         time_ms = self._engine.time_ms
         wait_ms = REPUBLISH_TICKS * self._genesis.parameters.idle_ms
@@ -310,5 +333,5 @@ def pack_votes(votes: Iterable[ExecutorVote]) -> list[PublishExecutorVotes]:
         current.append(vote)
         size += length
     if current:
-        return [*packed, PublishExecutorVotes(tuple(current))]
+        packed.append(PublishExecutorVotes(tuple(current)))
     return packed

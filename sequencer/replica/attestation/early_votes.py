@@ -23,7 +23,7 @@ Seat = tuple[RollupId, int]
 
 
 class EarlyVotes:
-    """Unverified verdicts by bundle. Executors resend the ones that are dropped."""
+    """Holds unverified executor votes until their bundles are ordered. Executors resend the ones that are dropped."""
 
     def __init__(self) -> None:
         self._bundles: OrderedDict[Digest, tuple[Height, dict[Seat, list[ExecutorVote]]]] = OrderedDict()
@@ -33,7 +33,10 @@ class EarlyVotes:
     def add(
         self, bundle_id: Digest, vote: ExecutorVote, height: Height, seat_count: int, has_share: bool = True
     ) -> bool:
-        """Hold a vote of a seat, and return whether there was room. `seat_count` seats have a reserved share."""
+        """Hold a vote until its bundle is ordered, and return whether there was room.
+
+        Half of the room is reserved for `seat_count` seats. `has_share` says whether the voter's seat is among them.
+        """
         seat = (vote.attestation.rollup, vote.executor)
         weight = _weigh(vote)
         share = MAX_EARLY_WEIGHT // (2 * seat_count) if has_share else 0
@@ -43,9 +46,14 @@ class EarlyVotes:
             limit = MAX_EARLY_WEIGHT // 2 + share
         if self.weight + weight > limit:
             return False
-        votes = self._bundles.setdefault(bundle_id, (height, {}))[1].setdefault(seat, [])
-        if vote in votes or len(votes) == MAX_EARLY_PER_BUNDLE:
-            self._count(votes.pop(votes.index(vote) if vote in votes else 0), -1)
+        _, by_seat = self._bundles.setdefault(bundle_id, (height, {}))
+        votes = by_seat.setdefault(seat, [])
+        if vote in votes:
+            votes.remove(vote)
+            self._count(vote, -1)
+        elif len(votes) == MAX_EARLY_PER_BUNDLE:
+            oldest = votes.pop(0)
+            self._count(oldest, -1)
         votes.append(vote)
         self._count(vote, 1)
         return True
@@ -54,14 +62,19 @@ class EarlyVotes:
         """Remove and return the votes on a bundle, with those of each seat in the order of their arrival."""
         if bundle_id not in self._bundles:
             return []
-        votes = [vote for group in self._bundles.pop(bundle_id)[1].values() for vote in group]
+        _, by_seat = self._bundles.pop(bundle_id)
+        votes = [vote for group in by_seat.values() for vote in group]
         for vote in votes:
             self._count(vote, -1)
         return votes
 
     def expire(self, height: Height) -> None:
         """Drop the votes whose bundles have not appeared in time."""
-        while self._bundles and self._bundles[oldest := next(iter(self._bundles))][0] + EARLY_HEIGHTS <= height:
+        while self._bundles:
+            oldest = next(iter(self._bundles))
+            arrival_height, _ = self._bundles[oldest]
+            if height < arrival_height + EARLY_HEIGHTS:
+                break
             self.pop(oldest)
 
     def _count(self, vote: ExecutorVote, sign: int) -> None:

@@ -1,8 +1,12 @@
-"""Keep an executor's execution client in step with the log, and obtain the verdicts that it signs (A37, A38).
+"""Make an executor's execution client (geth) follow the log, and obtain from it the verdicts to sign (A37, A38).
 
 The session has one call in flight. Its first task is to have geth build every sealed block, which also checks
 the certificates of that block's bundles. After that, it simulates the open block on the branch that speculation
 predicts.
+
+For example, the log has sealed block 8, geth has built block 7, and a bundle in the open block 9 needs a verdict.
+`poll` first returns `ReadAccounts` for the senders in block 8 and then `SealBlock`. Once geth has built that block, it
+returns `ReadAccounts` and `SimulateBlock` for block 9. The next speculation pass finds the verdict in the cache.
 """
 
 from __future__ import annotations
@@ -41,13 +45,13 @@ MAX_HELD_BLOCKS = 32
 
 
 class _Question(NamedTuple):
-    """A bundle whose verdict a simulation is to give."""
+    """A bundle whose verdict the session expects from the simulation that geth is running."""
 
     id: Digest
     history: bytes
     wrapper: Wrapper
     refusal: LegFailure | None
-    """Set if it was not admitted to the simulated block."""
+    """Why the bundle was not admitted to the simulated block, or None if it was."""
 
 
 class ExecutionSession:
@@ -60,9 +64,9 @@ class ExecutionSession:
         self._is_audited = False
         """Whether the head's receipts were compared with the verdicts."""
         self._hashes: dict[int, Digest] = {}
-        """Those of geth's recent blocks by number."""
+        """The hashes of geth's recent blocks by number."""
         self._accounts: dict[bytes, GethAccount] = {}
-        """Those that were read at the head."""
+        """The accounts that have been read at geth's head."""
         self._wrappers: dict[Digest, Wrapper] = {}
         """The decoded items of the head and of the block above it."""
         self._held: dict[int, StateTree] = {}
@@ -99,12 +103,12 @@ class ExecutionSession:
 
     @property
     def sealed_number(self) -> int:
-        """The last block that the log has sealed."""
+        """The number of the rollup's last block whose contents the log has fixed."""
         return self._cursor.sealed
 
     @property
     def final_number(self) -> int | None:
-        """geth's last block, or None while geth is unavailable or the rollup is frozen."""
+        """The number of geth's last block, or None while geth is unavailable or the rollup is frozen."""
         if self._head is None or not self._is_active:
             return None
         return self._head.number
@@ -119,10 +123,12 @@ class ExecutionSession:
         """Why geth cannot serve the rollup's current state. A rollup that has not started needs no geth."""
         if not self._is_active:
             return None
-        return self.error or (None if self.is_ready else "it lacks blocks that the log has sealed")
+        if self.error:
+            return self.error
+        return None if self.is_ready else "it lacks blocks that the log has sealed"
 
     def get_block_hash(self, number: int) -> Digest | None:
-        """Return the hash of a recent block that geth has built and that has passed the audit."""
+        """Return the hash of a recent block of geth, or None if it is unknown or not yet compared with the log."""
         return self._hashes.get(number) if self._is_audited else None
 
     def on_executed(self) -> None:
@@ -136,12 +142,13 @@ class ExecutionSession:
         self._held |= dict.fromkeys(range(first, self._cursor.sealed + 1), self._state)
         while len(self._held) > MAX_HELD_BLOCKS:
             del self._held[min(self._held)]
-        for bundle_id in [verdict for verdict in self._verdicts if self._engine.get_pending(verdict) is None]:
+        decided = [bundle_id for bundle_id in self._verdicts if self._engine.get_pending(bundle_id) is None]
+        for bundle_id in decided:
             del self._verdicts[bundle_id]
         self._audit()
 
     def on_predicted(self, vm: VM | None, statuses: Mapping[Digest, Status]) -> None:
-        """Note the outcomes that a speculation pass over this scratch VM predicted, and the verdict that it lacked."""
+        """Record which outcomes speculation has predicted, and which verdict its scratch `vm` still needs from geth."""
         self._missing = None
         self._statuses = statuses
         if vm is not None:  # The engine replaces the cache when the set of rollups changes.
@@ -187,7 +194,7 @@ class ExecutionSession:
         self._questions = []
 
     def _audit(self) -> None:
-        """Compare geth's chain with the certified hash, and a new head with the verdicts of its bundles (A12)."""
+        """Freeze the rollup if geth's blocks contradict the certified block hash or a certified YES (A12)."""
         head = self._head
         cursor = self._cursor
         if head is None or not self._is_active:
@@ -198,8 +205,9 @@ class ExecutionSession:
             return
         state = self._held.get(head.number, self._state)
         if (block := read_block(state, head.number)) is not None:
-            bundles = [wrapper for wrapper in self._list_wrappers(state, block) if not wrapper[1].is_plain]
-            if (index := find_false_yes([bundle for _, bundle in bundles], self._rollup, head.receipts)) is not None:
+            bundles = [(item, wrapper) for item, wrapper in self._list_wrappers(state, block) if not wrapper.is_plain]
+            index = find_false_yes([wrapper for _, wrapper in bundles], self._rollup, head.receipts)
+            if index is not None:
                 bundle_id = bundles[index][0].id
                 self._freeze(bundle_id, "a false YES", f"bundle 0x{bundle_id.hex()} failed in block {head.number}")
         self._is_audited = True
@@ -211,7 +219,7 @@ class ExecutionSession:
         self._engine.freeze(self._rollup, subject, offence)
 
     def poll(self) -> ExecutionCall | None:
-        """Return the next call, if one is due and none is in flight."""
+        """Return the next call to geth, if one is due and none is in flight."""
         if self._call is not None or not self._is_active:
             return None
         self._call = self._choose_call()
@@ -266,7 +274,7 @@ class ExecutionSession:
         return SealBlock(head.hash, block.timestamp, block.extra_data, raws, has_bundles)
 
     def _simulate(self, head: GethHead, block: Block, items: list[tuple[Item, Wrapper]]) -> SimulateBlock:
-        """Ask for the missing verdicts, assuming that each of those bundles commits."""
+        """Return the call that has geth simulate the bundles without a verdict, assuming that each of them commits."""
         contents = BlockContents(self._rollup, self._accounts, head.next_base_fee, block.timestamp)
         history = read_history(self._state)
         needed = 0

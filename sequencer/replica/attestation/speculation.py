@@ -8,8 +8,9 @@ a known reason for it to abort.
 Each verdict includes its assumption, a digest of the ancestor outcomes and inputs that it used. The log applies a
 verdict only if the assumption proves true, so a wrong prediction costs another vote but never causes a wrong outcome.
 
-Its verdict is YES or NO for its legs, the parts of a bundle that run on that rollup. A bundle is decided once all its
-legs commit or all abort.
+For example, Alice has 10 coins on this rollup, and the undecided bundles B1 and B2 each spend 8. A pass runs B1, finds
+YES and keeps its writes in the scratch state, so B2 gets NO. If another rollup then certifies NO on B1, the next pass
+leaves out B1's writes, and B2 gets YES under a different assumption.
 """
 
 from __future__ import annotations
@@ -127,7 +128,7 @@ class Speculation:
     """Predicts the verdicts of one external rollup without modifying the engine's state."""
 
     def __init__(self, engine: ExecutionEngine, rollup: RollupId) -> None:
-        """`engine` must execute `rollup`."""
+        """Prepare to predict the verdicts of `rollup`, which `engine` must execute."""
         self._engine = engine
         self._rollup = rollup
         self._runs: dict[BundleRollup, SpeculativeRun] = {}
@@ -152,7 +153,9 @@ class Speculation:
             self.statuses = {}
             return []
         state = SpeculationPass(self._engine.create_vms(), self._runs, certified)
-        self._runs, self.scratch_vm, self.statuses = {}, state.vms.get(self._rollup), state.statuses
+        self._runs = {}
+        self.scratch_vm = state.vms.get(self._rollup)
+        self.statuses = state.statuses
         verdicts = [self._visit(entry, state) for entry in relevant]
         return [verdict for verdict in verdicts if verdict is not None]
 
@@ -211,7 +214,8 @@ class Speculation:
         is_external = rollup == self._rollup
         if run.result.verdict is None or (inputs is None and is_external):
             return False
-        self._runs[key] = prediction.runs[rollup] = run
+        self._runs[key] = run
+        prediction.runs[rollup] = run
         prediction.verdicts[rollup] = run.result.verdict
         return True
 
@@ -245,7 +249,11 @@ class Speculation:
             return Status.COMMIT  # If it fails, it is void and has no writes (W3).
         if Verdict.NO in prediction.verdicts.values():
             return Status.ABORT
-        open_rollups = [p.rollup for p in prediction.entry.participants if p.rollup not in prediction.verdicts]
+        open_rollups = [
+            participant.rollup
+            for participant in prediction.entry.participants
+            if participant.rollup not in prediction.verdicts
+        ]
         if prediction.bundle.decide_within and any(self._engine.is_suspended(rollup) for rollup in open_rollups):
             return Status.ABORT
         # A dependency that is missing from this pass has already committed.
@@ -276,7 +284,8 @@ def list_relevant(pending: Sequence[PendingRecord], rollup: RollupId) -> list[Pe
         if entry.id in needed or any(participant.rollup == rollup for participant in entry.participants):
             relevant.append(entry)
             needed.update(ancestor.id for participant in entry.participants for ancestor in participant.ancestors)
-            needed.update(() if entry.bundle is None else entry.bundle.deps)
+            if entry.bundle is not None:
+                needed.update(entry.bundle.deps)
     return relevant[::-1]
 
 

@@ -1,5 +1,8 @@
 """Assert an optimistic rollup's segments, and challenge the false assertions of others (W10, W13).
 
+A segment is a run of the rollup's steps, and an assertion states their results. It becomes final unless somebody
+challenges it within its window. A challenge reaches the log as an upload, which is split into several bundles.
+
 Any node that executes the rollup watches it, whether or not its key has a seat. It pays for uploads from the fee
 account of its executor key. That is not the account of its gateway, which users could drain.
 """
@@ -56,7 +59,7 @@ def compute_max_upload_fee(parameters: Parameters, price: int = MIN_PRICE) -> in
 
 
 class Watcher:
-    """Follows the assertions of one optimistic rollup after each block."""
+    """Checks the assertions of one optimistic rollup after each block, makes true ones and challenges false ones."""
 
     def __init__(self, rollup: RollupId, signer: Signer) -> None:
         self._rollup = rollup
@@ -65,13 +68,13 @@ class Watcher:
         self._due_since: tuple[int, Height] = (-1, 0)
         """The segment that awaits an assertion, and the first height at which it did."""
         self._parts: list[SignedBundle] = []
-        """Those of the current upload that the log has not admitted."""
+        """The parts of the current upload that the log has not admitted."""
         self._announcement: SignedBundle | None = None
-        """The first of them, while the others are kept secret."""
+        """The part that announces a challenge, as long as the other parts are kept secret."""
         self._executed_height: Height = 0
         self._next_publication: Height = 0
         self._false_segment: int | None = None
-        """That of the false assertion which stood after the previous block."""
+        """The segment of the false assertion that stood after the previous block."""
         self._balance_to_recover = 0
         """The highest fee balance with which this watcher has started a challenge."""
         self._waiting_height: Height = 0
@@ -104,19 +107,20 @@ class Watcher:
         # Most challenges are far below the largest size, so one is worth trying at any price.
         if is_idle and not postponement and self._find_shortfall(engine, MIN_PRICE, is_asserting=False) is None:
             if log.fraud is not None:
-                self._balance_to_recover = max(self._balance_to_recover, engine.get_fee_balance(self._account))
-                vm = engine.create_vms()[self._rollup]
-                assert isinstance(vm, StepVM)
-                self._upload(
-                    engine,
-                    log.make_challenge(vm, engine.get_state(self._rollup)),
-                    announces=_get_remaining_ms(context, log.fraud) > 2 * ANNOUNCEMENT_MS,
-                )
+                self._challenge(engine, log, _get_remaining_ms(context, log.fraud))
             elif fallback is not None and self._shortfall is None:
                 self._upload(engine, AccountAssertion(fallback))
         if assertion is not None and self._is_due(assertion):
             return assertion
         return None
+
+    def _challenge(self, engine: ExecutionEngine, log: StepLog, remaining_ms: int) -> None:
+        """Start uploading a challenge, with an announcement first if `remaining_ms` of the window allow that."""
+        self._balance_to_recover = max(self._balance_to_recover, engine.get_fee_balance(self._account))
+        vm = engine.create_vms()[self._rollup]
+        assert isinstance(vm, StepVM)
+        challenge = log.make_challenge(vm, engine.get_state(self._rollup))
+        self._upload(engine, challenge, announces=remaining_ms > 2 * ANNOUNCEMENT_MS)
 
     def _follow_fraud(self, log: StepLog, progress: Progress) -> None:
         if self._false_segment is not None and progress.final > self._false_segment:
@@ -147,7 +151,10 @@ class Watcher:
         return not self._parts and (upload is None or not upload.is_complete)
 
     def _find_shortfall(self, engine: ExecutionEngine, price: int, is_asserting: bool) -> str | None:
-        """Return what the account lacks for any challenge, or for an assertion and the reserved challenges."""
+        """Return a warning if this watcher's fee balance could not pay for the largest challenge at `price`.
+
+        If `is_asserting`, the balance must cover an assertion and `RESERVED_CHALLENGES` challenges.
+        """
         parameters = engine.genesis.parameters
         balance = engine.get_fee_balance(self._account)
         deposit = 0 if read_upload(engine.get_system_value, self._account) else parameters.upload_deposit
@@ -155,7 +162,7 @@ class Watcher:
         duty = "a challenge"
         needed = deposit + fee
         if is_asserting and balance >= needed:
-            needed = needed + RESERVED_CHALLENGES * fee
+            needed += RESERVED_CHALLENGES * fee
             duty = "an assertion"
         if balance >= needed:
             return None
@@ -204,10 +211,10 @@ class Watcher:
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height >= self._due_since[1] + ASSERTION_HEIGHTS
 
     def _upload(self, engine: ExecutionEngine, content: UploadContent, announces: bool = False) -> None:
-        """Sign the parts. They never expire, because this node may be far behind the block that will order them.
+        """Split a challenge or an assertion into signed bundles, which `poll` then gossips.
 
-        They accept every price at which the window clock runs. A higher price is not worth paying, since it also stops
-        the window.
+        The bundles never expire, because this node may be far behind the block that will order them. They accept every
+        price at which the window clock runs. A higher price is not worth paying, since it also stops the window.
         """
         account = self._account
         network_id = engine.genesis.network_id
@@ -233,7 +240,10 @@ class Watcher:
         self._next_publication = 0
 
     def poll(self, height: Height) -> list[PublishItems]:
-        """Return the parts to gossip, each in a message of its own. `height` is the network's, not the executed one."""
+        """Return the parts of the current upload that are due to be gossiped, each in a message of its own.
+
+        `height` is the network's height, which may be above the executed one.
+        """
         if not self._parts or height < self._next_publication:
             return []
         self._next_publication = height + RESEND_HEIGHTS

@@ -5,6 +5,10 @@ outcome roots. The replica passes each result to the certifier, which signs it i
 block with content, or the first in an interval of block time. A quorum of signatures forms a certificate. Commitments
 are hash-chained, so a certificate also covers all lower heights.
 
+For example, three of four validators are a quorum. This validator executes block 20, persists its vote on the
+commitment and broadcasts it. When two peers have voted for the same digest, it verifies their signatures and stores the
+certificate. That also settles block 19, even if no quorum has signed that block's commitment.
+
 If a certificate differs from the local result, execution has diverged. The node raises an alarm and stops signing.
 """
 
@@ -119,12 +123,12 @@ class CommitmentCertifier:
 
     @property
     def uncertified_heights(self) -> int:
-        """The number of executed signed heights that lack a certificate, up to `max_uncertified_commitments`."""
+        """How many executed blocks still await a commitment certificate, at most `max_uncertified_commitments`."""
         return len(self._uncertified)
 
     @property
     def is_halted(self) -> bool:
-        """Whether so many signed heights are uncertified that leaders must propose empty blocks (E2)."""
+        """Whether so many commitments await a certificate that leaders must propose empty blocks (E2)."""
         return len(self._uncertified) >= self._parameters.max_uncertified_commitments
 
     def get_certifiers(self) -> tuple[tuple[ValidatorIndex, ...], Height]:
@@ -137,7 +141,10 @@ class CommitmentCertifier:
     def start_epoch(
         self, committee: Committee, own_index: ValidatorIndex | None, signer: Signer | None, start_height: Height
     ) -> None:
-        """Name the epoch that recovery has reached. Call this before `start`. Earlier heights need no vote (E5)."""
+        """Set the committee whose votes count, and this node's index and key in it. Call this before `start`.
+
+        The heights up to `start_height` belong to earlier epochs and need no vote (E5).
+        """
         self._committee = committee
         self._own_index = own_index
         self._signer = signer if self.alarm is None else None
@@ -178,13 +185,13 @@ class CommitmentCertifier:
         self._compare_ahead()
 
     def start(self) -> None:
-        """Broadcast votes for the latest uncertified signed heights. Signing again yields identical votes (R1)."""
+        """Broadcast votes on the latest commitments that await a certificate. They equal any earlier votes (R1)."""
         self._ahead = {height: stored for height, stored in self._ahead.items() if height > self._executed}
         for height in self._list_uncertified():
             self._vote(height, self._local_digests[height])
 
     def on_executed(self, executed: ExecutedBlock) -> None:
-        """Record an executed block and vote if it is a signed height. The caller persists the block first."""
+        """Record an executed block, and vote on its commitment if one is due. The caller persists the block first."""
         self._record_result(executed)
         height = executed.header.height
         digest = executed.commitment.digest
@@ -207,8 +214,11 @@ class CommitmentCertifier:
             raise PeerError(f"commitment vote has epoch {vote.epoch}, expected {self._committee.epoch}")
         if not self.certified_height <= vote.height <= self._executed + MAX_HEIGHTS_AHEAD:
             return False
-        known = self._votes[peer].get(vote.height) or (self._local_digests.get(vote.height),)
-        if vote.height == self.certified_height or known[0] not in (None, vote.digest):
+        expected_digest = self._local_digests.get(vote.height)
+        if vote.height in self._votes[peer]:
+            expected_digest, _ = self._votes[peer][vote.height]
+        is_unexpected = expected_digest is not None and expected_digest != vote.digest
+        if vote.height == self.certified_height or is_unexpected:
             self._check_equivocation(SignedDigest(_KIND, vote.epoch, peer, vote.height, vote.digest, vote.signature))
         if vote.height > self.certified_height:
             self._count(peer, vote.height, vote.digest, vote.signature)
@@ -262,7 +272,8 @@ class CommitmentCertifier:
         height = signed.number
         conflicts = []
         if signer < len(self._votes) and height in self._votes[signer]:
-            conflicts.append(SignedDigest(_KIND, signed.epoch, signer, height, *self._votes[signer][height]))
+            digest, signature = self._votes[signer][height]
+            conflicts.append(SignedDigest(_KIND, signed.epoch, signer, height, digest, signature))
         stored = self.certificate
         if stored is not None and (stored.epoch, stored.height) == (signed.epoch, height) and signer in stored.signers:
             signature = stored.signatures[stored.signers.index(signer)]
@@ -270,7 +281,7 @@ class CommitmentCertifier:
         return [other for other in conflicts if other.digest != signed.digest]
 
     def _list_uncertified(self) -> list[Height]:
-        """Return the latest uncertified signed heights whose digests are still stored."""
+        """Return the latest heights that await a certificate and whose commitment digests are still stored."""
         return [height for height in self._uncertified[-MAX_RESENT_VOTES:] if height in self._local_digests]
 
     def _check_equivocation(self, signed: SignedDigest) -> None:
@@ -316,12 +327,14 @@ class CommitmentCertifier:
         return CommitmentVote(self._committee.epoch, height, digest, self._signer.sign(message))
 
     def _count(self, signer: ValidatorIndex, height: Height, digest: Digest, signature: Signature) -> None:
+        """Store a validator's first vote at a height, and try to form a certificate once a quorum agrees."""
         votes = self._votes[signer]
         if height in votes:
             return
         votes[height] = (digest, signature)
-        if (tally := self._tallies.get((height, digest))) is None:
-            tally = self._tallies[height, digest] = Tally(self._committee)
+        if (height, digest) not in self._tallies:
+            self._tallies[height, digest] = Tally(self._committee)
+        tally = self._tallies[height, digest]
         tally.add(signer, signature)
         if len(votes) > MAX_OPEN_HEIGHTS:
             self.votes_evicted += 1
@@ -336,6 +349,7 @@ class CommitmentCertifier:
             del self._tallies[height, digest]
 
     def _assemble(self, height: Height, digest: Digest, tally: Tally[Signature]) -> None:
+        """Verify a quorum's votes, ban the signers of invalid ones, and form the certificate if a quorum remains."""
         message = compute_signing_bytes(
             self._genesis_hash, self._committee.epoch, SignatureKind.COMMITMENT, height, digest
         )
@@ -355,6 +369,7 @@ class CommitmentCertifier:
             )
 
     def _accept(self, certificate: CommitmentCertificate) -> None:
+        """Make a verified certificate the latest one and store it, unless it contradicts the local result."""
         if certificate.height <= self._executed:
             self._compare(certificate)
         elif len(self._ahead) < MAX_OPEN_HEIGHTS:
@@ -369,11 +384,17 @@ class CommitmentCertifier:
             return
         self.certificate = certificate
         self.output.effects.append(StoreCommitmentCertificate(certificate))
-        self._uncertified = [height for height in self._uncertified if height > certificate.height]
-        for height, digest in [key for key in self._tallies if key[0] <= certificate.height]:
+        self._prune(certificate.height)
+
+    def _prune(self, certified: Height) -> None:
+        """Discard the votes that a certificate of the height `certified` has made unnecessary."""
+        self._uncertified = [height for height in self._uncertified if height > certified]
+        covered = [(height, digest) for height, digest in self._tallies if height <= certified]
+        for height, digest in covered:
             for signer in self._tallies.pop((height, digest)):
                 del self._votes[signer][height]
-        for height in [height for height in self._logged if height <= self._signing_floor]:
+        obsolete = [height for height in self._logged if height <= self._signing_floor]
+        for height in obsolete:
             del self._logged[height]
 
     def _compare_ahead(self) -> None:
@@ -392,10 +413,13 @@ class CommitmentCertifier:
 
 
 def _choose_eviction(heights: Iterable[Height]) -> Height:
-    """Return the lowest height that is not first in its span, or else the lowest. The highest is never chosen."""
+    """Return the height of the vote to discard when a signer has too many.
+
+    That is the lowest height that is not the first in its span of `SPAN_HEIGHTS`, or else the lowest of all. The
+    highest is never chosen.
+    """
     ascending = sorted(heights)[:-1]
-    spans = (height // SPAN_HEIGHTS for height in ascending)
-    redundant = (
-        height for height, (before, span) in zip(ascending[1:], pairwise(spans), strict=True) if before == span
-    )
-    return next(redundant, ascending[0])
+    for previous, height in pairwise(ascending):
+        if previous // SPAN_HEIGHTS == height // SPAN_HEIGHTS:
+            return height
+    return ascending[0]

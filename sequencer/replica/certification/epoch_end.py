@@ -1,6 +1,9 @@
 """Obtain the proof that the current epoch has ended, by assembling it or from peers (E5, E6).
 
-The closing block is the last of its epoch.
+The proof is an `EpochChange`. For example, block 500 closes epoch 3. After executing it, the node waits for a quorum's
+certificate on that block's commitment, and combines both with the committee of epoch 4. A network with an L1 also needs
+a quorum's signatures on the L1 checkpoint. A node that gets the proof from a peer first stores it at once, but enters
+epoch 4 only when it has executed block 500 with the same result.
 """
 
 from __future__ import annotations
@@ -50,22 +53,26 @@ class EpochEnd:
 
     @property
     def is_complete(self) -> bool:
-        """Whether the node has also stored a proof that agrees with its result, and may enter the next epoch."""
+        """Whether the node may enter the next epoch: it has stored a proof of the end that matches its own result."""
         is_stored = self._follower.epoch > self._committee.epoch
         # mutant: epoch_entered_early
         return is_stored and self.change is not None and self.change.commitment == self._engine.commitment
 
     @property
     def awaited_epoch(self) -> Epoch | None:
-        """The epoch whose proof the node needs to leave a closed epoch or to reach its trusted one, if any."""
+        """The epoch whose proof of ending this node should request from peers, or None.
+
+        The node needs one to leave an epoch that has closed, or to reach the epoch that its operator trusts.
+        """
         if self._follower.is_before_trust:
             return self._follower.epoch
-        if not self.is_closed or (self.change is not None and self._follower.epoch > self._committee.epoch):
+        has_proof = self.change is not None and self._follower.epoch > self._committee.epoch
+        if not self.is_closed or has_proof:
             return None
         return min(self._follower.epoch, self._committee.epoch)
 
     def on_changes(self, changes: Iterable[EpochChange]) -> bool:
-        """Verify and store those of a peer's proofs that this node needs, and return whether there were any.
+        """Verify and store the proofs of epoch changes that this node needs, and return whether there were any.
 
         Raises:
             PeerError: A needed proof is invalid. The proofs before it take effect.
@@ -87,11 +94,16 @@ class EpochEnd:
         return is_useful
 
     def poll(self, l1_key: bytes | None) -> None:
-        """Assemble the proof if possible, and compare it with the local result. `l1_key` signs the L1 checkpoint."""
+        """Assemble the proof of the epoch's end if possible, and compare it with the local result.
+
+        `l1_key` is this validator's key for signing the L1 checkpoint.
+        """
         if not self.is_closed or self._certifier.alarm is not None:
             return
-        if self.change is None and (change := self._assemble(l1_key)) is not None:
-            self.on_changes((change,))
+        if self.change is None:
+            change = self._assemble(l1_key)
+            if change is not None:
+                self.on_changes((change,))
         if self.change is not None:
             self._certifier.on_verified(self.change.certificate)
 
@@ -107,7 +119,8 @@ class EpochEnd:
         if not self._l1_certifier.has_started:
             self._certifier.broadcast_certificate()  # Peers sign the checkpoint only once they have it.
             bridge = self._engine.get_bridge_state()
-            self._l1_certifier.start(keccak(encode_l1_checkpoint(l1, commitment, bridge, validators)), bridge, l1_key)
+            checkpoint = encode_l1_checkpoint(l1, commitment, bridge, validators)
+            self._l1_certifier.start(keccak(checkpoint), bridge, l1_key)
         l1_certificate = self._l1_certifier.assemble()
         if l1_certificate is None:
             return None

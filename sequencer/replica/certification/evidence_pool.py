@@ -231,7 +231,7 @@ class EvidencePool:
         return evidence.kind is EvidenceKind.DOUBLE_BATCH and evidence.epoch == self._epoch
 
     def _find_new_key(self, evidence: Evidence) -> OffenceKey | None:
-        """Return the key of evidence that is new and from a known epoch."""
+        """Return the key under which to store evidence, or None if the offence is already held or its epoch unknown."""
         try:
             key = self._make_key(evidence)
         except UnknownEpochError:
@@ -252,8 +252,10 @@ class EvidencePool:
             and len(self._held) < MAX_REDUNDANT_EVIDENCE
             and self._payload_bytes + _count_payload_bytes(evidence) <= MAX_INVALID_OBJECT_BYTES
         )
-        self.rejected += not (is_needed or has_room)
-        return is_needed or has_room
+        if is_needed or has_room:
+            return True
+        self.rejected += 1
+        return False
 
     def _report(self, signed: SignedDigest, now: Instant) -> list[Effect]:
         """Broadcast a suspicious signature once, subject to the rate limit."""
@@ -272,7 +274,10 @@ class EvidencePool:
         return []
 
     def _make_key(self, evidence: Evidence) -> OffenceKey:
-        """Identify an offence. The type distinguishes an invalid proposal from a batch with the same number."""
+        """Return the key that identifies the offence which `evidence` proves.
+
+        It includes the type's name, to tell an invalid proposal from an invalid batch with the same number.
+        """
         validators = self._committees.get_committee(evidence.epoch).validators
         public_key = validators[evidence.signer].public_key if evidence.signer < len(validators) else b""
         return (evidence.kind, public_key, evidence.epoch, evidence.number, type(evidence).__name__)

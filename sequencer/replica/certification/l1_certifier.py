@@ -16,7 +16,7 @@ from sequencer.protocol.signing import encode_signers
 
 
 class L1Certifier:
-    """Holds at most one vote per validator of one epoch."""
+    """Collects the validators' signatures on one epoch's L1 checkpoint, at most one from each."""
 
     def __init__(self, committee: Committee, own_index: ValidatorIndex | None) -> None:
         self._committee = committee

@@ -21,8 +21,9 @@ from sequencer.protocol.primitives import Height, Instant, TableBounds, Validato
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 
 MAX_EARLY_MESSAGES = 64
+"""The limit on one validator's buffered messages. A node that is further behind uses block sync."""
 MAX_EARLY_BYTES = 256 << 10
-"""The limits on one validator's buffered messages. A node that is further behind uses block sync."""
+"""The limit on the total size of one validator's buffered messages."""
 MAX_SYNCED_HEIGHTS = 2 * MAX_SYNC_BLOCKS
 """Shares from block sync are buffered for this many heights above the executed one."""
 MAX_RESENT_MESSAGES = 8
@@ -45,7 +46,7 @@ class ShareCounters:
 
 
 class ShareExchange:
-    """The decryption shares of one epoch."""
+    """Sends this validator's decryption shares and collects those of its peers during one epoch."""
 
     def __init__(
         self, committee: Committee, own_index: ValidatorIndex | None, decryption_key: bytes | None, executed: Height
@@ -82,7 +83,10 @@ class ShareExchange:
         }
 
     def on_round(self, pending: DecryptionRound, may_release: bool, now: Instant) -> None:
-        """Release this validator's shares for the next block and add the buffered ones, unless that has been done."""
+        """Start decrypting the next block: broadcast this validator's shares, and add those that arrived early.
+
+        A second call for the same round does nothing.
+        """
         if pending is self._round:
             return
         self._round = pending
@@ -98,7 +102,7 @@ class ShareExchange:
         self._stop_waiting_if_complete(now)
 
     def on_executed(self, height: Height) -> None:
-        """Discard the shares of the next block, which has been executed."""
+        """Discard the shares of the block at `height`, which has just been executed."""
         self._executed = height
         self._round = None
         self._faulty.clear()
@@ -183,5 +187,5 @@ class ShareExchange:
 
 
 def _measure(shares: Sequence[ValidatorShares]) -> int:
-    """Return the size in bytes, counting each validator once."""
+    """Return the size of a block's decryption shares in bytes, counting each validator once."""
     return sum({share.validator: len(share.shares) for share in shares}.values())

@@ -2,6 +2,10 @@
 
 Only signed objects are forwarded, and only after this node has verified them, so a receiver need not trust it. Votes
 are not forwarded, because a certificate replaces them. A voter fetches batches from whoever forwarded the proposal.
+
+For example, A reports to this node that it cannot reach B, which this node can. That report *subscribes* A, which is
+then sent each proposal of B and each new certificate. If B is simply down, this node neither reaches it nor finds its
+signature in new certificates, so A is sent none of them. The subscription ends when A reports no missing link.
 """
 
 from __future__ import annotations
@@ -38,7 +42,7 @@ class _Subscription:
 
 
 class Forwarder:
-    """Serves the link reports of one epoch. Its effects name peers by their indices."""
+    """Forwards one epoch's messages to the peers that report missing links. Its effects name peers by index."""
 
     def __init__(
         self,
@@ -66,7 +70,7 @@ class Forwarder:
         return {"link_reports": (len(self._subscriptions), self._committee.size - 1)}
 
     def on_report(self, report: LinkReport, now: Instant) -> None:
-        """Replace the subscription of the report's author, which has sent it, and send what the author has missed."""
+        """Record which validators a peer says it cannot reach, and send the peer what it may have missed from them."""
         peer = report.author
         unreachable = report.unreachable
         previous = self._subscriptions.pop(peer, None)
@@ -87,7 +91,7 @@ class Forwarder:
                 self._forward_report(author, peer)
 
     def on_disconnected(self, peer: ValidatorIndex) -> None:
-        """End a peer's subscription. It reports again on its next connection."""
+        """Stop forwarding to a peer. It reports its missing links again on its next connection."""
         self._subscriptions.pop(peer, None)
 
     def poll(self) -> None:
@@ -117,7 +121,9 @@ class Forwarder:
     def _is_needed(
         self, certificate: Certificate | CommitmentCertificate, unreachable: frozenset[ValidatorIndex]
     ) -> bool:
-        """Return whether the certificate is current, and one of the `unreachable` validators is evidently running.
+        """Return whether to forward a certificate to a peer that has no link to the `unreachable` validators.
+
+        The certificate must be current, and one of those validators must have signed it or be connected to this node.
 
         The signers alone do not tell. A faulty one can withhold its vote from the peer, which then lacks the vote of
         the unreachable validator to replace it.
@@ -126,7 +132,8 @@ class Forwarder:
             return False
         if isinstance(certificate, Certificate) and certificate.view < self._consensus.finalized_view:
             return False
-        return not (unreachable.isdisjoint(self._links.reachable) and unreachable.isdisjoint(certificate.signers))
+        is_any_connected = not unreachable.isdisjoint(self._links.reachable)
+        return is_any_connected or not unreachable.isdisjoint(certificate.signers)
 
     def _forward_report(self, author: ValidatorIndex, peer: ValidatorIndex) -> None:
         """Send a peer the latest signed report of `author`. Reports are verified only now, as few are ever needed."""

@@ -55,7 +55,7 @@ class LinkMonitor:
             self._due_ms = now.mono_ms + REPORT_INTERVAL_MS
 
     def on_new_epoch(self, now: Instant) -> None:
-        """Make the next report due at once if one is standing, because peers forget reports with their epoch."""
+        """Make a link report due at once if the last one named a missing link, since peers forget it with the epoch."""
         if self._has_reported:
             self._due_ms = now.mono_ms
 
@@ -64,7 +64,7 @@ class LinkMonitor:
         return self._due_ms
 
     def poll(self, block_time_ms: int, uncertified_heights: int, now: Instant) -> bool:
-        """Return whether a report is due. If so, update `is_cut_off` and schedule the next one.
+        """Return whether a link report is due. If so, update `is_cut_off` and schedule the next report.
 
         Args:
             block_time_ms: The timestamp of the newest finalized block. Its age counts, and not the time since its
@@ -82,6 +82,6 @@ class LinkMonitor:
         return True
 
     def is_after_startup(self, wall_ms: int, now: Instant) -> bool:
-        """Return whether this node was already running at a time of its present wall clock."""
+        """Return whether the wall-clock time `wall_ms` is no earlier than this node's start, by its present clock."""
         assert self._started_ms is not None
         return now.wall_ms - wall_ms <= now.mono_ms - self._started_ms

@@ -24,7 +24,10 @@ ACCUSATION_HEIGHTS_PER_RANK = 1
 
 
 class Accuser:
-    """Holds one offence per key until an accusation would have no effect. A new epoch gets a new instance."""
+    """Accuses the validators whose offences this node can prove, during one epoch.
+
+    It holds one offence per key until an accusation would have no effect.
+    """
 
     def __init__(
         self,
@@ -43,13 +46,13 @@ class Accuser:
         self._polled_height: Height | None = None
 
     def add(self, offences: Iterable[ConsensusOffence]) -> None:
-        """Accept verified offences."""
+        """Queue verified offences, so that `poll` accuses their offenders."""
         for offence in offences:
             self._offences.setdefault(offence.key, offence)
             self._polled_height = None
 
     def poll(self, now: Instant) -> None:
-        """Include the accusations whose turn has come. Call this only while the node keeps up with the chain."""
+        """Put accusations into this validator's lane when its turn comes. Call this only while the node keeps up."""
         header = self._engine.header
         if not self._offences or self._account is None or self._polled_height == header.height:
             return

@@ -28,14 +28,14 @@ HEIGHTS_PER_RANK = 4
 
 
 class InboxPosition(NamedTuple):
-    """A prefix of the inbox."""
+    """A point in the L1 inbox, given by the number of entries before it and their hash."""
 
     entry_count: int
     inbox_hash: Digest
 
 
 class InboxRelay:
-    """Holds the ranges that this node has read and the votes of the current committee."""
+    """Signs ranges of L1 inbox entries, collects the committee's votes, and puts certified ranges into the lane."""
 
     def __init__(
         self, genesis_hash: Digest, committee: Committee, verifier: Verifier, executed: tuple[int, Digest]
@@ -63,7 +63,7 @@ class InboxRelay:
 
     @property
     def position(self) -> InboxPosition:
-        """The prefix that this node has executed or read. The host should continue reading from here."""
+        """How far this node has executed or read the L1 inbox. The host should continue reading from there."""
         last = self._ranges[-1] if self._ranges else None
         if last is None:
             return self._executed
@@ -97,7 +97,10 @@ class InboxRelay:
         }
 
     def rebind(self, committee: Committee, own_index: ValidatorIndex | None, add_to_lane: AddToLane | None) -> None:
-        """Switch to the lane of a snapshot or of a new epoch, whose committee must sign the ranges again (R2, E5)."""
+        """Switch to the committee and lane that follow state sync or an epoch change (R2, E5).
+
+        A new committee must sign the ranges again.
+        """
         if committee.epoch != self._committee.epoch:
             self._votes = {}
             self._verified = {}
@@ -145,8 +148,10 @@ class InboxRelay:
         return is_held
 
     def on_executed(self, height: Height, executed: tuple[int, Digest]) -> None:
-        """Discard what the log now contains, and halt if it contradicts this node's view of the L1."""
-        self._height, previous, self._executed = height, self._executed, InboxPosition(*executed)
+        """Discard the inbox ranges that have been executed, and halt if they differ from what this node has read."""
+        previous = self._executed
+        self._height = height
+        self._executed = InboxPosition(*executed)
         self._is_changed |= bool(self._ranges)
         if previous == self._executed:
             return
@@ -154,7 +159,7 @@ class InboxRelay:
         self._verified = {end: signatures for end, signatures in self._verified.items() if end > count}
         self._candidate = None
         for votes in self._votes.values():
-            for end_index in [vote for vote in votes if vote <= count]:
+            for end_index in [end for end in votes if end <= count]:
                 del votes[end_index]
         while self._ranges and self._ranges[0].first_index < count:
             inbox_range = self._ranges.popleft()
@@ -188,7 +193,7 @@ class InboxRelay:
                 self.effects.append(Broadcast(votes[inbox_range.end_index]))
 
     def _assemble(self) -> None:
-        """Make the candidate the longest item that a quorum has signed."""
+        """Build the next INBOX item from the longest run of ranges that fits and that a quorum has signed."""
         fitting = list(join_ranges(self._ranges))
         certified = [joined for joined, last in zip(fitting, self._ranges, strict=False) if self._is_certified(last)]
         self.is_lagging = bool(certified) and (len(fitting) < len(self._ranges) or not self.room)

@@ -57,7 +57,10 @@ class RankedInclusion:
         add_to_lane: AddToLane | None,
         heights_per_rank: int = HEIGHTS_PER_RANK,
     ) -> None:
-        """If `own_index` or `add_to_lane` is None, the node has no lane and includes nothing."""
+        """Prepare to take turns as the validator `own_index`, which queues an item by calling `add_to_lane`.
+
+        If `own_index` or `add_to_lane` is None, the node has no lane and includes nothing.
+        """
         self._heights_per_rank = heights_per_rank
         self._own_index = own_index
         self._committee_size = committee_size
@@ -85,7 +88,7 @@ class RankedInclusion:
     def rebind(
         self, own_index: ValidatorIndex | None, committee_size: int, add_to_lane: AddToLane | None, epoch: Epoch = 0
     ) -> None:
-        """Switch to the lane of a snapshot or of a new epoch. Items in the old lanes become eligible again (R2, E5)."""
+        """Switch to the lane that follows state sync or an epoch change, and start all turns afresh (R2, E5)."""
         self._own_index = own_index
         self._committee_size = committee_size
         self._add_to_lane = add_to_lane

@@ -20,7 +20,7 @@ class BlockPreference:
         """The monotonic time and the block time at which the attempt began."""
 
     def reset(self) -> None:
-        """End the attempt, because the next block is no longer reported as pruned."""
+        """Reset the time limit for catching up by blocks, because the next block is no longer reported as pruned."""
         self._start = None
 
     def should_wait(self, mono_ms: int, block_time_ms: int) -> bool:

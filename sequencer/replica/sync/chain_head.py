@@ -9,7 +9,10 @@ from sequencer.protocol.primitives import Digest, Height
 
 
 class ChainHead:
-    """Believes only what a quorum has signed, because otherwise one peer could silence an executor."""
+    """Tracks the highest block that peers have proven to be final.
+
+    It believes only what a quorum has signed, because otherwise one peer could silence an executor.
+    """
 
     def __init__(self, genesis_hash: Digest, follower: CommitteeFollower, verifier: Verifier) -> None:
         self.is_known = False

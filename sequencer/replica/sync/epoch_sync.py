@@ -2,6 +2,10 @@
 
 A node needs them when a peer claims to know a later epoch, and when it has executed its epoch's closing block but could
 not assemble the proof itself. The replica verifies the responses.
+
+For example, this node knows the committee of epoch 3, and a peer's HELLO claims epoch 6. `poll` asks that peer for the
+changes from epoch 3 on. Each proof is verified with one committee and names the next, so three proofs lead to epoch 6.
+If the response brings nothing new, the peer's claim is forgotten.
 """
 
 from __future__ import annotations
@@ -9,6 +13,7 @@ from __future__ import annotations
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import GetEpochChanges
 from sequencer.protocol.primitives import Epoch, Instant, ValidatorId
+from sequencer.replica.sync.peer_rotation import choose_next_peer
 
 RESPONSE_TIMEOUT_MS = 500
 POLL_INTERVAL_MS = 100
@@ -16,7 +21,7 @@ POLL_INTERVAL_MS = 100
 
 
 class EpochSync:
-    """Sends one request at a time, choosing peers round-robin."""
+    """Requests proofs of epoch changes, one request at a time, from each suitable peer in turn."""
 
     def __init__(self) -> None:
         self._claims: dict[ValidatorId, Epoch] = {}
@@ -45,7 +50,10 @@ class EpochSync:
             self._highest_claim = max(epoch, self._highest_claim)
 
     def on_response(self, peer: ValidatorId, is_useful: bool, now: Instant) -> None:
-        """Continue at once after a useful response. Otherwise pause, and discard the claim unless it is newer."""
+        """Note a peer's response, and allow the next request at once if the response had a needed proof.
+
+        Otherwise the next request waits, and the peer's claim is forgotten unless it has since claimed a later epoch.
+        """
         if peer == self._pending:
             self._pending = None
             self._next_ms = 0 if is_useful else now.mono_ms + POLL_INTERVAL_MS
@@ -53,7 +61,7 @@ class EpochSync:
                 self._claims[peer] = 0
 
     def poll(self, newest: Epoch, awaited: Epoch | None, now: Instant) -> Send | None:
-        """Return the next request if one is due.
+        """Return the next request for epoch changes, if one is due.
 
         Args:
             newest: The newest epoch whose committee this node knows.
@@ -70,7 +78,8 @@ class EpochSync:
         self._is_needed = bool(candidates)
         if not candidates or now.mono_ms < self._next_ms:
             return None
-        self._pending = self._last_peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
+        self._last_peer = choose_next_peer(candidates, self._last_peer)
+        self._pending = self._last_peer
         self._pending_claim = self._claims[self._pending]
         self._next_ms = now.mono_ms + RESPONSE_TIMEOUT_MS
         return Send(self._pending, GetEpochChanges(first))

@@ -6,7 +6,7 @@ withholding validator can delay the node only briefly.
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Sequence
 
 from sequencer.protocol.primitives import Instant, ValidatorId
 
@@ -18,8 +18,16 @@ BACKOFF_INTERVAL_MS = 200
 BACKOFF_FAILURES = 4
 
 
+def choose_next_peer(candidates: Sequence[ValidatorId], previous: ValidatorId) -> ValidatorId:
+    """Return the peer whose turn follows that of `previous`. `candidates` must be sorted and not empty."""
+    for peer in candidates:
+        if peer > previous:
+            return peer
+    return candidates[0]
+
+
 class PeerRotation:
-    """A rate-limited round-robin over the connected validators."""
+    """Chooses which connected validator a full node asks for blocks, taking them in turn at a limited rate."""
 
     def __init__(self) -> None:
         self.peer: ValidatorId | None = None
@@ -57,12 +65,16 @@ class PeerRotation:
         """
         if not self._connected or now.mono_ms < self.next_ms:
             return None
-        self._failures = self._failures + 1 if self.peer is None else 0
+        if self.peer is None:
+            self._failures += 1
+        else:
+            self._failures = 0
         interval_ms = BACKOFF_INTERVAL_MS if self._failures > BACKOFF_FAILURES else MIN_REQUEST_INTERVAL_MS
         self.next_ms = now.mono_ms + max(interval_ms, pause_ms)
         if self.peer is None or now.mono_ms >= self._since_ms + ROTATION_INTERVAL_MS:
             candidates = sorted([peer for peer in self._connected if peer not in avoided] or self._connected)
-            self.peer = self._last_peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
+            self.peer = choose_next_peer(candidates, self._last_peer)
+            self._last_peer = self.peer
             self._since_ms = now.mono_ms
         return self.peer
 

@@ -36,7 +36,10 @@ class RecentChain:
     """Consecutive blocks of one epoch that end with the newest executed one."""
 
     def __init__(self, retain_heights: int = MAX_SYNC_BLOCKS) -> None:
-        """`retain_heights` is the store's setting, so that a node does not serve blocks that it reports as pruned."""
+        """Create an empty cache of at most `retain_heights` blocks.
+
+        Pass the store's setting, so that the node does not serve blocks that it reports as pruned.
+        """
         self._max_blocks = min(retain_heights, MAX_SYNC_BLOCKS)
         self.certificate: CommitmentCertificate | None = None
         """The newest stored commitment certificate."""
@@ -52,7 +55,7 @@ class RecentChain:
         self._persisted = block
 
     def on_executed(self, executed: ExecutedBlock) -> None:
-        """Append the block that was persisted last."""
+        """Add the block from `on_persisted` to the cache, now that its results are known."""
         block = self._persisted
         self._persisted = None
         # A replayed block is not persisted again, and only the store has the proof that follows a closing block.
@@ -70,7 +73,7 @@ class RecentChain:
             self._bytes -= self._blocks.popleft().size
 
     def clear(self) -> None:
-        """Forget the blocks, because the next one will not follow them."""
+        """Empty the cache of recent blocks. Call this when the next block will not follow them."""
         self._blocks.clear()
         self._active_heights.clear()
         self._bytes = 0
@@ -87,7 +90,7 @@ class RecentChain:
         return StoredBlocks(blocks, self.certificate, newest=newest)
 
     def may_defer(self, request: SyncRequest) -> bool:
-        """Return whether an idle executor has missed only a little, and nothing that concerns its rollup."""
+        """Return whether the response to an idle executor may wait: it lacks little, and nothing on its own rollup."""
         if not request.idle_rollup or self._active_heights.get(request.idle_rollup, 0) >= request.from_height:
             return False
         missed_blocks = self._count_from(request.from_height)

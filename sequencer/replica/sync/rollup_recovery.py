@@ -1,4 +1,4 @@
-"""Complete a snapshot from validators with the state of the rollup that this node executes (A49)."""
+"""Add the state of an executor's own rollup to a snapshot from validators, who do not have that state (A49)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ class IncompleteSnapshot:
     """A verified snapshot that lacks the executor's rollup."""
 
     def __init__(self, config: ReplicaConfig, restored: ExecutionEngine, own: ExecutionEngine) -> None:
-        """`restored` is the engine of the snapshot, and `own` the executor's."""
+        """Work out whether the executor can keep its rollup's state, or which state it must download.
+
+        `restored` is the engine of the snapshot, and `own` the executor's.
+        """
         assert config.executor is not None
         self._snapshot = restored.capture_snapshot()
         self._rollup = config.executor.rollup
@@ -54,7 +57,7 @@ class IncompleteSnapshot:
         self, config: ReplicaConfig, restored: ExecutionEngine, state: StateTree, own_height: int
     ) -> StateRequirement | None:
         genesis = restored.genesis
-        rollup = restored.genesis.get_rollup(self._rollup)
+        rollup = genesis.get_rollup(self._rollup)
         first_height = restored.get_changed_height(rollup.id)
         if rollup.is_geth:
             if own_height < first_height or not is_at_rest(state):
@@ -68,7 +71,10 @@ class IncompleteSnapshot:
         return StateRequirement(genesis.hash, rollup.id, first_height, restored.height, root, rollup.executor_set)
 
     def make_snapshot(self, downloaded: StateTree | None) -> EngineSnapshot:
-        """Return the snapshot to install. It keeps the executor's disputes, and its steps if it has missed none."""
+        """Return the complete snapshot, with the `downloaded` state of the rollup or else the executor's own.
+
+        It keeps the executor's disputes, and its record of the rollup's steps if it has missed none.
+        """
         external = ExternalSnapshot(self._rollup, downloaded, self._audit)
         if downloaded is None:
             external = ExternalSnapshot(self._rollup, self._state, replace(self._audit, steps=self._steps))
@@ -76,7 +82,7 @@ class IncompleteSnapshot:
 
 
 class RollupRecovery(IncompleteSnapshot):
-    """An incomplete snapshot that state sync has fetched."""
+    """A snapshot that state sync has downloaded and that still lacks the state of the executor's rollup."""
 
     def __init__(
         self, config: ReplicaConfig, fetched: FetchedSnapshot, restored: ExecutionEngine, own: ExecutionEngine

@@ -42,7 +42,10 @@ class Download(ABC, Generic[_R]):
     def __init__(
         self, manifest: SnapshotManifest, providers: Iterable[ValidatorId], now_ms: int, timeout_factor: int = 1
     ) -> None:
-        """`timeout_factor` multiplies the chunk timeout and the overall time allowance."""
+        """Start a download from `providers`, the peers that have offered `manifest`.
+
+        `timeout_factor` multiplies the chunk timeout and the overall time allowance.
+        """
         self.manifest = manifest
         self.providers = tuple(providers)
         """All peers that offered the manifest, including those dropped since."""
@@ -58,9 +61,8 @@ class Download(ABC, Generic[_R]):
     @property
     def deadline_ms(self) -> int:
         """The time at which to give up. Only received chunks extend it, since a manifest can claim any size."""
-        return self.started_ms + self._timeout_factor * (
-            DOWNLOAD_BASE_MS + DOWNLOAD_MS_PER_CHUNK * self._received_chunks
-        )
+        allowance_ms = DOWNLOAD_BASE_MS + DOWNLOAD_MS_PER_CHUNK * self._received_chunks
+        return self.started_ms + self._timeout_factor * allowance_ms
 
     @property
     def has_peers(self) -> bool:
@@ -82,7 +84,10 @@ class Download(ABC, Generic[_R]):
         for peer in [peer for peer, request in self._open.items() if now_ms >= request.until_ms]:
             self._on_timeout(peer)
         sends = []
-        while self._idle and len(self._open) < MAX_OPEN_REQUESTS and (request := self._take_request()) is not None:
+        while self._idle and len(self._open) < MAX_OPEN_REQUESTS:
+            request = self._take_request()
+            if request is None:
+                break
             peer = self._idle.popleft()
             self._open[peer] = _OpenRequest(request, now_ms + CHUNK_TIMEOUT_MS * self._timeout_factor)
             sends.append(Send(peer, request))
@@ -108,7 +113,7 @@ class Download(ABC, Generic[_R]):
     @property
     @abstractmethod
     def is_complete(self) -> bool:
-        """Whether everything has arrived."""
+        """Whether all the data of the download has arrived."""
 
     @abstractmethod
     def describe(self) -> str:

@@ -10,6 +10,11 @@ phases:
 
 Invalid data is always attributable. An invalid chunk implicates its sender, and an invalid snapshot implicates every
 peer that offered its manifest. Faulty peers and failed rounds are retried with exponential backoff.
+
+For example, a node at height 100 finds that its peers have pruned block 101. Of three validators with equal power, A
+and B offer the same snapshot of height 9,000, and C offers one of height 9,500. The node downloads the former from A
+and B in parallel, because more power offers it. If B sends a wrong chunk, B is banned and A supplies the rest. After
+the installation, block sync continues with block 9,001.
 """
 
 from __future__ import annotations
@@ -59,7 +64,7 @@ class SnapshotNeed(enum.Enum):
 
 
 class StateSyncPhase(enum.Enum):
-    """The phase of the current round."""
+    """How far the current attempt to obtain a snapshot has got."""
 
     IDLE = "idle"
     OFFERS = "offers"
@@ -72,7 +77,7 @@ class StateSyncPhase(enum.Enum):
 
 @dataclass(slots=True)
 class _Peer:
-    """A connected peer's part in the current round."""
+    """Whether a connected peer has been asked for a snapshot in the current round, and what it has offered."""
 
     is_requested: bool = False
     has_responded: bool = False
@@ -134,7 +139,10 @@ class StateSync:
         own_index: int | None,
         committees: CommitteeSource | None = None,
     ) -> None:
-        """`committee` is the newest known one. Without `committees`, only snapshots of its epoch can be verified."""
+        """Create an idle state sync without peers.
+
+        `committee` is the newest known committee. Without `committees`, only snapshots of its epoch can be verified.
+        """
         self._genesis_hash = genesis_hash
         self.committee = committee
         """The newest known committee, by whose powers offers are ranked."""
@@ -143,7 +151,7 @@ class StateSync:
         """Offers of earlier epochs are ignored, and so are all if it is None (E13)."""
         self._verifier = verifier
         self._retain_heights = retain_heights
-        self._others_count = committee.size - (own_index is not None)
+        self._others_count = committee.size if own_index is None else committee.size - 1
         self._peers: dict[ValidatorId, _Peer] = {}
         self._faulty: dict[ValidatorId, _FaultRecord] = {}
         self._slow_until_ms: dict[ValidatorId, int] = {}
@@ -174,13 +182,12 @@ class StateSync:
         and therefore include a correct validator.
         """
         download = self._download
-        if (
-            need is not SnapshotNeed.BLOCKS_PRUNED
-            and download is not None
-            and self._earlier_ms + download.age_ms >= MAX_BLOCK_SYNC_PAUSE_MS
-        ):
-            return self._phase is StateSyncPhase.INSTALLING or self._is_weak_quorum(download.providers)
-        return self._phase is not StateSyncPhase.IDLE or (need is SnapshotNeed.FAR_BEHIND and not self.has_requested)
+        if download is not None and need is not SnapshotNeed.BLOCKS_PRUNED:
+            paused_ms = self._earlier_ms + download.age_ms
+            if paused_ms >= MAX_BLOCK_SYNC_PAUSE_MS:
+                return self._phase is StateSyncPhase.INSTALLING or self._is_weak_quorum(download.providers)
+        is_about_to_start = need is SnapshotNeed.FAR_BEHIND and not self.has_requested
+        return self._phase is not StateSyncPhase.IDLE or is_about_to_start
 
     def describe(self) -> str | None:
         """Return a progress message, or the last failure if no round is running."""
@@ -197,7 +204,7 @@ class StateSync:
         return {peer: self._faulty[peer].reason for peer in sorted(self._faulty)}
 
     def on_connected(self, peer: ValidatorId) -> None:
-        """Include a peer in future rounds."""
+        """Add a peer to those that will be asked for snapshots."""
         self._peers[peer] = _Peer()
 
     def on_disconnected(self, peer: ValidatorId) -> None:
@@ -272,7 +279,8 @@ class StateSync:
             raise
 
     def _on_nodes(self, download: TreeDownload, peer: ValidatorId, response: StateNodes) -> None:
-        if (write := download.on_nodes(peer, response)) is not None:
+        write = download.on_nodes(peer, response)
+        if write is not None:
             self.counters.chunks_received += 1
             self._writing.append(download)
             self.output.writes.append(write)
@@ -283,9 +291,13 @@ class StateSync:
             self._writing.popleft().on_stored()
 
     def fetch_tree(self, fetched: FetchedSnapshot, missing: MissingNodes, now: Instant) -> list[Send]:
-        """Return the first requests for a large state. Its snapshot is output again once the state is stored."""
+        """Start downloading a large state that the snapshot `fetched` omits, and return the first requests.
+
+        The snapshot appears in `output.fetched` again once that state is stored.
+        """
         providers = [peer for peer in fetched.providers if peer in self._peers and not self._is_excluded(peer, now)]
-        self._earlier_ms += 0 if self._download is None else self._download.age_ms
+        if self._download is not None:
+            self._earlier_ms += self._download.age_ms
         self._download = TreeDownload(fetched.manifest, providers, now.mono_ms, self._timeout_factor, missing)
         self._phase = StateSyncPhase.CHUNKS
         self._fetched = fetched
@@ -330,7 +342,10 @@ class StateSync:
                 self.output.bans.append(BanPeer(peer, reason))
 
     def poll(self, delivered: Height, need: SnapshotNeed, now: Instant) -> list[Send]:
-        """Advance the round and return the requests to send. `delivered` is the node's current height."""
+        """Start or continue the search for a snapshot, and return the requests to send.
+
+        `delivered` is the node's current height.
+        """
         if self._phase is StateSyncPhase.IDLE and need is not SnapshotNeed.NONE and now.mono_ms >= self._next_round_ms:
             if self._has_enough_peers(now):
                 return self._request_offers(delivered, now)
@@ -353,7 +368,8 @@ class StateSync:
             return max(self._next_round_ms, connect_ms, min(excluded_until))
         if self._phase is StateSyncPhase.OFFERS:
             return self._deadline_ms
-        if self._phase is StateSyncPhase.CHUNKS and (download := self._download) is not None:
+        download = self._download
+        if self._phase is StateSyncPhase.CHUNKS and download is not None:
             timer_ms = min(download.deadline_ms, download.get_timer())
             pause_ms = MAX_BLOCK_SYNC_PAUSE_MS - self._earlier_ms  # Block sync may resume then.
             if download.age_ms < pause_ms:
@@ -391,10 +407,11 @@ class StateSync:
         is_late = any(not state.has_responded for state in requested)
         if is_late and now.mono_ms < self._deadline_ms:
             return
-        if is_late and not self._is_weak_quorum([peer for peer, state in self._peers.items() if state.has_responded]):
+        responded = [peer for peer, state in self._peers.items() if state.has_responded]
+        if is_late and not self._is_weak_quorum(responded):
             self._increase_timeouts()
-        lowest = delivered + (1 if need is SnapshotNeed.BLOCKS_PRUNED else self._retain_heights)
-        manifest, providers = self._find_best(lowest, now)
+        min_skipped = 1 if need is SnapshotNeed.BLOCKS_PRUNED else self._retain_heights
+        manifest, providers = self._find_best(delivered + min_skipped, now)
         if manifest is None:
             self._fail(None, now)
             return
@@ -476,6 +493,8 @@ class StateSync:
         self._slow_until_ms.update(dict.fromkeys(peers, now.mono_ms + SLOW_PENALTY_MS))
 
     def _record_fault(self, peer: ValidatorId, reason: str, now: Instant) -> None:
-        offences = 1 + (self._faulty[peer].offences if peer in self._faulty else 0)
+        offences = 1
+        if peer in self._faulty:
+            offences += self._faulty[peer].offences
         backoff_ms = min(MIN_FAULTY_BACKOFF_MS << (offences - 1), MAX_FAULTY_BACKOFF_MS)
         self._faulty[peer] = _FaultRecord(reason, offences, now.mono_ms + backoff_ms)

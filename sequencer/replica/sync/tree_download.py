@@ -21,10 +21,14 @@ from sequencer.replica.sync.snapshot_download import Download
 
 
 class MissingNodes:
-    """The frontier of a depth-first walk, whose size depends only on the depth of the tree."""
+    """Finds the nodes of a state tree that the storage lacks, and verifies them when they arrive.
+
+    It walks the tree depth first, so its memory depends only on the depth of the tree.
+    """
 
     def __init__(self, storage: StateStorage, state: StateRoot) -> None:
-        self.namespace, root = self._state = state
+        self._state = state
+        self.namespace, root = state
         self._stored = storage.open_partial(self.namespace)
         self._unchecked: list[NodeId] = [] if root == ZERO_DIGEST else [(b"", root)]
         self._wanted: list[NodeId] = []
@@ -40,7 +44,7 @@ class MissingNodes:
         return bool(self._unchecked) and len(self._wanted) < MAX_STATE_NODES
 
     def search(self) -> None:
-        """Look up a bounded number of nodes in the storage."""
+        """Look up a bounded number of tree nodes in the storage, and queue the missing ones for download."""
         for _ in range(MAX_STATE_NODES):
             if not self.can_search:
                 break
@@ -51,19 +55,24 @@ class MissingNodes:
                 self._expand(node[0], preimage)
 
     def take(self) -> tuple[NodeId, ...]:
-        """Remove the nodes for one request. Pass them to `receive` even if it fails."""
+        """Remove and return the ids of the tree nodes to request next. Pass them to `receive` even if that fails."""
         taken = self._wanted[:MAX_STATE_NODES]
         self._wanted = self._wanted[MAX_STATE_NODES:]
         return tuple(taken)
 
     def receive(self, requested: Sequence[NodeId], preimages: Sequence[bytes]) -> StoreStateNodes:
-        """Return the write of the first requested nodes. Raise `PeerError` and change nothing if one is wrong.
+        """Verify the tree nodes in a response, and return the effect that stores them.
+
+        `preimages` answers a prefix of `requested`, and the rest is queued again.
 
         Keep this object until the write is complete. Otherwise, the nodes' parents could be pruned before it.
+
+        Raises:
+            PeerError: A node does not match its digest. Nothing has changed in that case.
         """
-        if [sha256(preimage).digest() for preimage in preimages] != [
-            digest for _, digest in requested[: len(preimages)]
-        ]:
+        expected = [digest for _, digest in requested[: len(preimages)]]
+        actual = [sha256(preimage).digest() for preimage in preimages]
+        if actual != expected:
             raise PeerError(f"a node of the state of namespace {self.namespace} does not match its digest")
         received = tuple(zip(requested, preimages, strict=False))
         for (path, _), preimage in reversed(received):
@@ -106,7 +115,7 @@ class TreeDownload(Download[GetStateNodes]):
         return f"fetching the snapshot of height {self.manifest.height}: {progress}"
 
     def on_nodes(self, peer: ValidatorId, response: StateNodes) -> StoreStateNodes | None:
-        """Return the write of requested nodes, or None for a late or empty response.
+        """Verify a peer's tree nodes and return the effect that stores them, or None for a late or empty response.
 
         Raises:
             PeerError: A node does not match its digest.

@@ -30,7 +30,7 @@ HEALTHY = {
     **dict.fromkeys(("executor", "sync_state", "clock_skew_ms")),
 }
 
-EXECUTOR = ExecutorStatus(1, 0, 0, is_suspended=False, is_frozen=False)
+EXECUTOR = ExecutorStatus(rollup=1, index=0, resolved_height=0, is_suspended=False, is_frozen=False)
 
 
 @pytest.mark.parametrize(
