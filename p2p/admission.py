@@ -32,7 +32,7 @@ _Peer = TypeVar("_Peer", bound=ConnectedPeer)
 
 
 class AdmissionControl:
-    """Validator names, strikes and bans, by peer id."""
+    """Recognizes validators by their peer ids, bans misbehaving peers, and chooses whom to evict when slots run out."""
 
     def __init__(self, config: NetworkConfig) -> None:
         self.set_peers(config.peers)
@@ -86,7 +86,7 @@ class AdmissionControl:
             del self._banned_until[min(self._banned_until, key=lambda known: self._banned_until[known])]
 
     def report_misbehaviour(self, peer_id: str, now: float) -> bool:
-        """Record a strike, and return whether it caused a ban."""
+        """Count an invalid message against a peer, and return whether the peer is now banned for it."""
         self._strikes[peer_id] += 1
         if self._strikes[peer_id] < MAX_STRIKES:
             if len(self._strikes) > MAX_BANS:

@@ -39,7 +39,7 @@ class Connection:
         await self.muxer.closed.wait()
 
     async def run(self) -> None:
-        """Move data until the connection ends."""
+        """Read from and write to the connection's socket until the connection ends."""
         with self._pending_streams_send:
             await self.muxer.run()
 

@@ -84,7 +84,9 @@ class Dialer:
                 self._reported.clear()
             else:
                 self._failures += 1
-            with trio.move_on_after(compute_backoff(max(self._failures - 1, 0), random.random(), *self._delay_seconds)):
+            min_seconds, max_seconds = self._delay_seconds
+            attempt = max(self._failures - 1, 0)
+            with trio.move_on_after(compute_backoff(attempt, random.random(), min_seconds, max_seconds)):
                 await self._retry.wait()
 
     async def _connect(self) -> bool:
@@ -97,7 +99,7 @@ class Dialer:
         return await self._host.dial(self.remote, self._serve, self._report)
 
     def _report(self, reason: str) -> None:
-        """Report each cause of a lasting outage once."""
+        """Record why a dial failed. After several failures in a row, report each distinct reason once."""
         self.error = reason
         if self._failures + 1 >= FAILURES_BEFORE_REPORT and reason not in self._reported:
             self._reported.add(reason)

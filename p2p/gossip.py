@@ -66,7 +66,8 @@ class ReplayWindow:
         """
         if origin not in self._highest:
             return True
-        self._highest[origin] = highest = max(self._highest[origin], seqno)
+        highest = max(self._highest[origin], seqno)
+        self._highest[origin] = highest
         return seqno > highest - REPLAY_WINDOW_SIZE and seqno not in self._accepted[origin]
 
     def accept(self, origin: str, seqno: int) -> None:
@@ -136,7 +137,10 @@ class GossipService:
             self._router.upstream[peer_id] = trio.current_time() + RELAY_SECONDS
 
     def refund(self, peer_id: str) -> None:
-        """Reduce an untrusted peer's debts for gossip and for its connection. It cannot save refunds for later."""
+        """Give an untrusted peer back the CPU budget that one paid message has cost it.
+
+        The refund reduces the peer's debts for gossip and for its connection. It cannot be saved for later.
+        """
         connection = self._connections.get(peer_id)
         if connection is not None and peer_id not in self._trusted:
             self._counters["gossip_refunded"] += 1
@@ -190,7 +194,10 @@ class GossipService:
 
     @asynccontextmanager
     async def _take_turn(self, connection: Connection, quota: Quota) -> AsyncIterator[None]:
-        """Wait until the peer is out of debt. Work is charged afterwards, so only one peer at a time may cause it."""
+        """Wait until an untrusted peer has CPU budget again, and keep other such peers waiting during the context.
+
+        Work is charged afterwards, so only one peer at a time may cause it.
+        """
         while not connection.is_closed:
             async with self._turn:
                 delay = quota.get_delay()
@@ -203,7 +210,7 @@ class GossipService:
         raise ConnectionLost("gossip: the connection is closed")
 
     async def _on_message(self, forwarder: str, message: SignedMessage, quota: Quota) -> bool:
-        """Process a message, charge for it, and return whether it was accepted."""
+        """Validate and forward a gossip message, charge its CPU time to `quota`, and return whether it was accepted."""
         topic = self._topics[message.topic_id]
         if forwarder in self._trusted and topic.name == "items" and message.origin not in self._trusted:
             # Otherwise a flood would get one budget for each node that relays it. A trusted peer is never paused.
@@ -239,7 +246,7 @@ class GossipService:
         return result in (ValidationResult.ACCEPT, ValidationResult.ACCEPT_FOR_VALIDATORS)
 
     def _is_admissible(self, topic: Topic, forwarder: str, message: SignedMessage) -> bool:
-        """Apply the checks that do not depend on the content, cheapest first."""
+        """Return whether a gossip message is new, within the limits, and signed by an origin that is not banned."""
         if not self._forwarders.admit(f"{topic.name} {forwarder}", len(message.data), trio.current_time()):
             self._counters["gossip_forwarder_over_budget"] += 1
             return False

@@ -106,7 +106,8 @@ class Host:
                 if self.get_connection(peer.peer_id):  # The peer's own dial was faster.
                     stream.socket.close()
                     return False
-                connection = Connection(*await self.libp2p.upgrade(stream, peer.peer_id))
+                peer_id, muxer = await self.libp2p.upgrade(stream, peer.peer_id)
+                connection = Connection(peer_id, muxer)
             except OSError as error:
                 reason = describe_socket_error(error)
             except ConnectionLost:
@@ -122,14 +123,10 @@ class Host:
 
     def get_connection(self, peer_id: str) -> Connection | None:
         """Return an open connection with a peer, whichever side dialed it."""
-        return next(
-            (
-                connection
-                for connection in self.connections
-                if connection.peer_id == peer_id and not connection.is_closed
-            ),
-            None,
-        )
+        for connection in self.connections:
+            if connection.peer_id == peer_id and not connection.is_closed:
+                return connection
+        return None
 
     def close_peer(self, peer_id: str) -> None:
         """Abort every connection of one peer."""
@@ -156,7 +153,8 @@ class Host:
                     quota = Quota(self._handshake_budget, address)
                     await quota.wait()
                     quota.charge(1)
-                    connection = Connection(*await self.libp2p.upgrade(stream, None), address)
+                    peer_id, muxer = await self.libp2p.upgrade(stream, None)
+                    connection = Connection(peer_id, muxer, address)
         if connection is None:
             self._counters["handshake_failed"] += 1
         else:

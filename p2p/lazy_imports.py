@@ -42,7 +42,10 @@ class _DeferredModule(ModuleType):
 
 
 class _Proxy(type):
-    """A proxy is a class, so that an annotation such as `Name | None` can be evaluated without the module."""
+    """Stands in for a name of a module that has not been imported yet, and imports the module on first use.
+
+    A proxy is a class, so that an annotation such as `Name | None` can be evaluated without the module.
+    """
 
     def _load(cls) -> Any:
         _remove_placeholder(cls.__module__)

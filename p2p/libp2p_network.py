@@ -84,13 +84,16 @@ class Libp2pNetwork:
         if self._gossip is not None:
             self._gossip.set_peers(peers)
         for remote in peers:
-            links = self._links[remote.name] = {}
+            links: dict[StreamName, _Link] = {}
+            self._links[remote.name] = links
             has_mesh = all(stream in self._hosts and stream in remote.hosts for stream in MESH)
             groups: list[tuple[StreamName, ...]] = [MESH, ("open",)] if has_mesh else [("open",)]
             for streams in groups:
-                links |= self._keep_links(previous.get(remote.name, {}), remote, streams) or self._add_links(
-                    remote, streams
-                )
+                kept = self._keep_links(previous.get(remote.name, {}), remote, streams)
+                if kept:
+                    links.update(kept)
+                else:
+                    links.update(self._add_links(remote, streams))
             for stream, link in links.items():
                 link.dialer.remote = remote.hosts[stream]
                 link.dialer.is_fallback = has_mesh and self._hosts[stream].peer_id > link.dialer.remote.peer_id

@@ -29,7 +29,7 @@ class Cipher(Protocol):
     def encrypt(self, plaintext: bytes) -> bytes: ...
 
     def decrypt(self, ciphertext: bytes) -> bytes:
-        """Raises `ProtocolViolation` if the message is not authentic."""
+        """Return the plaintext of a message, or raise `ProtocolViolation` if the message is not authentic."""
 
 
 class MessageSocket(Protocol):
@@ -56,7 +56,7 @@ class NoiseSocket:
     """An encrypted, non-blocking socket. Its methods raise `ConnectionLost` once it has failed or is closed."""
 
     def __init__(self, raw: socket.socket, cipher: Cipher, received: bytes = b"") -> None:
-        """Take ownership of `raw`. `received` is ciphertext that the handshake has read ahead."""
+        """Wrap the TCP socket `raw` and own it. `received` is ciphertext that the handshake has read ahead."""
         raw.setblocking(False)
         # trio limits unsent data to 16 KiB, which would spread a batch over many scheduler rounds. 0 lifts the limit.
         # macOS rejects socket options once the peer has disconnected, which the next read reports.
@@ -78,7 +78,7 @@ class NoiseSocket:
         return len(self._unsent) + len(self._received)
 
     def send(self, plaintext: bytes) -> None:
-        """Encrypt and write now. `run_writer` completes a partial write."""
+        """Encrypt `plaintext` and write it to the socket without waiting. `run_writer` sends what does not fit."""
         was_blocked = self.is_blocked
         for start in range(0, len(plaintext), MAX_PLAINTEXT_BYTES):
             ciphertext = self._cipher.encrypt(plaintext[start : start + MAX_PLAINTEXT_BYTES])
@@ -92,7 +92,7 @@ class NoiseSocket:
                 self._writer.unpark()
 
     async def run_writer(self, on_unblocked: Callable[[], None]) -> None:
-        """Complete partial writes until cancelled."""
+        """Keep writing the data that `send` could not, and call `on_unblocked` whenever none is left."""
         while True:
             while not self._unsent:
                 await self._writer.park()
@@ -103,7 +103,8 @@ class NoiseSocket:
 
     def _write(self) -> None:
         try:
-            del self._unsent[: self._socket.send(self._unsent)]
+            sent_bytes = self._socket.send(self._unsent)
+            del self._unsent[:sent_bytes]
         except BlockingIOError:
             pass
         except OSError as error:

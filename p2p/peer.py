@@ -7,16 +7,11 @@ the disconnect and reset their per-connection state together.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TypeAlias
-
 import trio
 
 from p2p.network import EventHandler, FollowerDown, FollowerUp, NetworkEvent, OpenPeerDown, OpenPeerUp, PeerDown, PeerUp
 from p2p.protocols import StreamName
 from p2p.session import Session
-
-_MakeEvent: TypeAlias = Callable[[str], NetworkEvent]
 
 
 class Peer:
@@ -26,7 +21,6 @@ class Peer:
         self.name = name
         self.streams = streams
         self._is_follower = is_follower
-        self._down: _MakeEvent = FollowerDown if is_follower else OpenPeerDown if "open" in streams else PeerDown
         self._sessions: dict[StreamName, Session] = {}
         self._active: dict[StreamName, Session] = {}
         """The sessions that the latest up event announced. Empty while the peer is down."""
@@ -67,7 +61,7 @@ class Peer:
         for session in sessions:
             session.abort()
         if was_up:
-            handler.on_event(self._down(self.name))
+            handler.on_event(self._make_down_event())
 
     def notify(self) -> None:
         """Signal that a session has changed state."""
@@ -78,7 +72,7 @@ class Peer:
         return self._active.get(stream)
 
     async def run(self, handler: EventHandler) -> None:
-        """Report successive connections until cancelled or closed."""
+        """Pass the peer's up, message and down events to `handler`, across reconnections, until cancelled or closed."""
         with self._scope:
             while True:
                 # Up and down events cannot be refused, so a peer that keeps reconnecting must wait here.
@@ -105,6 +99,13 @@ class Peer:
         if self._is_follower:
             return FollowerUp(self.name, is_outdated)
         return OpenPeerUp(self.name, is_outdated)
+
+    def _make_down_event(self) -> NetworkEvent:
+        if self._is_follower:
+            return FollowerDown(self.name)
+        if "open" in self.streams:
+            return OpenPeerDown(self.name)
+        return PeerDown(self.name)
 
     async def _wait_until_usable(self) -> tuple[Session, ...]:
         while True:

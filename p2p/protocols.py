@@ -49,7 +49,7 @@ SESSION_BURST_SECONDS: Final = 4.0
 """The burst that an idle session may send, in seconds at its stream's rate limit."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class StreamLimits:
     """A stream's limits per peer."""
 
@@ -66,14 +66,38 @@ class StreamLimits:
     bytes_per_second: int
 
     def get_cost_seconds(self, size: int) -> float:
-        """Return the time that a message of `size` bytes uses up. The costs under both rates are added."""
+        """Return how many seconds of a peer's rate limit one message of `size` bytes uses up.
+
+        That is the sum of its costs under the message rate and under the byte rate.
+        """
         return 1 / self.messages_per_second + size / self.bytes_per_second
 
 
 LIMITS: Final[dict[StreamName, StreamLimits]] = {
-    "votes": StreamLimits("votes", 1 << 20, 4 << 20, True, 500, 1 << 20),
-    "data": StreamLimits("data", 4 << 20, 48 << 20, True, 500, 32 << 20),
-    "open": StreamLimits("follow", 4 << 20, 8 << 20, False, 125, 16 << 20),
+    "votes": StreamLimits(
+        path="votes",
+        max_message_bytes=1 << 20,
+        max_queue_bytes=4 << 20,
+        is_closed_when_full=True,
+        messages_per_second=500,
+        bytes_per_second=1 << 20,
+    ),
+    "data": StreamLimits(
+        path="data",
+        max_message_bytes=4 << 20,
+        max_queue_bytes=48 << 20,
+        is_closed_when_full=True,
+        messages_per_second=500,
+        bytes_per_second=32 << 20,
+    ),
+    "open": StreamLimits(
+        path="follow",
+        max_message_bytes=4 << 20,
+        max_queue_bytes=8 << 20,
+        is_closed_when_full=False,
+        messages_per_second=125,
+        bytes_per_second=16 << 20,
+    ),
 }
 
 

@@ -25,7 +25,8 @@ class TokenBucket:
 
     def __init__(self, rate: float, burst: float) -> None:
         self._rate = rate
-        self._burst = self._tokens = burst
+        self._burst = burst
+        self._tokens = burst
         self._refilled_at = -math.inf
 
     def get_delay(self, now: float, cost: float = 0) -> float:

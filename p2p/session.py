@@ -1,8 +1,13 @@
 """Exchange length-prefixed messages with one peer on one stream, for the lifetime of one connection.
 
-Each side sends on a yamux stream that it opened. A message normally reaches the node's handler in the task step that
-read it from the socket. If the handler is full or the peer exceeds its rate limit, messages stay in the yamux stream's
+Each side sends on a yamux stream that it opened. A message normally reaches the node's handler directly from the task
+that read it from the socket. If the handler is full or the peer exceeds its rate limit, messages stay in the yamux
+stream's
 buffer, and the yamux window eventually stops the sender.
+
+For example, `enqueue(b"hello")` and `flush()` write the four bytes 00 00 00 05 and then the payload. If the receiver's
+first read brings only six of these nine bytes, they stay in its buffer. When the other three arrive, its handler gets
+`MessageArrived` with `b"hello"`. If they have not arrived after about 20 seconds, it closes the connection.
 """
 
 from __future__ import annotations
@@ -42,7 +47,10 @@ class Session:
     def __init__(
         self, connection: Connection, stream: StreamName, protocols: Sequence[str], counters: Counter[str]
     ) -> None:
-        """`protocols` holds the stream's current protocol id, followed by any that outdated peers may use."""
+        """Prepare to exchange the messages of `stream` over `connection`. `run` then opens the yamux streams.
+
+        `protocols` holds the stream's current protocol id, followed by any that outdated peers may use.
+        """
         self.connection = connection
         self.stream = stream
         self.was_usable = False
@@ -69,7 +77,8 @@ class Session:
         if self._outgoing.is_closed:
             self.abort()
             return False
-        if self._outgoing.queued_bytes + LENGTH.size + len(payload) > self._limits.max_queue_bytes:
+        needed_bytes = self._outgoing.queued_bytes + LENGTH.size + len(payload)
+        if needed_bytes > self._limits.max_queue_bytes:
             self._counters[f"{self.stream}_queue_full"] += 1
             if self._limits.is_closed_when_full:
                 self.abort()
@@ -115,16 +124,22 @@ class Session:
             self.ended.set()
 
     async def _open_streams(self, is_passive: bool) -> tuple[Stream, Stream]:
-        incoming = await self.connection.accept_stream() if is_passive else None
+        """Return the outgoing and the incoming yamux stream. A passive side first waits for the incoming one."""
+        incoming = None
+        if is_passive:
+            incoming = await self.connection.accept_stream()
         with trio.move_on_after(STREAM_SECONDS):
             outgoing = await self.connection.open_stream(*self._protocols)
-            return outgoing, incoming or await self.connection.accept_stream()
+            if incoming is None:
+                incoming = await self.connection.accept_stream()
+            return outgoing, incoming
         raise ConnectionLost("open: timed out waiting for the peer's yamux stream")
 
     async def deliver(self, name: str, handler: EventHandler) -> None:
         """Pass the messages of peer `name` to `handler` until cancelled. This task only wakes up to end a pause."""
 
         def deliver_buffered() -> None:
+            """Pass each complete message to the handler, or set `paused` if it is full or the peer is too fast."""
             now = trio.current_time()
             while (size := self._peek_size()) is not None:
                 if self._bucket.get_delay(now) or not handler.has_capacity(self.stream):
@@ -144,7 +159,8 @@ class Session:
                 await paused.wait()
             finally:
                 self._incoming.on_data = None
-            if delay := self._bucket.get_delay(trio.current_time()):
+            delay = self._bucket.get_delay(trio.current_time())
+            if delay:
                 self._counters[f"{self.stream}_throttled"] += 1
                 await trio.sleep(delay)
             await handler.wait_for_capacity(self.stream)

@@ -33,16 +33,16 @@ _T = TypeVar("_T")
 
 
 class WorkBudget:
-    """Rates of work per second for all peers together, for one address and for one peer."""
+    """Limits the work per second that untrusted peers may cause: in total, per address and per peer."""
 
     def __init__(self, total: float, per_address: float, per_peer: float) -> None:
         self._total = total
         self._per_address = per_address
         self._per_peer = per_peer
-        total = HARD_LIMIT_FACTOR * total
-        per_address = HARD_LIMIT_FACTOR * per_address
-        self._hard_limit = TokenBucket(total, 2 * total * BURST_SECONDS)
-        self._address_limits = RateLimiter(per_address, per_address * BURST_SECONDS, MAX_BUSY_PEERS)
+        max_total = HARD_LIMIT_FACTOR * total
+        max_per_address = HARD_LIMIT_FACTOR * per_address
+        self._hard_limit = TokenBucket(max_total, 2 * max_total * BURST_SECONDS)
+        self._address_limits = RateLimiter(max_per_address, max_per_address * BURST_SECONDS, MAX_BUSY_PEERS)
         self._busy_until: dict[tuple[str, str], float] = {}
         """By address and peer id. Entries outlast connections, so reconnecting does not cancel a debt."""
 
@@ -57,11 +57,13 @@ class WorkBudget:
 
     def charge(self, address: str, peer_id: str, cost: float, now: float) -> None:
         """Record work that the peer has caused. A negative cost is a refund, which only cancels debt."""
-        busy = self._busy_until = {key: until for key, until in self._busy_until.items() if until > now}
+        busy = {key: until for key, until in self._busy_until.items() if until > now}
+        self._busy_until = busy
         busy.setdefault((address, peer_id), now)
         addresses = [other for other, _ in busy]
         address_rate = min(self._per_address, self._total / len(set(addresses)))
-        busy[address, peer_id] += cost / min(self._per_peer, address_rate / addresses.count(address))
+        peer_rate = min(self._per_peer, address_rate / addresses.count(address))
+        busy[address, peer_id] += cost / peer_rate
         self._hard_limit.charge(cost, now)
         self._address_limits.get_bucket(address).charge(cost, now)
         if len(busy) > MAX_BUSY_PEERS:

@@ -22,7 +22,14 @@ from p2p.work_budget import Quota
 
 HEADER: Final = struct.Struct("!BBHII")
 """Version, type, flags, stream id, and a value: the body length, the window increment or the id of a ping."""
-DATA, WINDOW_UPDATE, PING, GO_AWAY = range(4)
+
+# The types of frames.
+DATA = 0
+WINDOW_UPDATE = 1
+PING = 2
+GO_AWAY = 3
+
+# The flags of a frame.
 SYN = 1
 ACK = 2
 FIN = 4
@@ -34,7 +41,7 @@ WINDOW_UPDATE_BYTES: Final = INITIAL_WINDOW_BYTES // 2
 MAX_BODY_BYTES: Final = MAX_PLAINTEXT_BYTES - HEADER.size
 """The largest body that is sent, so that a frame fits into one Noise message. Peers may send larger ones."""
 MAX_STREAMS: Final = 16
-MAX_READS_PER_STEP: Final = 16
+MAX_READS_PER_TURN: Final = 16
 """Reads of one connection before other tasks run. They take about 2 ms in total."""
 
 WORK_PER_SECOND: Final = 8_000
@@ -47,7 +54,7 @@ _WORK_PER_STREAM: Final = 200
 WAKEUP_SECONDS: Final = 0.000_1
 """The estimated CPU time for scheduling a task, which the task cannot measure itself."""
 _STREAM_SECONDS: Final = 0.000_5
-"""The same for libp2p's setup and teardown of a stream."""
+"""The estimated CPU time for libp2p's setup and teardown of a stream."""
 
 CloseReason: TypeAlias = Literal["connection_lost", "violation", "silent", "evicted"]
 
@@ -72,7 +79,8 @@ class Stream:
         self.ended = trio.Event()
         """Set once no further data can arrive."""
         self._queue: deque[bytes | memoryview] = deque()
-        self._send_window = self._receive_window = INITIAL_WINDOW_BYTES
+        self._send_window = INITIAL_WINDOW_BYTES
+        self._receive_window = INITIAL_WINDOW_BYTES
         self._consumed = 0
         self._waiters = trio.lowlevel.ParkingLot()
 
@@ -129,7 +137,8 @@ class Stream:
 
     def _pop_frame(self) -> list[bytes | memoryview]:
         """Return the parts of one data frame, with as much queued data as the window allows."""
-        missing = size = min(self.queued_bytes, self._send_window, MAX_BODY_BYTES)
+        size = min(self.queued_bytes, self._send_window, MAX_BODY_BYTES)
+        missing = size
         parts: list[bytes | memoryview] = [HEADER.pack(0, DATA, 0, self.id, size)]
         while missing:
             part = self._queue.popleft()
@@ -169,7 +178,7 @@ class Muxer:
     """The streams of one connection. A socket failure or a protocol violation closes all of them."""
 
     def __init__(self, socket: MessageSocket, is_initiator: bool, received: bytes = b"") -> None:
-        """Take ownership of `socket`. `received` is plaintext that the handshake has read ahead."""
+        """Multiplex streams over `socket` and own it. `received` is plaintext that the handshake has read ahead."""
         self.is_initiator = is_initiator
         self.close_reason: CloseReason | None = None
         self.closed = trio.Event()
@@ -184,10 +193,12 @@ class Muxer:
         self._unparsed = received
         # The frame that is being received. Its body may span many Noise messages.
         self._frame_stream: Stream | None = None
-        self._frame_flags = self._frame_missing = 0
+        self._frame_flags = 0
+        self._frame_missing = 0
         self._budget = TokenBucket(WORK_PER_SECOND, WORK_PER_SECOND)
         self._work = 0
-        self._has_sent = self._has_received = True
+        self._has_sent = True
+        self._has_received = True
         self._silent_intervals = 0
 
     @property
@@ -208,7 +219,8 @@ class Muxer:
         """Open a stream, which the next flush announces. Raises `ConnectionLost` if the connection is closed."""
         if self.close_reason:
             raise ConnectionLost("open: the connection is closed")
-        stream = self._streams[self._next_id] = Stream(self, self._next_id)
+        stream = Stream(self, self._next_id)
+        self._streams[stream.id] = stream
         self._next_id += 2
         self._queue_control(WINDOW_UPDATE, SYN, stream.id, 0)
         return stream
@@ -245,7 +257,8 @@ class Muxer:
         """
         is_active = self._has_sent and self._has_received
         self._silent_intervals = 0 if self._has_received else self._silent_intervals + 1
-        self._has_sent = self._has_received = False
+        self._has_sent = False
+        self._has_received = False
         if self._silent_intervals >= max_silent_intervals:
             self.abort("silent")
         elif not is_active:
@@ -282,7 +295,7 @@ class Muxer:
         self._on_plaintext(b"")
         while True:
             if not self.is_untrusted:
-                delay = self._receive(MAX_READS_PER_STEP)
+                delay = self._receive(MAX_READS_PER_TURN)
             else:
                 await self.quota.wait()
                 started = time.thread_time()
@@ -341,7 +354,8 @@ class Muxer:
             return
         if flags & SYN:
             self._accept(stream_id)
-        stream = self._frame_stream = self._streams.get(stream_id)
+        stream = self._streams.get(stream_id)
+        self._frame_stream = stream
         if stream is None:
             return  # The frame was in flight when this side closed the stream.
         if flags & RST:
@@ -360,7 +374,8 @@ class Muxer:
             raise ProtocolViolation(f"stream: more than {MAX_STREAMS} are open")
         self._work += _WORK_PER_STREAM
         self.quota.charge(_STREAM_SECONDS)
-        stream = self._streams[stream_id] = Stream(self, stream_id)
+        stream = Stream(self, stream_id)
+        self._streams[stream_id] = stream
         self._queue_control(WINDOW_UPDATE, ACK, stream_id, 0)
         self._inbound_send.send_nowait(stream)
 

@@ -97,7 +97,10 @@ class Gossipsub:
         close_peer: Callable[[str], None],
         counters: Counter[str],
     ) -> None:
-        """`on_packet` receives each packet with its sender's peer id. The stream is paused until it returns."""
+        """Set up gossipsub for `topic_ids` on `host`.
+
+        `on_packet` receives each packet with its sender's peer id. The stream is paused until it returns.
+        """
         vars(pubsub)["RpcQueue"] = PeerQueue  # libp2p offers no option to replace it.
         self._host = host
         self._topic_ids = topic_ids
@@ -143,7 +146,10 @@ class Gossipsub:
         return [SignedMessage(packet.sender, copy.deepcopy(part)) for part in rpc.publish if self._is_well_formed(part)]
 
     def _is_well_formed(self, message: rpc_pb2.Message) -> bool:
-        """Require one subscribed topic and small metadata, because the byte rates count only the payload."""
+        """Return whether a message names exactly one topic, a subscribed one, and has little metadata.
+
+        The metadata needs its own limit, because the byte rates count only the payload.
+        """
         is_subscribed = len(message.topicIDs) == 1 and message.topicIDs[0] in self._topic_ids
         return is_subscribed and message.ByteSize() <= len(message.data) + _MAX_METADATA_BYTES
 
@@ -197,7 +203,10 @@ class _HardenedPubsub(Pubsub):
     close_peer: Callable[[str], None]
 
     async def stream_handler(self, stream: INetStream) -> None:
-        """Limit the streams per peer, because each can buffer an incomplete packet."""
+        """Read the packets of an inbound gossip stream, or reset it if its peer has too many streams open.
+
+        Streams are limited because each can buffer an incomplete packet.
+        """
         peer_id = stream.muxed_conn.peer_id
         if self.streams[peer_id] >= MAX_STREAMS_PER_PEER:
             self.counters["gossip_streams_rejected"] += 1
@@ -217,7 +226,7 @@ class _HardenedPubsub(Pubsub):
                 del self.streams[peer_id]
 
     async def _handle_new_peer(self, peer_id: ID) -> None:
-        """Handle a reconnection that is reported before the end of the previous connection."""
+        """Register a newly connected peer, or make it reconnect if its previous connection is not cleaned up yet."""
         stream = self.peers.get(peer_id)
         if stream is not None and stream.muxed_conn.is_closed:
             # This also closes the new connection, so the peer reconnects with clean state.
@@ -267,7 +276,8 @@ class PeerQueue(RpcQueue):
 
     async def pop(self) -> rpc_pb2.RPC | None:
         rpc = await super().pop()
-        self._waiting_bytes -= 0 if rpc is None else rpc.ByteSize()
+        if rpc is not None:
+            self._waiting_bytes -= rpc.ByteSize()
         return rpc
 
 
@@ -297,7 +307,10 @@ class HardenedRouter(GossipSub):
     def _get_peers_to_send(
         self, topic_ids: Iterable[str], msg_forwarder: ID, origin: ID, msg_id: bytes | None = None
     ) -> Iterable[ID]:
-        """Send this node's own messages to all known peers as well, because untrusted peers can fill the mesh."""
+        """Return the peers to which a gossip message is sent.
+
+        This node's own messages also go to all known peers, because untrusted peers can fill the mesh.
+        """
         recipients = set(super()._get_peers_to_send(topic_ids, msg_forwarder, origin, msg_id))
         if self.pubsub is not None and origin == self.pubsub.my_id:
             subscribed = [self.pubsub.peer_topics.get(topic, set()) for topic in topic_ids]
@@ -305,7 +318,7 @@ class HardenedRouter(GossipSub):
         return self.omit_connected_upstream(recipients, msg_forwarder)
 
     def omit_connected_upstream(self, recipients: set[ID], forwarder: ID) -> set[ID]:
-        """Remove the upstream peers if the forwarder is one of them and is presumed to reach the others itself."""
+        """Return `recipients` without the validators and seed peers that `forwarder` presumably reaches itself."""
         relayed_until = self.upstream.get(str(forwarder))
         if relayed_until is not None and trio.current_time() >= relayed_until:
             return {peer for peer in recipients if str(peer) not in self.upstream}
@@ -318,7 +331,10 @@ class HardenedRouter(GossipSub):
         """
 
     async def handle_rpc(self, rpc: rpc_pb2.RPC, sender_peer_id: ID) -> None:
-        """Keep one control entry per type and subscribed topic. libp2p would store unknown topic names forever."""
+        """Process a packet's control entries, keeping only one GRAFT, PRUNE and IHAVE for each subscribed topic.
+
+        libp2p would store unknown topic names forever.
+        """
         control: Any = rpc.control
         for entries in (control.graft, control.prune, control.ihave):
             by_topic = {entry.topicID: entry for entry in entries if entry.topicID in self.mesh}
@@ -332,12 +348,18 @@ class HardenedRouter(GossipSub):
         await super().handle_ihave(ihave_msg, sender_peer_id)
 
     async def handle_prune(self, prune_msg: rpc_pb2.ControlPrune, sender_peer_id: ID) -> None:
-        """Ignore peer exchange, so that a peer cannot make this node dial arbitrary addresses."""
+        """Handle a peer's departure from a topic's mesh, but ignore the other peers that it recommends.
+
+        It could otherwise make this node dial arbitrary addresses.
+        """
         del prune_msg.peers[:]
         await super().handle_prune(prune_msg, sender_peer_id)
 
     async def handle_iwant(self, iwant_msg: rpc_pb2.ControlIWant, sender_peer_id: ID) -> None:
-        """Deduplicate and rate-limit requests. One packet could otherwise request a 64 KiB message 20,000 times."""
+        """Send a peer the cached messages that it requests, each once and within a rate limit.
+
+        One packet could otherwise request a 64 KiB message 20,000 times.
+        """
         for message_id in dict.fromkeys(iwant_msg.messageIDs):
             message = self.mcache.get(message_id)
             if message is None:

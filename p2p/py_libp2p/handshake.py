@@ -67,7 +67,10 @@ class Libp2pHost:
     def __init__(
         self, seed: bytes, protocols: Sequence[str], on_stream: Callable[[Stream], None], errors: ErrorLog
     ) -> None:
-        """`on_stream` takes ownership of each inbound stream that selects one of `protocols`."""
+        """Create a libp2p host whose identity is the Ed25519 key of `seed`.
+
+        `on_stream` takes ownership of each inbound stream that selects one of `protocols`.
+        """
         _silence_libp2p()
         self._host = _build_libp2p_host(seed)
         self.peer_id = str(self._host.get_id())
@@ -212,7 +215,7 @@ class _Cipher:
 
 
 class _StreamIO(ReadWriteCloser):
-    """Presents a `Stream` with libp2p's exceptions."""
+    """Adapts a yamux `Stream` to libp2p's interface for reading and writing, including its exception types."""
 
     def __init__(self, stream: Stream) -> None:
         self.stream = stream
