@@ -130,7 +130,7 @@ class Download(ABC, Generic[_R]):
 
     @abstractmethod
     def _requeue(self, request: _R) -> None:
-        """Undo `_take_request`."""
+        """Mark the data of a failed request as missing again, so that it is requested once more."""
 
 
 class SnapshotDownload(Download[GetSnapshotChunk]):
