@@ -3,6 +3,10 @@
 If finalize votes are delayed, one certificate can finalize more blocks than fit in a sync response. `BlockSync` then
 follows parent digests down from the certified block and stores one proven digest per response. After reaching its own
 head, it downloads the range upwards and checks each response against the stored digest.
+
+For example, the node is at height 0, the first finalization is that of block 1,200, and a response holds 512 headers.
+Block 1,200 proves the digest of block 1,199. The headers from 688 on then prove the digest of block 687, and those from
+176 on prove that of block 175. The node can now accept the blocks 1 to 175, then 176 to 687, and then the rest.
 """
 
 from __future__ import annotations

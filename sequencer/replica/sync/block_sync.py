@@ -1,8 +1,11 @@
 """Download finalized blocks by height from untrusted peers (R2).
 
 A validator uses block sync when it falls behind or lacks data. A node outside the committee, or in an epoch that has
-ended, syncs continuously.
-The step loop calls `poll` for requests, and `Replica` passes responses to `verify_response`.
+ended, syncs continuously. The step loop calls `poll` for requests, and `Replica` passes responses to `verify_response`.
+
+For example, a validator restarts at height 100, and a peer's HELLO reports height 200. `poll` asks that peer for the 32
+blocks from 101 on. Block 132 comes with a finalization, and the parent digests lead from there down to the node's own
+block 100, which proves all 32 final. Once they have been delivered, the next request starts at 133.
 
 A response is accepted or rejected as a whole. Its headers must extend the last block delivered to execution, and the
 last header must be proven final, by a finalization or by the proof of its epoch's end. It must contain either no
@@ -26,7 +29,7 @@ from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
 from sequencer.protocol.primitives import Digest, Height, Instant, RollupId, ValidatorId
 from sequencer.replica.sync.backward_sync import BackwardSync
-from sequencer.replica.sync.peer_rotation import PeerRotation
+from sequencer.replica.sync.peer_rotation import PeerRotation, choose_next_peer
 from sequencer.replica.sync.state_sync import SnapshotNeed
 
 MIN_BEHIND_HEIGHTS = 8
@@ -45,7 +48,7 @@ class _PendingRequest:
 
 
 class BlockSync:
-    """Sends one request at a time, choosing round-robin among the peers that may have the next block."""
+    """Requests and verifies finalized blocks, asking one peer at a time among those that may have the next block."""
 
     def __init__(
         self,
@@ -55,7 +58,10 @@ class BlockSync:
         rotation: PeerRotation | None = None,
         l1: L1Config | None = None,
     ) -> None:
-        """A full node passes `rotation` in order to sync continuously."""
+        """Prepare to download the blocks of the epoch of `committee`.
+
+        A full node passes `rotation` in order to sync continuously.
+        """
         self._genesis_hash = genesis_hash
         self._committee = committee
         self.peer_committee = committee
@@ -149,7 +155,7 @@ class BlockSync:
         finalized: Height = 0,
         lacks_shares: bool = False,
     ) -> Send | None:
-        """Return the next request if one is due.
+        """Return the next request for blocks, if one is due.
 
         Args:
             delivered: The height of the last block passed to execution with all that it needs.
@@ -169,8 +175,8 @@ class BlockSync:
         self._pending = None
         if self._probe_candidates:
             return self._probe_next_peer(delivered, now)
-        has_backlog = blocked_since_ms is not None and finalized >= delivered + MIN_BEHIND_HEIGHTS
-        if has_backlog and not lacks_shares and delivered != self._requested_at:
+        are_many_waiting = blocked_since_ms is not None and finalized >= delivered + MIN_BEHIND_HEIGHTS
+        if are_many_waiting and not lacks_shares and delivered != self._requested_at:
             # Headers arrive faster than blocks, so a node that knows the newest header can still be far behind.
             return self._request_from_next_peer(delivered, is_blocked, now)
         is_fetching = blocked_since_ms is not None and not is_blocked and not lacks_shares
@@ -183,7 +189,7 @@ class BlockSync:
         return self._request_from_next_peer(delivered, is_blocked, now)
 
     def _end_deferral(self, pending: _PendingRequest) -> Send | None:
-        """Replace a request that the server may defer, if this node has stopped being idle since it sent it."""
+        """Repeat the pending request as an urgent one if this executor was idle when it sent it, and no longer is."""
         if not pending.may_be_deferred or self.idle_rollup:
             return None
         self._pending = replace(pending, may_be_deferred=False)
@@ -192,7 +198,7 @@ class BlockSync:
     def _probe_next_peer(self, delivered: Height, now: Instant) -> Send:
         candidates = self._probe_candidates
         self._probe_candidates = []
-        self._last_probed = next((peer for peer in candidates if peer > self._last_probed), candidates[0])
+        self._last_probed = choose_next_peer(candidates, self._last_probed)
         return self._make_request(self._last_probed, delivered, now)
 
     def _follow(
@@ -205,11 +211,10 @@ class BlockSync:
         if self._lacks_shares and rotation.peer is not None:
             rotation.on_failure(rotation.peer)  # It has omitted the shares.
         self._is_waiting = has_more and not is_blocked
-        pause_ms = MIN_BLOCKED_MS // 4 if is_blocked else 0
         if self._is_waiting:
-            peer = None
-        else:
-            peer = rotation.choose(now, pause_ms, self._list_pruned(delivered))
+            return None
+        pause_ms = MIN_BLOCKED_MS // 4 if is_blocked else 0
+        peer = rotation.choose(now, pause_ms, self._list_pruned(delivered))
         if peer is None:
             return None
         return self._make_request(peer, delivered, now)
@@ -254,7 +259,8 @@ class BlockSync:
             return ()  # Another peer has already supplied these blocks.
         if not blocks:
             self._heights[peer] = min(self._heights.get(peer, 0), head.height)
-            if response.oldest > head.height - lacks_shares + 1:
+            needed_height = head.height if lacks_shares else head.height + 1
+            if response.oldest > needed_height:
                 self._oldest[peer] = response.oldest
             if self.rotation is not None:
                 self.rotation.on_failure(peer)
@@ -350,7 +356,8 @@ class BlockSync:
 
     def lacks_source(self, delivered: Height) -> bool:
         """Return whether a peer has pruned the block after `delivered`, and no other is left that might store it."""
-        if not (pruned := self._list_pruned(delivered)):
+        pruned = self._list_pruned(delivered)
+        if not pruned:
             return False
         if self.rotation is None:
             heights = self._heights
@@ -366,7 +373,7 @@ class BlockSync:
             return None
         pruned = self._list_pruned(delivered)
         candidates = [peer for peer in candidates if peer not in pruned] or candidates
-        peer = next((peer for peer in candidates if peer > self._last_peer), candidates[0])
+        peer = choose_next_peer(candidates, self._last_peer)
         self._last_peer = peer
         return self._make_request(peer, delivered, now)
 
@@ -443,7 +450,7 @@ def _verify_batches(blocks: tuple[FinalizedBlock, ...], head: BlockHeader) -> No
                         f"synced block {block.header.height} lacks batch {position} of lane {lane}",
                         check="sync.missing_batch",
                     )
-                expected = expected + 1
+                expected += 1
                 digest = batch.header.parent
         if expected != len(block.batches):
             raise PeerError(

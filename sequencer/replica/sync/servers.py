@@ -49,16 +49,19 @@ _SHARES_OVERHEAD_BYTES = 8
 
 
 class StoreServer:
-    """Lets each peer have one request of each type in progress, and drops further ones (I14)."""
+    """Answers peers' requests for stored data. Each peer may have one request of each type in progress (I14)."""
 
     def __init__(self) -> None:
         self.open: set[tuple[ValidatorId, type[StoreRequest]]] = set()
-        self.requests_rejected = self.chunks_served = 0
+        self.requests_rejected = 0
+        self.chunks_served = 0
 
     def on_request(
         self, peer: ValidatorId, request: StoreRequest, executed: Height, paused: tuple[FinalizedBlock, ...] = ()
     ) -> LoadForPeer | Send | None:
-        """Load the requested data. A request for blocks above the `executed` height gets its response at once.
+        """Return the effect that loads the data for a peer's request, or None if such a request is already open.
+
+        A request for blocks above the `executed` height gets its response at once instead.
 
         `paused` holds the finalized blocks above that height if the first of them waits for decryption shares.
         """
@@ -78,17 +81,23 @@ class StoreServer:
         if key not in self.open:
             return None
         self.open.remove(key)
-        self.chunks_served += isinstance(data, SnapshotChunk | StateNodes)
+        if isinstance(data, SnapshotChunk | StateNodes):
+            self.chunks_served += 1
         if isinstance(data, Batches) and not data.batches:
             return None
         return Send(loaded.peer, make_response(data, paused))
 
 
 def make_response(data: StoredData, paused: tuple[FinalizedBlock, ...] = ()) -> PeerMessage:
-    """Return as much of the data as fits one message. If no stored block has a finalization, a `paused` one may."""
+    """Return the response that carries as much of the loaded data as fits into one message.
+
+    `paused` holds the final blocks that wait for decryption shares. Their headers are used if no stored block has a
+    finalization.
+    """
     if isinstance(data, Batches):
         sizes = accumulate(len(batch.payload) + _BATCH_OVERHEAD_BYTES for batch in data.batches)
-        return Batches(data.lane, data.batches[: sum(size <= MAX_RESPONSE_BYTES for size in sizes)])
+        fitting = sum(size <= MAX_RESPONSE_BYTES for size in sizes)
+        return Batches(data.lane, data.batches[:fitting])
     if not isinstance(data, StoredBlocks):
         return data
     response = make_blocks_response(data)
@@ -120,15 +129,24 @@ def make_blocks_response(loaded: StoredBlocks) -> SyncResponse:
     store the next block with a finalization until the peer has released its own shares for that block (H10).
     """
     change = loaded.epoch_change
-    blocks = _drop_unproven(_limit_size(loaded.blocks[:MAX_SYNC_BLOCKS]), change) or _drop_unproven(
-        _limit_size(_headers_only(loaded.blocks, change)), change
-    )
+    blocks = _drop_unproven(_limit_size(loaded.blocks[:MAX_SYNC_BLOCKS]), change)
+    if not blocks:
+        headers = _headers_only(loaded.blocks, change)
+        blocks = _drop_unproven(_limit_size(headers), change)
     first_shares = None
     if loaded.blocks and loaded.blocks[0].shares and not (blocks and blocks[0].shares):
         first_shares = BlockShares(loaded.blocks[0].header.height, loaded.blocks[0].shares)
     if not blocks:
-        return SyncResponse((), None, loaded.oldest, loaded.newest, None, first_shares)
-    change = change if blocks[-1].header.is_closing else None
+        return SyncResponse(
+            blocks=(),
+            commitment=None,
+            oldest=loaded.oldest,
+            newest=loaded.newest,
+            epoch_change=None,
+            first_shares=first_shares,
+        )
+    if not blocks[-1].header.is_closing:
+        change = None
     if loaded.head is not None and loaded.head.header.height > blocks[-1].header.height:
         head = loaded.head
     else:
