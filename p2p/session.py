@@ -2,8 +2,7 @@
 
 Each side sends on a yamux stream that it opened. A message normally reaches the node's handler directly from the task
 that read it from the socket. If the handler is full or the peer exceeds its rate limit, messages stay in the yamux
-stream's
-buffer, and the yamux window eventually stops the sender.
+stream's buffer, and the yamux window eventually stops the sender.
 
 For example, `enqueue(b"hello")` and `flush()` write the four bytes 00 00 00 05 and then the payload. If the receiver's
 first read brings only six of these nine bytes, they stay in its buffer. When the other three arrive, its handler gets

@@ -2,7 +2,8 @@
 
 A block and a batch each have a fixed cost, so short intervals buy low latency with CPU time. Two signals set them:
 
-* The *pace limit* caps a leader's wait between blocks. It falls while the driver has time to spare, and else rises.
+* The *pace limit* caps a leader's wait between blocks. It falls while the driver has time to spare, and rises while it
+  has none.
 * The *execution delay* lengthens the intervals beyond their parameters while finalized blocks queue for execution.
 
 For example, the limit starts at a `pace_ms` of 150, and the driver reports that it is busy for 25% of the time. A limit
@@ -48,7 +49,7 @@ class Pacer:
         self.max_pace_ms = min(max(scaled_ms, lowest_ms), full_ms)
 
     def update(self, execution_delay_ms: int) -> None:
-        """Set the shortest wait between blocks to the time for which finalized blocks now queue for execution."""
+        """Set the shortest wait between blocks to the recent time from a block's finalization to its result."""
         # Peers give up on a leader after three view timeouts (T2), so it may use at most half of that time.
         self.min_pace_ms = min(execution_delay_ms, self._parameters.view_timeout_base_ms * 3 // 2)
 
