@@ -290,6 +290,8 @@ class Endpoint(RpcCaller):
             return await self._post(encode_json(request).encode(), path)
         except (httpcore.ConnectError, httpcore.ConnectTimeout, httpx.InvalidURL) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
+        except httpcore.TimeoutException as error:
+            raise UnreachableError(f"{self.url}: {_describe(error)}", check="timeout") from None
         except (*_HTTP_ERRORS, ValueError, RecursionError) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}") from None
 

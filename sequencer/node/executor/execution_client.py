@@ -212,7 +212,9 @@ class ExecutionClient:
         try:
             with suppress(ResponseError):  # A byte of calldata costs at least 4 gas, and takes two digits.
                 await rpc.call("eth_chainId", [" " * (self._geth.gas_limit * 6 // 10)])
-        except UnreachableError:
+        except UnreachableError as error:
+            if error.check in ("connect", "timeout"):
+                raise  # geth is down or slow, which no flag cures.
             raise LocalError("geth refuses large requests; restart it with --rpc.http-body-limit 128") from None
 
     async def _restore(self) -> GethHead:

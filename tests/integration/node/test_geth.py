@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import httpcore
 import psutil
 import pytest
 import trio
@@ -33,6 +34,7 @@ from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.items.wrapper import EthereumLeg, Wrapper
 from sequencer.protocol.primitives import RollupId
+from sequencer.sdk.transport import Endpoint
 from sequencer.vm.geth.contents import BlockContents
 from tests.support.core.evm import ALICE, BOB, CAROL, sign
 from tests.support.core.executors import DELTA, GAMMA
@@ -219,6 +221,19 @@ async def test_A37_wrong_flag_is_named(flag: str, value: str, tmp_path: Path, mo
     monkeypatch.setattr(geth_process, "list_required_flags", lambda _: flags)
     async with run_geth(tmp_path / "a") as client:
         assert f"restart it with {flag} " in await client.get_error(api.OpenGeth())
+
+
+async def test_A37_timeout_of_a_large_request_blames_no_flag(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    post = Endpoint._post
+
+    async def post_small_requests(endpoint: Endpoint, body: bytes, path: str) -> tuple[int, bytearray]:
+        if len(body) > 1 << 20:
+            raise httpcore.ReadTimeout
+        return await post(endpoint, body, path)
+
+    monkeypatch.setattr(Endpoint, "_post", post_small_requests)
+    async with run_geth(tmp_path / "a") as client:
+        assert "ReadTimeout" in await client.get_error(api.OpenGeth())
 
 
 async def test_A37_wrong_genesis_version_or_secret_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
