@@ -56,11 +56,12 @@ class ItemScreen:
                 if (rejected := self._check(item, header)) is not None:
                     screened.rejected[position] = rejected
                     continue
-                charge = (b"" if header is None else header.payer, compute_weight(item))
-                if not window.try_reserve(*charge, item):
+                payer = b"" if header is None else header.payer
+                weight = compute_weight(item)
+                if not window.try_reserve(payer, weight, item):
                     screened.excess = len(items) - position
                     break
-                screened.charges.append(charge)
+                screened.charges.append((payer, weight))
             screened.items.append(item)
         return screened
 
