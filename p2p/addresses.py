@@ -20,7 +20,7 @@ _HOST_AND_PORT: Final = re.compile(
     r"(?:\[(?P<ipv6>[\w.%-]*:[\w:.%-]*)\]|(?P<host>[\w.-]+)):(?P<port>\d{1,9})", re.ASCII
 )
 _HOST_NAME: Final = re.compile(r"(?=.{1,254}$)((?!-)[\w-]{1,63}\.)*(?!-|(\d+|0x[\da-f]*)\.?$)[\w-]{1,63}\.?", re.ASCII)
-"""The last label is not a number, so that a mistyped IPv4 address is not taken for a name."""
+"""Matches a DNS name. The last label is not a number, so that a mistyped IPv4 address is not taken for a name."""
 _NAME_PROTOCOLS: Final = ("dns", "dns4", "dns6")
 _ALPHABET: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _ED25519_KEY_PREFIX: Final = b"\x08\x01\x12\x20"

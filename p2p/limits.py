@@ -15,7 +15,7 @@ class PeerLimits:
     max_peers: Annotated[int, Meta(ge=0, le=1024)] = 64
     """The number of untrusted peers that may be connected. Beyond it, a new peer replaces another one."""
     max_peers_per_address: Annotated[int, Meta(ge=1)] = 16
-    """The same limit for one address."""
+    """The number of untrusted peers that may be connected from one address."""
     idle_seconds: Annotated[float, Meta(gt=0)] = 60.0
     """A peer that has sent no request or useful gossip for this long is the first to be replaced."""
     max_buffer_bytes: Annotated[int, Meta(ge=8 << 20)] = 32 << 20
@@ -23,8 +23,8 @@ class PeerLimits:
     cpu_share: Annotated[float, Meta(gt=0, le=1)] = 0.05
     """The fraction of a core for the gossip of all untrusted peers. Their connections have a second such budget."""
     cpu_share_per_address: Annotated[float, Meta(gt=0, le=1)] = 0.04
-    """The same limit for one address."""
+    """The limit of `cpu_share` for one address."""
     cpu_share_per_peer: Annotated[float, Meta(gt=0, le=1)] = 0.03
-    """The same limit for one peer. Gossip with new, valid content is charged a fifth of its CPU time."""
+    """The limit of `cpu_share` for one peer. Gossip with new, valid content is charged a fifth of its CPU time."""
     handshakes_per_second: Annotated[float, Meta(ge=1)] = 16.0
     """The rate of inbound handshakes on each port. One address may use half of it."""

@@ -89,9 +89,9 @@ class NetworkConfig:
     """Its first 8 bytes are part of every protocol id, which keeps different networks apart."""
     open: LocalHost
     votes: LocalHost | None
-    """None on a full node."""
+    """The host for consensus messages, or None on a full node."""
     data: LocalHost | None
-    """None on a full node."""
+    """The host for bulk data, or None on a full node."""
     peers: tuple[RemotePeer, ...]
     """The peers to connect to until `Network.set_peers` replaces them. Names and peer ids must be distinct."""
     allowed_peer_ids: frozenset[str] = frozenset()

@@ -18,7 +18,10 @@ from p2p.errors import ConnectionLost, ProtocolViolation
 MAX_PLAINTEXT_BYTES: Final = 65_535 - 16
 """The largest Noise message without its authentication tag."""
 MAX_UNSENT_BYTES: Final = 2 << 20
-"""Stream data waits while the socket is blocked, so only a peer that provokes replies and never reads reaches this."""
+"""The most bytes that a peer may leave unread.
+
+Stream data waits while the socket is blocked, so only a peer that provokes replies and never reads reaches this.
+"""
 READ_BYTES: Final = 64 << 10
 _LENGTH_BYTES: Final = 2
 

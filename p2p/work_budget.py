@@ -21,12 +21,12 @@ from p2p.rate_limit import RateLimiter, TokenBucket
 BURST_SECONDS: Final = 2.0
 """How far a peer may run ahead of its share."""
 HARD_LIMIT_FACTOR: Final = 2
-"""Work is charged afterwards, so each new identity gets some on credit.
+"""The multiple of an address's rate or the total rate at which all peers that share it must wait.
 
-At this multiple of an address's rate or the total rate, all peers that share it must wait.
+Work is charged afterwards, so each new identity gets some on credit.must wait.
 """
 MIN_PAUSE_SECONDS: Final = 0.05
-"""Waking a peer costs CPU time too, so a flood is paused rarely and for longer."""
+"""The shortest pause of a peer. Waking a peer costs CPU time too, so a flood is paused rarely and for longer."""
 MAX_BUSY_PEERS: Final = 256
 
 _T = TypeVar("_T")
@@ -44,7 +44,10 @@ class WorkBudget:
         self._hard_limit = TokenBucket(max_total, 2 * max_total * BURST_SECONDS)
         self._address_limits = RateLimiter(max_per_address, max_per_address * BURST_SECONDS, MAX_BUSY_PEERS)
         self._busy_until: dict[tuple[str, str], float] = {}
-        """By address and peer id. Entries outlast connections, so reconnecting does not cancel a debt."""
+        """The time until which each address and peer id is in debt.
+
+        Entries outlast connections, so reconnecting does not cancel a debt.
+        """
 
     def get_delay(self, address: str, peer_id: str, now: float) -> float:
         """Return the seconds until the peer may cause more work."""

@@ -16,7 +16,10 @@ from sequencer.protocol.errors import LocalError
 MAX_ENDPOINTS = 16
 MAX_FILE_BYTES = 1 << 16
 MIN_SECRET_LENGTH = 6
-"""Shorter parts of a URL, such as `v2`, are no keys, and removing them would garble messages."""
+"""The length from which a part of a URL is treated as a secret.
+
+Shorter parts of a URL, such as `v2`, are no keys, and removing them would garble messages.
+"""
 
 _REFERENCE = re.compile(r"env:[A-Za-z_]\w*|file:(?!//).+")
 _URL = re.compile(r"(?i)(\b[a-z][a-z0-9+]*://)(?:[^\s/,]*@)?([^\s/?#,'\"]*)(?:[^\s,'\"]|['\"]+(?=[\w/%~-]))*")

@@ -178,7 +178,7 @@ class RollupStateParams(StrictStruct, frozen=True):
 
     height: U64
     paths: Annotated[tuple[Hex, ...], Meta(max_length=MAX_STATE_NODES)] = ()
-    """Each has one byte per child index, starting at the root."""
+    """The paths of the requested tree nodes. Each has one byte per child index, starting at the root."""
 
 
 class GethBlocksParams(StrictStruct, frozen=True):

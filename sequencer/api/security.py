@@ -21,7 +21,7 @@ class WindowInfo(Struct, frozen=True):
     remaining_ms: int
     """How much further the window clock must advance before it can become final."""
     accounts: tuple[Hex32, ...]
-    """Those that lose their stake if it is false."""
+    """The accounts that lose their stake if the assertion is false."""
 
 
 class WindowClockInfo(Struct, frozen=True):

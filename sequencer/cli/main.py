@@ -26,7 +26,10 @@ SECTIONS = {
     "Test": ("simulate", "conformance", "fault", "chaos", "load", "bench"),
 }
 GC_THRESHOLDS = (100_000, 1, 1)
-"""A short command mostly imports modules, which creates many objects and little garbage."""
+"""The garbage collector's thresholds.
+
+A short command mostly imports modules, which creates many objects and little garbage.
+"""
 
 
 # typer shows sections only in its boxed layout, which truncates long option values. This class adds them to the

@@ -26,10 +26,16 @@ STATE_TOLERANCE_DIVISOR = 16
 """A launch or an airdrop can add this part of a quota at once at the lowest price."""
 MIN_STATE_TOLERANCE = 1 << 20
 STATE_ADJUSTMENT = 1 << 19
-"""In bytes. It does not follow from the target, because one transaction can add many minutes of that."""
+"""The excess of state, in bytes, that multiplies its price by e.
+
+It does not follow from the target, because one transaction can add many minutes of that.
+"""
 KEY_TARGET = 250
 KEY_ADJUSTMENT = 1_000 * ADJUSTMENT_SECONDS
-"""In milliseconds. A wait is counted at once when it ends, so this must be several times as long as one wait."""
+"""The excess of waiting for keys, in milliseconds, that multiplies its price by e.
+
+A wait is counted at once when it ends, so this must be several times as long as one wait.
+"""
 DECRYPTION_TARGET = 16
 DECRYPTION_TOLERANCE = 2_048
 """The bids of a sealed auction can fill 32 blocks at the lowest price."""

@@ -24,7 +24,10 @@ from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
 MAX_SHARES = 7 * MAX_COMMITTEE_SIZE // 3
 """The rounding succeeds at a scale of at most 2n, and adds at most a third of a share per validator."""
 MAX_SHARES_PER_BLOCK = 256
-"""Large committees admit fewer encrypted bundles per block, but always one (H6)."""
+"""The budget of decryption shares for one block.
+
+Large committees admit fewer encrypted bundles per block, but always one (H6).
+"""
 MAX_BLOCK_SHARE_BYTES = SHARE_BYTES * max(MAX_SHARES, MAX_SHARES_PER_BLOCK)
 """The size of all validators' decryption shares for one block."""
 

@@ -85,7 +85,7 @@ class ItemChecks:
         """Each check in progress, with the results that were known and the items passed to the driver."""
         self._batches: dict[Digest, CheckedBatch | None] = {}
         self._batched: dict[bytes, CheckedItem] = {}
-        """The same results by item. The key is not the id, because an id does not cover the signatures."""
+        """The check results of batched items, by item. An id would not do, because it does not cover the signatures."""
         self._ahead: dict[Digest, tuple[ValidatorIndex, int]] = {}
         """The lane of each batch outside the block that executes next, and the size of its results so far."""
         self._lane_bytes: Counter[ValidatorIndex] = Counter()

@@ -20,7 +20,10 @@ TARGET_BUSY_PERCENT = 75
 MIN_PACE_DIVISOR = 6
 """The pace limit is at least `pace_ms` divided by this value, because each block also takes disk space."""
 TOLERATED_LAG_TICKS = 2
-"""Even the shortest deadline leaves validators and executors this long to execute a block (A21)."""
+"""The lag of execution beyond which new blocks are marked as lagging.
+
+Even the shortest deadline leaves validators and executors this long to execute a block (A21).
+"""
 MAX_LAG_MS = 60_000
 """A longer lag means that this node was suspended or is catching up, which says nothing about executors."""
 

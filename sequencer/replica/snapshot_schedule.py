@@ -26,7 +26,7 @@ class SnapshotLimits:
 
     min_items: int = 2_500
     max_items: int = 100_000
-    """Between these bounds, the number of items grows with the state."""
+    """The bounds on the number of items between snapshots. Within them, that number grows with the state."""
     max_bytes: int = 64 << 20
     max_unsaved_bytes: int = 64 << 20
     """Bounds the new nodes of large states, which stay in memory until they are saved."""

@@ -20,7 +20,10 @@ def interrupt_on_termination() -> AbstractContextManager[None]:
 
 
 def ignore_interrupts() -> AbstractContextManager[None]:
-    """Let a tool that is about to end finish its report. The work in this context must be bounded in time."""
+    """Return a context that ignores Ctrl-C, SIGTERM and SIGHUP, so that a tool can finish its report.
+
+    The work in this context must be bounded in time.
+    """
     return _handle((signal.SIGINT, *_TERMINATING), lambda number, frame: None)
 
 

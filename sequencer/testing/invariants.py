@@ -113,7 +113,7 @@ class Sample:
     external_wei: dict[str, int] = field(default_factory=dict)
     """The balances of the checker's accounts on each external Ethereum rollup, plus the fees that they have paid."""
     deposits: Deposits | None = None
-    """None without an L1."""
+    """The deposits that the network has executed, or None without an L1."""
     unread_gwei: int = 0
     """The reserves of ether of the plug-in rollups that the sample lacks."""
     secured: Mapping[str, int] = field(default_factory=dict)
@@ -121,7 +121,7 @@ class Sample:
     node: str = ""
     """The node that served the sample, apart from the external rollups."""
     executors: Mapping[str, str] = field(default_factory=dict)
-    """The node that served each of those."""
+    """The node that served each external rollup."""
 
 
 def is_partial(present: Iterable[bool], is_committed: bool | None) -> bool:

@@ -19,7 +19,7 @@ _TRANSITION_BYTES = 2 * DIGEST_BYTES
 
 
 class SimulatedCircuits:
-    """Takes the place of `ProverProgram`."""
+    """A substitute for `ProverProgram` whose proofs merely state their transitions, without any cryptography."""
 
     def __init__(self) -> None:
         self.batches = 0

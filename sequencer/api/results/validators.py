@@ -74,7 +74,7 @@ class StakeInfo(Struct, frozen=True):
     release_epoch: int | None
     """The unbonding stake is released no earlier than at the start of this epoch (K4)."""
     release_time_ms: int | None
-    """Nor is it released before this block time, which is None until the stake's last epoch has ended."""
+    """The earliest block time at which the stake is released, or None until its last epoch has ended."""
 
 
 class StakesResponse(Struct, frozen=True):

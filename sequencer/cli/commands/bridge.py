@@ -477,7 +477,7 @@ def _run(
     trust: str | None = None,
     payment: tuple[object, ...] = (),
 ) -> None:
-    """Run `action` and print its result. With a genesis file or a devnet, no node has to answer.
+    """Run `action` on a `Bridge` and print its result. With a genesis file or a devnet, no node has to answer.
 
     `payment` has the name and the arguments of a command that pays. A command with the same ones repeats it.
     """

@@ -42,7 +42,10 @@ def deploy_network(
     recovery_address: bytes,
     as_json: bool,
 ) -> dict[str, object]:
-    """Have `write` fill the empty directory with the settled network, deploy its contract, and return the result."""
+    """Write a new network's files with `write`, and then deploy its settlement contract.
+
+    Return the result of `write` with the contract's address added.
+    """
     check_settlement(network.genesis, freeze_delay)
     prepare_directory(directory)
 

@@ -109,7 +109,7 @@ def hand_over(
 
 
 async def _post_remaining(contract: SettlementContract, key: bytes, export: VerifiedExport) -> None:
-    """Bring the contract to the last committee, which alone can approve."""
+    """Post the checkpoints that the contract lacks, so that it knows the committee that must approve the handover."""
     from sequencer.sdk.bridge.l1 import L1Error
 
     changes = export.epoch_changes

@@ -438,7 +438,7 @@ def _init_keys(
 
 
 def _generate(plan: _NewNetwork, validators: str, executors: str | None) -> tuple[NetworkSpec, list[Member]]:
-    """Generate the genesis together with the keys of all its nodes."""
+    """Generate a genesis with the keys of all its nodes, and return the network and its members."""
     from sequencer.node.genesis.network import create_network
     from sequencer.node.home.member import describe_validator
 

@@ -16,7 +16,10 @@ TEMPLATE = Path(__file__).parents[1] / "template"
 SOURCES = Path(__file__).parents[2] / "api/contracts/src"
 CONTRACTS = ("BridgedToken.sol", "ICalls.sol", "IMailbox.sol", "Token.sol")
 RENAMED = {"gitignore": ".gitignore", "README.txt": "README.md"}
-"""Under their real names, these files would apply to this repository and its documentation."""
+"""The names that some template files get in a new project.
+
+Under their real names, these files would apply to this repository and its documentation.
+"""
 
 
 def new(

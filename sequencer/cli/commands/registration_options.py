@@ -59,7 +59,7 @@ RegisteredState = Annotated[
 
 
 class RegistrationOptions(NamedTuple):
-    """The options by name. Each is None if it was not given."""
+    """The command-line options for the registration of rollups. Each is None if it was not given."""
 
     allow_registrant: Sequence[str] | None
     open_registration: bool | None
@@ -68,7 +68,7 @@ class RegistrationOptions(NamedTuple):
     registered_state: int | None
 
     def make_rules(self) -> RegistrationRules:
-        """Return the rules of a new network."""
+        """Return the registration rules that these options give a new network."""
         from sequencer.protocol.chain.genesis import RegistrationRules
 
         if self.open_registration:

@@ -84,7 +84,10 @@ class Wallet:
             return await self._send(self.sign(bundle).item_bytes, preflight)
 
     async def submit_encrypted(self, draft: Mapping[str, Any]) -> tuple[TransactionStatus, EncryptedItem]:
-        """Encrypt a transaction and submit it. The wallet needs the payer's key even for a signed one."""
+        """Encrypt and submit a transaction, and return its status and the encrypted item.
+
+        The wallet needs the payer's key even for a signed transaction.
+        """
         genesis = self.client.genesis
         bundle = None if is_signed(draft) else await self.complete({"no_wait": True, **draft})
         if bundle is None:

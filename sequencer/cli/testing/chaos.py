@@ -15,7 +15,7 @@ from sequencer.cli.output import print_diagnostic, print_result
 DEFAULT_ROLLUPS = "alpha,beta,gamma:transfer:executors=1,evm-a:evm,evm-b:evm"
 MIN_MINUTES = 0.15
 MAX_MINUTES = 120
-"""The minimum leaves room for one episode, and the maximum bounds the checker's memory."""
+"""The range of `--minutes`. The minimum leaves room for one episode, and the maximum bounds the checker's memory."""
 
 
 def chaos(

@@ -49,7 +49,10 @@ class KeptFailure:
             print_diagnostic(f"For a report, run: sequencer simulate --replay {self._directory / 'replay.json'}")
 
     def shrink(self, max_seconds: float) -> None:
-        """Start no further run after `max_seconds`. Each improvement is saved at once, so Ctrl-C loses nothing."""
+        """Shrink the failing run, and write the smallest one with its report.
+
+        No run starts after `max_seconds`. Each improvement is saved at once, so Ctrl-C loses nothing.
+        """
         print_diagnostic(f"Shrinking for up to {max_seconds:g} s into {self._directory / 'shrunk.json'}")
         self._save("shrunk.json")
         started = printed = time.monotonic()

@@ -34,7 +34,7 @@ class JsonReporter:
     """
 
     warning: str | None = None
-    """Goes to stderr once the devnet is ready."""
+    """A warning to print to stderr once the devnet is ready."""
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
         if self.warning:
@@ -46,7 +46,7 @@ class JsonReporter:
             print_json(summary.to_json())
 
     def on_call(self, report: CallReport) -> None:
-        """Print nothing, as for transactions. A program can find the calls of `console.log` in a trace."""
+        """Ignore a call's output to `console.log`, which a program can find in a trace."""
 
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
         print_json({"event": "node_exited", "name": name, "message": message, "has_quorum": has_quorum})
@@ -66,9 +66,9 @@ class TextReporter:
     """Prints the banner, followed by a line for each non-empty block, fault and node exit."""
 
     key_source: str
-    """Shown in the banner, for example `seed 42` or `resumed`."""
+    """The origin of the devnet's keys as the banner shows it, for example `seed 42` or `resumed`."""
     warning: str | None = None
-    """Follows the banner, where it cannot scroll out of sight."""
+    """A warning to print after the banner, where it cannot scroll out of sight."""
     _log: BlockLog = field(default_factory=BlockLog)
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:

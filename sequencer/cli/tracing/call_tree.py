@@ -88,7 +88,7 @@ class _Message(NamedTuple):
 
 
 class _TreeBuilder:
-    """Turns legs into nodes, in their order."""
+    """Builds the printable call tree of each leg. Legs must be added in their order."""
 
     def __init__(self, decoder: AbiDecoder) -> None:
         self._decoder = decoder

@@ -34,7 +34,7 @@ DEPENDENCY_HEIGHTS = 1_024
 """An outcome can satisfy a dependency until it is both this many heights and `DEPENDENCY_MS` old (A16)."""
 DEPENDENCY_MS = 120_000
 MAX_DEPENDENCY_HEIGHTS = 8_192
-"""It expires after this many heights in any case, because a snapshot holds their commitments."""
+"""The most heights for which an outcome can satisfy a dependency, because a snapshot holds their commitments."""
 DEPENDENCY_OUTCOMES = 65_536
 """An outcome expires earlier once the later heights hold this many outcomes, which occupy about 15 MB (A16)."""
 

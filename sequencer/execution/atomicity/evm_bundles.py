@@ -395,7 +395,10 @@ class EvmRunner:
 
 
 def recover_failure(decision: Decision, receipts: Sequence[IncludedTransaction]) -> LegFailure | None:
-    """Rebuild a bundle's failure from its stored result. Only a revert keeps its details there."""
+    """Return a bundle's failure as rebuilt from its stored result, or None if no leg failed.
+
+    Only a revert keeps its details there.
+    """
     verdict = next((verdict for verdict in decision.verdicts if verdict.reason), None)
     if verdict is None:
         return None

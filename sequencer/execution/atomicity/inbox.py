@@ -36,7 +36,7 @@ def read_inbox_position(read: ReadState) -> tuple[int, Digest]:
 
 
 def admit_range(system: Journal, certified: CertifiedRange, committee: Committee) -> Rejection | None:
-    """Advance the inbox if a quorum of `committee` signed its next range, or else change nothing (B4)."""
+    """Advance the inbox if a quorum of `committee` signed its next range, or else only return a rejection (B4)."""
     inbox_range = certified.inbox_range
     if certified.epoch != committee.epoch:
         return Rejection(Reason.STALE, "item.body.epoch", f"must be {committee.epoch}")

@@ -43,7 +43,10 @@ from sequencer.protocol.state.journal import Journal
 
 EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, SET_EXECUTOR, UNJAIL, UPLOAD})
 LARGE_WITHDRAWAL_GWEI = 1_000_000
-"""0.001 ether. For each payee of this amount, an attacker loses the ether or pays for a claim on the L1."""
+"""The amount from which a withdrawal always counts as an exit, 0.001 ether.
+
+For each payee of this amount, an attacker loses the ether or pays for a claim on the L1.
+"""
 SMALL_WITHDRAWAL_DIVISOR = 16
 """Smaller withdrawals cost almost nothing, so they are exits only until a quota is exceeded by this part of it."""
 _WITHDRAWAL_SLOT_PREFIX = f"s/{WITHDRAWALS_ADDRESS.hex()}/"
@@ -61,7 +64,7 @@ class Growth(NamedTuple):
     exits: int = 0
     """The part of the total that needs no room."""
     small_withdrawals: int = 0
-    """Another part of it, which needs no room unless the quota is far exceeded."""
+    """The growth that small withdrawals cause, which needs no room unless the quota is far exceeded."""
 
 
 NO_GROWTH = Growth()

@@ -46,7 +46,7 @@ class Export(WireStruct, frozen=True, tag=EXPORT_FORMAT, tag_field="format"):
     commitment: Commitment
     certificate: CommitmentCertificate
     snapshot: bytes
-    """It has only the roots of large states, whose tree nodes accompany the export."""
+    """The encoded snapshot. It has only the roots of large states, whose tree nodes accompany the export."""
 
     def to_bytes(self) -> bytes:
         """Return the canonical encoding."""
@@ -82,7 +82,10 @@ class VerifiedExport:
     committee: Committee
     """The last committee, which follows the last of the epoch changes."""
     snapshot: EngineSnapshot
-    """No certificate covers its `external_states`, so only the executor that wrote the export may use them."""
+    """The decoded snapshot.
+
+    No certificate covers its `external_states`, so only the executor that wrote the export may use them.
+    """
 
     @property
     def system(self) -> StateTree:

@@ -46,7 +46,7 @@ class _Run:
     empty_size: int = 0
     """The memory that the empty blocks need."""
     headers: list[bytes] = field(default_factory=list)
-    """Those of the empty blocks. They are compressed, because half of each is zeros."""
+    """The headers of the empty blocks. They are compressed, because half of each is zeros."""
 
 
 class EvmHistory:

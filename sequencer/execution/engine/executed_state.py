@@ -96,7 +96,7 @@ class ExecutedState:
         self._latest = version
         self._baseline: Baseline = ()
         self._system = Journal(version.system)
-        """Never written. It caches reads, because admitting a transaction reads its payer's keys several times."""
+        """A read cache of the system state, because admitting a transaction reads its payer's keys several times."""
         self._window = OutcomeWindow()
         for height in decided:
             self._window.append(height)
@@ -410,7 +410,7 @@ class ExecutedState:
         )
 
     def check_evm_bundle(self, bundle: EvmBundle, reserved: Mapping[bytes, int]) -> Rejection | None:
-        """Check Ethereum transactions for the mempool, as `EvmRunner.check` describes."""
+        """Return why the mempool must refuse these Ethereum transactions, or None. See `EvmRunner.check`."""
         try:
             return self._get_admission_runner().check(bundle, reserved)
         except NotLoadedError as error:  # A node loads these values before it submits an item, or gossips it (A56).

@@ -58,7 +58,7 @@ NO_EXTERNAL_STATES = encode(())
 """The last byte of a canonical snapshot. An executor's own has the state of its rollup in this place."""
 SNAPSHOT_FORMAT = "ssq-snapshot-4"
 MAX_NAMESPACES = MAX_DIRECTORY_ENTRIES + 1
-"""256 rollups and the system."""
+"""The most namespaces in a snapshot: one for each rollup and one for the system."""
 MAX_BASELINE_STATES = MAX_NAMESPACES + 1
 
 _T = TypeVar("_T")

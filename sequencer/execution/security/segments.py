@@ -22,7 +22,7 @@ MAX_UNASSERTED_SEGMENTS = 1_024
 MAX_UNPROVEN_STEPS = 1_024
 """A validity rollup with this many steps that are not final admits only escapes (Z8)."""
 MAX_UNPROVEN_ESCAPES = 4_096
-"""Escapes are counted separately, so that no other step can take their room."""
+"""The most escapes that may await a proof. They are counted separately, so that no other step can take their room."""
 
 
 def check_room(context: RollupContext, bundle: Bundle) -> Rejection | None:

@@ -57,7 +57,7 @@ def find_offender(read: ReadState, offence: Offence, time_ms: int, rules: Stakin
 
 
 def slash(system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules) -> Rejection | None:
-    """Take the stake of an accused validator, or change nothing. `check_item` has verified the signatures."""
+    """Take the stake of an accused validator, or only return a rejection. `check_item` has verified the signatures."""
     offence = accusation.offence
     account = find_offender(system.get, offence, block.time_ms, rules)
     if isinstance(account, Rejection):

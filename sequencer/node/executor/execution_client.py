@@ -58,7 +58,10 @@ MIN_RETRY_SECONDS = 0.05
 MAX_RETRY_SECONDS = 2.0
 MAX_MESSAGE_CHARACTERS = 512
 ACCOUNTS_PER_BATCH = 300
-"""Each account takes three of the 1,000 calls that geth allows in a batch."""
+"""The accounts to read in one JSON-RPC batch.
+
+Each account takes three of the 1,000 calls that geth allows in a batch.
+"""
 _ACCOUNT_METHODS = "eth_getTransactionCount", "eth_getBalance", "eth_getCode"
 _PROBE_ADDRESS = to_hex((0xB0DF).to_bytes(20))
 _PROBE_CODE = "0x5a5f5260205ff3"

@@ -37,7 +37,7 @@ from sequencer.sdk.transport import Endpoint
 
 ATTEMPTS = 5
 RETRY_SECONDS = 1.0
-"""The other executors may save the snapshot a little later than the validators."""
+"""The pause between attempts. The other executors may save the snapshot a little later than the validators."""
 MIN_BYTES_PER_SECOND = 250_000
 GRACE_SECONDS = 30.0
 """A download that is this much slower than the minimum rate is abandoned, so that no executor can stall a recovery."""

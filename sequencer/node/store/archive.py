@@ -45,7 +45,7 @@ MAX_QUEUED_HEIGHTS = 1_024
 MAX_QUEUED_BYTES = 32 << 20
 """Beyond either limit, the thread that adds a height flushes the queue itself."""
 ROWS_PER_INSERT = 200
-"""Rows are inserted together, because `executemany` would compete for the GIL after each."""
+"""The rows in one INSERT statement. `executemany` would compete for the GIL after each row."""
 
 _SCHEMA = """
 CREATE TABLE periods (
@@ -67,7 +67,10 @@ SELECT key, value, MAX(height) FROM entries
 WHERE namespace = :namespace AND key >= :prefix AND key < :prefix || char(127) AND height BETWEEN :first AND :height
 GROUP BY key ORDER BY key
 """
-"""SQLite takes `value` from the row with the greatest height. Keys are printable ASCII."""
+"""The query for the entries under a prefix at a height.
+
+SQLite takes `value` from the row with the greatest height. Keys are printable ASCII.
+"""
 _FIND_EXTERNAL_BLOCK = "SELECT first, inputs FROM external_blocks WHERE rollup = ? AND number = ?"
 _REMEDY = (
     f"stop the node and delete {ARCHIVE_FILE}* to rebuild it from the blocks; "

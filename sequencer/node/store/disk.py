@@ -19,7 +19,10 @@ from pathlib import Path
 from sequencer.protocol.errors import StoreError
 
 PAGE_BYTES = 4_096
-"""Recovery reads one page at a time, because a bad sector fails the whole read that includes it."""
+"""The size of a disk page.
+
+Recovery reads one page at a time, because a bad sector fails the whole read that includes it.
+"""
 PADDING_BYTES = 128 << 10
 """The zeros that a padded file is extended with at a time."""
 MAX_PADDED_WRITE_BYTES = 16 << 10

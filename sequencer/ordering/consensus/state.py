@@ -44,7 +44,10 @@ MAX_GAP_VIEWS = MAX_CERTIFICATES_PER_RESPONSE // 2
 MAX_STABLE_VIEW_GAP = 3
 """The largest distance from the finalized view that counts as stable. The normal distance is 2 (P2, V8)."""
 MAX_FUTURE_VOTES_PER_SIGNER = MAX_FUTURE_VIEWS * (2 * MAX_DIGESTS_PER_SIGNER + 1)
-"""Each future view can hold two notarize votes, two finalize votes and one nullify vote per signer."""
+"""The most votes of one signer that are stored for future views.
+
+Each future view can hold two notarize votes, two finalize votes and one nullify vote per signer.
+"""
 
 
 @dataclass(slots=True)

@@ -19,7 +19,7 @@ from sequencer.protocol.committee import Committee, Tally
 from sequencer.protocol.primitives import Position, Tip, ValidatorIndex
 
 MAX_HAVES_PER_PEER = 4
-"""Several recent lane tips are stored per peer, because a proposal may name one that is older than the latest HAVE."""
+"""The lane tips to remember per peer. A proposal may name one that is older than the latest HAVE."""
 
 
 @dataclass(slots=True)

@@ -40,7 +40,7 @@ MAX_AGE_MS = 120_000
 MAX_SUCCESSORS = 16
 """How far a sequence number may be ahead of the first one that is not ready."""
 MAX_EVM_SUCCESSORS = 1_024
-"""The same for transactions that wait for gas or decryption. Scripts send hundreds of those in any order."""
+"""`MAX_SUCCESSORS` for transactions that wait for gas or decryption. Scripts send hundreds of those in any order."""
 MAX_TXS_PER_SEQUENCE = 2
 """Limit per sequence number, enough for a transaction and its cancellation. Only one of them pays a fee (A18)."""
 

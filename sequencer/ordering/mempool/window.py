@@ -117,7 +117,7 @@ class AdmissionWindow:
         return used < overdrawn_limit + UPLOAD_RESERVE and self.checking < overdrawn_limit and peek_is_upload(item)
 
     def try_reserve(self, payer: Address, weight: int, item: bytes = b"") -> bool:
-        """Reserve capacity for checking an item if it fits. Call `release` after the checks."""
+        """Reserve capacity for checking an item, and return whether it fits. If so, call `release` after the checks."""
         is_admitted = self.admits(payer, item)
         if is_admitted:
             self.checking += weight

@@ -5,7 +5,10 @@ from __future__ import annotations
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN
 
 MAX_CATCH_UP_TICKS = 7
-"""Each further tick would also lengthen the waits of a large committee whose leaders are all correct."""
+"""The cap on the uncounted time that the deadline clock remembers.
+
+Each further tick would also lengthen the waits of a large committee whose leaders are all correct.
+"""
 DECISION_TICKS = 3
 """The ticks that responsive executors need to get their verdict ordered."""
 

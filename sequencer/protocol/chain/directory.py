@@ -71,7 +71,10 @@ MIN_RESERVED_BYTES = 256 << 20
 FUNDED_WEI = 10**27
 """The balance of a funded address. Unless that is the vault (A57), it is the rollup's own currency."""
 DERIVED_CHAIN_IDS = range(2**32, 2**52 - 20)
-"""Public chains rarely use these ids, and MetaMask refuses higher ones."""
+"""The range of the chain ids that are derived from a hash.
+
+Public chains rarely use these ids, and MetaMask refuses higher ones.
+"""
 NO_KEY = bytes(32)
 """Stands for the key of a vacant seat. It is not a valid key."""
 

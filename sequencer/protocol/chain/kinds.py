@@ -33,7 +33,7 @@ MAX_EXECUTORS = 16
 """Limit on the executors of one external rollup."""
 MAX_CALL_GROUP = 255
 MAX_CHAIN_ID = 2**53 - 1
-"""JavaScript tools represent chain ids as numbers."""
+"""The highest chain id, which is the largest safe integer of JavaScript tools."""
 MIN_GAS_PER_SECOND = 4_000_000
 MAX_GAS_PER_SECOND = 50_000_000
 """The range of a rollup's own gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""

@@ -41,7 +41,10 @@ U64_MAX = 2**64 - 1
 U16: TypeAlias = Annotated[int, Meta(ge=0, le=U16_MAX)]
 U32: TypeAlias = Annotated[int, Meta(ge=0, le=U32_MAX)]
 U64: TypeAlias = Annotated[int, Meta(ge=0)]
-"""msgspec cannot declare bounds of 2^63 or more. None is needed here, because MessagePack integers end at `U64_MAX`."""
+"""An unsigned 64-bit integer.
+
+msgspec cannot declare bounds of 2^63 or more. None is needed here, because MessagePack integers end at `U64_MAX`.
+"""
 
 MAX_ARRAY_LENGTH = 65_536
 """Limit on the elements of any one array."""

@@ -22,7 +22,10 @@ Check: TypeAlias = Callable[[Any], None]
 _PYTHON_TYPES: dict[type[Type], type] = {StrType: str, TupleType: tuple, VarTupleType: tuple}
 _LOCATION = re.compile(r" - at `\$((?:\[\d+\])*)`\Z")
 _MAX_REASON_LENGTH = 200
-"""msgspec quotes invalid tags and enum values, whose length the sender controls."""
+"""The length to which a decoding error's reason is cut.
+
+msgspec quotes invalid tags and enum values, whose length the sender controls.
+"""
 
 
 def compile_check(info: Type) -> Check | None:

@@ -34,7 +34,7 @@ class ChainSettings(NamedTuple):
 
     coinbase: EvmAddress = COINBASE
     gas_limit: GasLimit | None = None
-    """That of the next blocks. By default, a block has its parent's."""
+    """The gas limit of the next blocks. By default, a block has its parent's."""
     base_fee: tuple[U64, BaseFee] | None = None
     """The number of the last block whose base fee was set, and that fee in wei."""
     max_code_bytes: Annotated[int, Meta(ge=MAX_CODE_BYTES, le=MAX_CODE_LIMIT)] = MAX_CODE_BYTES

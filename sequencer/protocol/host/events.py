@@ -132,7 +132,7 @@ class ExecutionClientResponded:
     """The response to `CallExecutionClient`, or an error that the host noticed between calls (A37)."""
 
     call: ExecutionCall | None
-    """None for such an error."""
+    """The call that is answered, or None for an error between calls."""
     result: ExecutionCallResult
 
 

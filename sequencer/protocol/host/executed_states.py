@@ -28,4 +28,4 @@ class ExecutedStates:
     If it sealed none, the only element is the latest state without inputs.
     """
     genesis_hash: bytes = b""
-    """That of the node. The commitment from which a continuation resumes has another."""
+    """The hash of the node's genesis. The commitment from which a continuation resumes has another."""

@@ -65,7 +65,7 @@ class GethReceipt(NamedTuple):
     hash: Digest
     is_success: bool
     logs: tuple[Log, ...]
-    """Those of the mailbox."""
+    """The logs that the mailbox has emitted."""
     revert_data: bytes | None = None
     """The start of the output, if a simulated transaction reverted."""
     error: str = ""
@@ -86,10 +86,10 @@ class GethHead:
 
     number: int
     hashes: tuple[Digest, ...]
-    """Those of up to `RECENT_HASHES` consecutive blocks, of which this is the last."""
+    """The hashes of up to `RECENT_HASHES` consecutive blocks, of which this is the last."""
     next_base_fee: int
     receipts: tuple[GethReceipt, ...]
-    """They may be omitted if `SealBlock` does not need them."""
+    """The block's receipts, which may be omitted if `SealBlock` does not need them."""
 
     @property
     def hash(self) -> Digest:

@@ -91,7 +91,7 @@ class VerdictAttestation(_Attestation, frozen=True, tag=AttestationKind.VERDICT.
     outputs: Annotated[tuple[LegOutput, ...], Meta(max_length=MAX_OUTPUTS)]
     """The outputs that legs on other rollups refer to (A15)."""
     assumption: Digest
-    """See `compute_assumption`."""
+    """The hash of the ancestors' outcomes and the inputs on which the verdict relies (see `compute_assumption`)."""
 
     def validate(self) -> None:
         if (self.verdict is Verdict.YES) != (self.reason == "") or (self.reason and not _REASON.match(self.reason)):

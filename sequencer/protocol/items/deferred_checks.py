@@ -53,7 +53,10 @@ class DeferredChecks:
         return True
 
     def verify(self) -> None:
-        """Verify the signatures and recover the senders. With the native extension, this hardly holds the GIL."""
+        """Verify the signatures and recover the senders, and store the results. An invalid signature raises no error.
+
+        With the native extension, this hardly holds the GIL.
+        """
         self._is_valid = self._verify_batch(self._signatures) if self._signatures else []
         self._senders = recover_addresses(self._recoveries) if self._recoveries else []
 

@@ -37,7 +37,10 @@ MAX_ENTRY_BYTES = 21 + MAX_FORCED_ITEM_BYTES
 MAX_RANGE_ENTRIES = 64
 MAX_RANGE_BYTES = 48 << 10
 MAX_RANGE_FORCED_ITEMS = 16
-"""With `MAX_FORCED_GAS`, this keeps a range as cheap as the most expensive ordinary item."""
+"""The most forced items in one range of the inbox.
+
+With `MAX_FORCED_GAS`, this keeps a range as cheap as the most expensive ordinary item.
+"""
 
 FORCED_ONLY_HEIGHT = U64_MAX
 """A bundle with this `valid_from` and `valid_until` never expires and is admissible only as a forced item (B8)."""

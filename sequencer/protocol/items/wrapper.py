@@ -245,7 +245,7 @@ def get_fork(rollup: RollupId, rules: ItemRules) -> Fork:
 def check_transaction_rules(
     transaction: Transaction, rollup: RollupId, is_plain: bool, rules: ItemRules, marker: Digest | None = None
 ) -> Rejection | None:
-    """Apply the checks that concern one decoded transaction of a wrapper, with its sender.
+    """Return a rejection if a wrapper's transaction breaks a rule, such as on its chain id, sender, fee or binding.
 
     The transaction may have the wrapper's payer `marker`, which makes it invalid in any other wrapper.
     """

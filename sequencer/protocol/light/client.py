@@ -107,7 +107,7 @@ class LightClient:
         With `is_expiring` off, the client also believes committees that may have withdrawn their stake.
         """
         self.genesis = genesis
-        """It lists the rollups and executors of the newest verified directory (A50)."""
+        """The genesis, with the rollups and executors of the newest verified directory (A50)."""
         self.directory_height: Height = 0
         """The height at which that directory was proven."""
         self.verifier = verifier

@@ -89,7 +89,7 @@ class AssertionRecord(WireStruct, frozen=True):
     """The time on the window clock at which its window ends."""
     end_root: Digest
     accounts: Annotated[tuple[Address, ...], Meta(max_length=MAX_EXECUTORS)]
-    """Those that lose their stake if it is false."""
+    """The accounts that lose their stake if the assertion is false."""
     held_until: U64 = 0
     """The position in the queue of uploads after the last challenge that arrived within the window."""
 

@@ -27,7 +27,7 @@ class Challenge(WireStruct, frozen=True, tag=1, tag_field="kind"):
 
     assertion: Assertion
     step_digests: Annotated[tuple[Digest, ...], Meta(max_length=MAX_SEGMENT_STEPS)]
-    """Those of the whole segment, which validators compare with its hash chain."""
+    """The digests of all steps of the segment, which validators compare with its hash chain."""
     index: Annotated[int, Meta(ge=0, lt=MAX_SEGMENT_STEPS)]
     """The position of `step` in the segment."""
     step: Step

@@ -364,7 +364,7 @@ def _make_subtree(with_path: list[_PathEntry], depth: int) -> tuple[TreeNode, Di
 
 
 def _make_bucket(entries: list[StateEntry]) -> tuple[TreeNode, Digest]:
-    """Encode and hash entries that are sorted by key."""
+    """Return the leaf that holds these entries, which are sorted by key, and its hash."""
     if not entries:
         return EMPTY, ZERO_DIGEST
     # The slice has an allocation of its exact size, whereas the encoder's result can have spare capacity.

@@ -286,7 +286,7 @@ class Attester:
                 self._due[AttestationKind.ROOT] = structs.replace(roots, receipt_root=block_hash)
 
     def _vote(self, verdict: VerdictAttestation) -> ExecutorVote | None:
-        """Sign a verdict unless it equals the latest vote on its bundle or a rate limit applies."""
+        """Return a signed verdict, or None if it equals the latest vote on its bundle or a rate limit applies."""
         signed = self._signed.get(verdict.bundle_id)
         height = self._engine.height
         if signed is not None and signed.vote.attestation.digest == verdict.digest:

@@ -160,7 +160,10 @@ class Speculation:
         return [verdict for verdict in verdicts if verdict is not None]
 
     def _visit(self, entry: PendingRecord, state: SpeculationPass) -> VerdictAttestation | None:
-        """Predict an item's outcome, apply its writes if it should commit, and return this rollup's verdict."""
+        """Predict an item's outcome, apply its writes if it should commit, and return this rollup's verdict.
+
+        The result is None if the item needs no verdict, or if this executor cannot give one.
+        """
         if entry.bundle is None:
             _visit_delivery(entry, state)
             return None

@@ -47,7 +47,10 @@ by sending escapes, and faulty executors can make a challenge stale by challengi
 MIN_REMAINING_MS = 300_000
 """A postponed challenge starts when a quarter of `challenge_ms` remains of its window, or this time if that is more."""
 NONCE_KEY = 0
-"""An upload can open this nonce key however full or expensive the system state is (A28, A54)."""
+"""The nonce key of the watcher's uploads.
+
+An upload can open this nonce key however full or expensive the system state is (A28, A54).
+"""
 
 
 def compute_max_upload_fee(parameters: Parameters, price: int = MIN_PRICE) -> int:

@@ -96,7 +96,7 @@ class CommitmentCertifier:
         self._uncertified: list[Height] = []
         self._votes: list[dict[Height, tuple[Digest, Signature]]] = [{} for _ in committee.validators]
         self._tallies: dict[tuple[Height, Digest], Tally[Signature]] = {}
-        """The same votes by what they sign."""
+        """The commitment votes by the height and digest that they sign."""
         self._ahead = {} if certificate is None else {certificate.height: certificate}
         """Certificates that will be compared with the local result once their height is executed."""
         self._executed: Height = 0

@@ -37,7 +37,7 @@ from sequencer.protocol.signing import SignatureKind
 MAX_EVIDENCE_PER_KIND = 4
 """The limit on stored equivocations per signer and kind."""
 MAX_INVALID_OBJECTS_PER_SIGNER = 1
-"""Evidence of an invalid object has a lower limit because it can contain a whole batch payload (X7)."""
+"""The pieces of evidence of invalid objects to keep per signer. Each can contain a whole batch payload (X7)."""
 MAX_INVALID_OBJECT_BYTES = 64 << 20
 """The limit on the payloads in all such evidence. It is not slashable, so key rotation would multiply it for free."""
 MAX_REDUNDANT_EVIDENCE = 4_096

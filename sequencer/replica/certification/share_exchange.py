@@ -69,7 +69,7 @@ class ShareExchange:
         self.waiting_since_ms: int | None = None
         """When the current round began, if it is incomplete."""
         self.effects: OutputQueue[Effect] = OutputQueue()
-        """These name peers by id, because block sync also uses peers outside the committee."""
+        """The effects to perform. They name peers by id, because block sync also uses peers outside the committee."""
         self.counters = ShareCounters()
 
     def get_bounds(self) -> TableBounds:

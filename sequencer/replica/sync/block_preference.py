@@ -9,7 +9,7 @@ from __future__ import annotations
 GRACE_MS = 15_000
 """The time for finding a peer that has the blocks."""
 MIN_SPEED = 2
-"""Afterwards, the blocks must arrive this many times as fast as the chain has produced them."""
+"""After `GRACE_MS`, blocks must arrive this many times as fast as the chain has produced them."""
 
 
 class BlockPreference:

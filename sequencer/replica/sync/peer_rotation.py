@@ -12,7 +12,10 @@ from sequencer.protocol.primitives import Instant, ValidatorId
 
 ROTATION_INTERVAL_MS = 10_000
 MIN_REQUEST_INTERVAL_MS = 10
-"""Shorter than the pace of blocks, and within the 125 requests per second that a server accepts from a follower."""
+"""The shortest time between two requests.
+
+It is below the pace of blocks, and within the 125 requests per second that a server accepts from a follower.
+"""
 BACKOFF_INTERVAL_MS = 200
 """The interval after `BACKOFF_FAILURES` failures in a row. On the validator mesh, an idle peer responds at once."""
 BACKOFF_FAILURES = 4

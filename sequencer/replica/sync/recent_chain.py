@@ -22,7 +22,10 @@ MAX_BYTES = 1 << 20
 MAX_DEFERRAL_MS = 250
 MAX_DEFERRED_BLOCKS = 12
 MAX_DEFERRED_ITEMS = 64
-"""An executor must execute the deferred blocks before it can vote on a new bundle, so these limits keep that brief."""
+"""The limits on deferring blocks for an idle executor.
+
+An executor must execute the deferred blocks before it can vote on a new bundle, so these limits keep that brief.
+"""
 
 
 class _RecentBlock(NamedTuple):

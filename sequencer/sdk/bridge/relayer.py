@@ -236,7 +236,11 @@ class Relayer:
         raise L1Error(f"the checkpoint of epoch {epoch} was not mined in time, and will be replaced", "not_mined")
 
     async def _wait(self, data: bytes, epoch: Epoch) -> L1Receipt | None:
-        """Wait for a receipt, but not for one that a reorganization or another relayer has made useless."""
+        """Wait for the receipt of a checkpoint, and raise `L1Error` if it has reverted.
+
+        Return None once the transaction is due for replacement, or a reorganization or another relayer has made it
+        useless.
+        """
         poller = Poller()
         offers = [offer for offer in self._offers if offer.data == data]
         while True:

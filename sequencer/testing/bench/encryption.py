@@ -24,7 +24,7 @@ LOW_RATE = 5
 
 @dataclass(frozen=True, slots=True)
 class LatencyComparison:
-    """The results of both halves of the load."""
+    """The reports of the plain and the encrypted transfers of one run."""
 
     plain: LoadReport
     encrypted: LoadReport

@@ -17,7 +17,7 @@ from sequencer.testing.devnet.traffic.signer import EthereumSender, make_plain_i
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
 MAX_ACCOUNTS = 50_000
-"""Each account takes two of a rollup's genesis entries."""
+"""The most accounts that can be funded. Each account takes two of a rollup's genesis entries."""
 TOKEN_ADDRESS = (0xE2C20).to_bytes(20)
 BALANCE = 10**20
 """Each account's initial amount of wei, and of the token."""

@@ -25,11 +25,11 @@ from sequencer.testing.load.traffic import LoadTx, Traffic
 SINK = (0x51A4).to_bytes(20)
 ABORT_PERIOD = 20
 MAX_FEE_PER_GAS = 10**12
-"""The transactions are signed in advance, and must stay valid while the base fee rises."""
+"""The fee cap in wei. The transactions are signed in advance, and must stay valid while the base fee rises."""
 ORDERING_ROLLUPS = ",".join(
     f"chain{number}:evm:executors=1:gas_per_second={MAX_GAS_PER_SECOND}" for number in range(128)
 )
-"""Together they admit about 100,000 ERC-20 transfers per second."""
+"""The `--rollups` value of the `ordering` workload, which admits about 100,000 ERC-20 transfers per second."""
 ORDERING_WRAPPER_SIZE = 100
 
 
@@ -56,7 +56,7 @@ def prepare_ordering(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[Netwo
 
 
 class OrderingTraffic:
-    """The rollups take turns to get a plain wrapper.
+    """Generates plain wrappers of ERC-20 transfers for each rollup in turn.
 
     All wrappers of a rollup carry the same transactions, because signing new ones would take longer than the run.
     Validators do not read them, so this does not change their cost.
@@ -81,7 +81,10 @@ class OrderingTraffic:
 
 
 class WrapperTraffic:
-    """The accounts take turns to send and to pay. One bundle in twenty aborts on its second leg."""
+    """Generates wrappers of ERC-20 transfers: plain ones for one rollup, or bundles for two.
+
+    The accounts take turns to send and to pay. One bundle in twenty aborts on its second leg.
+    """
 
     def __init__(self, genesis: Genesis, rollups: Sequence[Rollup], keys: Sequence[bytes]) -> None:
         self._rollups = rollups

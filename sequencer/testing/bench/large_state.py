@@ -64,7 +64,10 @@ def add_initial_entries(home: Home, entries: Mapping[RollupId, Iterable[tuple[st
 
 
 class LargeNetwork:
-    """Every slot starts with the value 1. Waits are unbounded, and the caller must `stop` the network."""
+    """A validator and a full node whose EVM rollup has many storage slots.
+
+    Every slot starts with the value 1. Waits are unbounded, and the caller must `stop` the network.
+    """
 
     def __init__(
         self, directory: Path, slot_count: int, accounts: int, settings: Sequence[str], **parameters: int

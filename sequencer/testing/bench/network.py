@@ -141,7 +141,7 @@ class BenchNetwork:
     """The private keys of the funded accounts."""
     bare_vm: BareVm | None = None
     executors: Sequence[NodeProcess] = ()
-    """One for each external Ethereum rollup. Their CPU time and memory are not measured."""
+    """The executor of each external Ethereum rollup. Their CPU time and memory are not measured."""
 
     def run(self, *phases: Phase, on_second: ProgressCallback = None) -> BenchReport:
         """Sign the transactions, send them and wait for their outcomes."""

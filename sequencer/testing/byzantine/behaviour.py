@@ -56,7 +56,7 @@ class Behaviour:
         self.committee = node.config.genesis.committee
         """The committee of the epoch to which the effects being rewritten belong."""
         self.index: ValidatorIndex = 0
-        """This validator's index in it, which is meaningful only if `signer` is set."""
+        """This validator's index in `committee`, which is meaningful only if `signer` is set."""
         self.signer: Signer | None = None
         self.peers: tuple[ValidatorId, ...] = ()
         """The other members."""

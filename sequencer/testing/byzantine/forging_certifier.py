@@ -32,7 +32,7 @@ class ForgingCertifier(Behaviour):
         self.repeat(INTERVAL_US, self._forge)
 
     def on_event(self, event: Event) -> bool:
-        """Collect valid certificates as templates."""
+        """Collect received certificates as templates for forgeries, and let the replica receive the event."""
         if isinstance(event, MessageReceived):
             message = event.message
             if isinstance(message, Certificate):

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from sequencer.replica.replica import Replica
 
 MILLISECOND = 1_000
-"""Behaviours measure delays in microseconds."""
+"""One millisecond in microseconds, the unit of the behaviours' delays."""
 SECOND = 1_000_000
 MAX_TABLE_ENTRIES = 1_024
 

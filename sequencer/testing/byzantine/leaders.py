@@ -176,7 +176,7 @@ class SilentLeader(Behaviour):
         return (effect,)
 
     def on_event(self, event: Event) -> bool:
-        """Count the behaviour as fired when a correct validator votes to nullify such a view."""
+        """Count the behaviour as fired when a correct validator votes to nullify a view whose proposal was withheld."""
         if isinstance(event, MessageReceived) and isinstance(event.message, Vote):
             vote = event.message
             if vote.kind is VoteKind.NULLIFY and vote.view in self._recipients and self.is_correct(event.peer):

@@ -35,7 +35,10 @@ VALID_SECONDS = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Sandwich:
-    """The attacker spends `spent` on `bought`, and later sells that for `spent + profit`."""
+    """Two trades around a victim's swap.
+
+    The attacker spends `spent` on `bought`, and later sells that for `spent + profit`.
+    """
 
     spent: int
     bought: int
@@ -67,7 +70,10 @@ class _Target:
     shares: dict[int, bytes]
 
     def decrypt(self) -> bytes | None:
-        """Try even with fewer shares than the threshold, which succeeds if the sender chose a weak polynomial."""
+        """Return the plaintext, or None if the known shares do not reveal it.
+
+        Fewer shares than the threshold suffice if the sender chose a weak polynomial.
+        """
         padded = self.ciphertext.decrypt(self.shares) if self.shares else None
         return None if padded is None else unpad(padded)
 

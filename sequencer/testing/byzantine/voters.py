@@ -74,7 +74,10 @@ class EchoingVoter(Behaviour):
 
     def on_epoch(self) -> None:
         self._answered: dict[tuple[ValidatorId, VoteKind, View], None] = BoundedDict()
-        """Answering once prevents an endless exchange with an echoing voter that is not known as an accomplice."""
+        """The peer, kind and view of each vote that has been echoed.
+
+        Answering once prevents an endless exchange with an echoing voter that is not known as an accomplice.
+        """
 
     def on_event(self, event: Event) -> bool:
         if isinstance(event, MessageReceived) and isinstance(event.message, Vote) and self.is_correct(event.peer):

@@ -33,7 +33,7 @@ from sequencer.vm.registry import has_balances
 
 L1_BALANCE_WEI = 10**24
 DEPOSIT_GWEI = 10**8
-"""Enough for the gas of both withdrawals, which take at most a tenth each."""
+"""The amount of each deposit. It covers the gas of both withdrawals, which take at most a tenth each."""
 OPERATION_SECONDS = 20.0
 PAUSE_SECONDS = 0.5
 
@@ -57,7 +57,7 @@ class BridgeWorkload:
         call(ready["l1"]["rpc"], "anvil_setBalance", to_hex(self.payee), hex(L1_BALANCE_WEI))
 
     def run(self, draining: threading.Event, stopped: threading.Event) -> None:
-        """Work through the rollups in turn until `stopped` is set. Once `draining` is set, only collect payments."""
+        """Use the bridge on each rollup in turn until `stopped` is set. After `draining`, only collect payments."""
 
         async def run_until_stopped() -> None:
             async with trio.open_nursery() as nursery:

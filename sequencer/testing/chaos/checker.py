@@ -415,7 +415,10 @@ class Checker:
         self._require(find_unread, "the state of some rollups was unreadable through")
 
     async def _find_unverified(self) -> list[str]:
-        """Verify the receipts of bundles from all over the run, which different committees have certified."""
+        """Verify the receipts of a sample of the committed bundles, and describe the first that fails, if any.
+
+        The sample spans the run, so that it covers different committees.
+        """
         if self.violations:
             return []
         committed = [
@@ -472,7 +475,10 @@ class Checker:
                 self._compare_nodes()
 
     def _compare_nodes(self) -> None:
-        """Put a divergence before its symptoms. This cannot wait for the report, because nodes forget old states."""
+        """Compare the nodes' results, and record a disagreement as the first violation, ahead of its symptoms.
+
+        This cannot wait for the report, because nodes forget old states.
+        """
         if (found := find_disagreement(dict(self._urls))) is None:
             return
         with self._lock:

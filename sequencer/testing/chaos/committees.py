@@ -23,14 +23,14 @@ class CommitteeHistory:
         self._jailings = self._stakes_height = 0
 
     def add_committee(self, node: str, height: int, committee: Mapping[str, Any]) -> Iterator[Violation]:
-        """Take a result of `seq_validators`, which must match that of the first node for its epoch."""
+        """Record a result of `seq_validators`, and yield a violation if it differs from its epoch's first one."""
         first, expected = self._committees.setdefault(committee["epoch"], (node, committee))
         if committee["validators_hash"] != expected["validators_hash"]:
             detail = f"{first} and {node} have different committees in epoch {committee['epoch']}"
             yield Violation("agreement", height, detail)
 
     def add_stakes(self, stakes: Mapping[str, Any]) -> Iterator[Violation]:
-        """Take a result of `seq_getStakes`, in which no honest validator may be slashed (K3)."""
+        """Count the jailings in a `seq_getStakes` result, and yield a violation per slashed honest validator (K3)."""
         for stake in stakes["stakes"]:
             if stake["is_slashed"] and stake["name"] in self._honest:
                 yield Violation("agreement", stakes["height"], f"{stake['name']} was slashed for equivocation")

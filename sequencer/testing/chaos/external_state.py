@@ -12,7 +12,7 @@ from sequencer.testing.invariants import State
 from sequencer.testing.rpc import CallError, call
 
 MARKERS_PER_RECIPIENT = 56
-"""The largest payment is then 0.04 ether."""
+"""The bits of one balance that serve as markers. The largest payment is then 0.04 ether."""
 
 
 def make_marker_key(recipient: str, bit: int) -> str:

@@ -28,8 +28,11 @@ JAIL_MIN_VIEWS = 4
 FULL_NODES = ("full0",)
 
 BEHAVIOURS = ("silent_leader", "late_proposer", "selective_finalizer", "withholding_lane")
-"""A validator can return from these. One that has equivocated finds signatures that its vote log lacks, and stops
-signing for good (D3), which would leave no tolerance for the later faults."""
+"""The Byzantine behaviours that a schedule uses, after which a validator can become honest again.
+
+One that has equivocated finds signatures that its vote log lacks, and stops signing for good (D3), which would leave no
+tolerance for the later faults.
+"""
 DISRUPTIONS = (
     "kill",
     "kill_quorum",
@@ -53,10 +56,13 @@ EXECUTOR_FAULTS = {
     "pause_executor": ("pause", None),
     "kill_geth": ("kill_geth", GETH_VM),
 }
-"""The verb of each, and the VM that its executor must have."""
+"""For each fault of an executor, the `Devnet` method that injects it and the VM that it requires, if any."""
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
 CHANGES = ("join", "rotate_keys", "long_outage", "leave", "rotate_keys")
-"""These repeat in order, because a validator can leave or be jailed only while four others have proven their stake."""
+"""The changes to the committee.
+
+These repeat in order, because a validator can leave or be jailed only while four others have proven their stake.
+"""
 PROVIDER_FAULTS = ("l1_errors", "l1_log_limit", "l1_loss", "l1_lag", "l1_outage")
 OUTAGE_SECONDS = 2.5 * EPOCH_SECONDS
 """The length of `long_outage`, which replaces its episode's disruption. It covers a whole epoch."""

@@ -91,7 +91,7 @@ class Workload:
         self.groups = {"+".join(rollup.name for rollup in group): group for group in self._legs.groups}
         self._turns = cycle([(name, turn) for turn in range(ABORT_PERIOD * ENCRYPTION_PERIOD) for name in self.groups])
         self._recipients: dict[int, Recipients] = {}
-        """Those of the two latest epochs, which are the current and the next one."""
+        """The recipients of encrypted bundles in the current and the next epoch, by epoch."""
         self._add_recipients(self.genesis.committee)
         self._refresh_at = 0.0
         self._signer = Signer(self.genesis, call(url, "seq_status")["height"])
@@ -122,7 +122,10 @@ class Workload:
         return self._payments[rollup] >= MAX_PAYMENTS
 
     def send_next(self, validator: str, url: str) -> None:
-        """Sign and submit one bundle, unless all payers are busy. Raise `CallError` if the submission fails."""
+        """Sign and submit a bundle for the next group of rollups. Raise `CallError` if the submission fails.
+
+        The group's turn is skipped if no payer or sender is free, or if its validity rollup has reached a limit.
+        """
         self._refresh_recipients(url)
         with self._lock:
             group, number = next(self._turns)
@@ -247,7 +250,7 @@ class Workload:
         return mark.key if is_wrapper else mark.get_state_key(rollups[0]), drafts
 
     def _take_balance_bit(self) -> Mark:
-        """Return the mark of a wrapper, which `external_state` describes."""
+        """Return a new mark, whose payment sets the next unused bit of a recipient's balance (see `external_state`)."""
         if (bit := next(self._marker_bits)) == 0:
             self.geth_recipients.append(to_hex(secrets.token_bytes(ADDRESS_BYTES)))
         recipient = self.geth_recipients[-1]
@@ -255,7 +258,7 @@ class Workload:
 
 
 def _read_nonce(url: str, address: str) -> int:
-    """Retry for a while, because an executor's client may still be starting."""
+    """Return an address's pending nonce. Retry for a while, because an executor's client may still be starting."""
     deadline = time.monotonic() + GETH_START_SECONDS
     while True:
         try:
@@ -267,7 +270,10 @@ def _read_nonce(url: str, address: str) -> int:
 
 
 def _submit(submission: Submission, validator: str, url: str) -> None:
-    """Ethereum bundles also use this method, because `seq_sendRawBundle` does not tell `accepted` from `held`."""
+    """Send a submission to a validator and record whether that accepted it, or raise `CallError`.
+
+    Ethereum bundles also use `seq_sendTransactions`, because `seq_sendRawBundle` does not tell `accepted` from `held`.
+    """
     try:
         response = call(url, "seq_sendTransactions", transactions=[{"item": to_hex(submission.item)}])
     except CallError:

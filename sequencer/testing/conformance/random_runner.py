@@ -26,7 +26,7 @@ PROGRESS_SECONDS = 10
 
 @dataclass(frozen=True, slots=True)
 class _Trial:
-    """A drawn case, its parts and its result."""
+    """A random case that has been run, with its result and the parts of its input that shrinking may omit."""
 
     case: VectorCase
     parts: list[PartId]

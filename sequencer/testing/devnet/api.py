@@ -149,7 +149,10 @@ class Devnet:
         return self
 
     def __exit__(self, error_type: type[BaseException] | None, error: BaseException | None, traceback: object) -> None:
-        """Raise `RuntimeError` if the devnet does not shut down cleanly, unless the block has already failed."""
+        """Shut the devnet down.
+
+        Raise `RuntimeError` if the devnet does not shut down cleanly, unless the block has already failed.
+        """
         try:
             self._shut_down(error)
         except (Exception, KeyboardInterrupt) as later:

@@ -23,9 +23,15 @@ from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
 from sequencer.vm.evm.upstream import encode_write
 
 MAX_GAS_LIMIT = DEVELOPMENT_LIMITS.max_call_gas
-"""Some chains state a nominal limit such as 2^50, with which an infinite loop would stop the devnet."""
+"""The highest block gas limit that a forked rollup inherits.
+
+Some chains state a nominal limit such as 2^50, with which an infinite loop would stop the devnet.
+"""
 _REPLACED_CONTRACTS = frozenset((*SYSTEM_CONTRACTS, *SUPERCHAIN_PREDEPLOYS))
-"""Cross-chain calls need this network's code at these addresses. Any other contract of the upstream stays."""
+"""The addresses at which the devnet's contracts replace the upstream's.
+
+Cross-chain calls need this network's code at these addresses. Any other contract of the upstream stays.
+"""
 
 
 class Fork(NamedTuple):

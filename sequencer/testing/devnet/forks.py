@@ -41,7 +41,7 @@ class ForkOptions(NamedTuple):
 
 
 class _PinnedBlock(UpstreamBlock, rename="camel"):
-    """The further fields of a pin. Some chains lack those that have defaults."""
+    """The upstream block at which a rollup is forked. Some chains lack the fields that have defaults."""
 
     gas_limit: Quantity
     gas_used: Quantity64
@@ -49,7 +49,7 @@ class _PinnedBlock(UpstreamBlock, rename="camel"):
     miner: Address | None = None
     mix_hash: Hash | None = None
     l1_block_number: Quantity | None = None
-    """Only Arbitrum's chains have this field."""
+    """The L1's block number, which only Arbitrum's chains report."""
 
     def to_pin(self, chain_id: int) -> Pin:
         return Pin(

@@ -56,7 +56,10 @@ DEVNET_PARAMETERS: dict[str, Any] = {
     "upload_deposit": 5_000_000,
     "challenge_ms": 20_000,
 }
-"""A devnet's user accounts can afford every deposit and bond, and transfers leave a secured rollup soon."""
+"""The protocol parameters that every devnet overrides.
+
+A devnet's user accounts can afford every deposit and bond, and transfers leave a secured rollup soon.
+"""
 DEVNET_GAS_PER_SECOND = 100_000_000
 """The gas rate and burst of each EVM rollup on a devnet with the public profile."""
 DEFAULT_TIMING_VALIDATORS = 4

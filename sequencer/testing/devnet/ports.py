@@ -21,7 +21,7 @@ from sequencer.protocol.errors import LocalError
 
 MIN_PORT = 10_000
 MAX_PORT = 32_767
-"""Linux allocates ephemeral ports from 32768 upward."""
+"""The highest port to hand out. Linux allocates ephemeral ports from 32768 upward."""
 HOST = "127.0.0.1"
 PORTS_PER_BLOCK = 64
 MAX_CLAIMS = 16

@@ -19,7 +19,10 @@ DEVELOPMENT_PARAMETERS: dict[str, Any] = {
     "evm_max_item_gas": 100_000_000,
     "max_price_exponent": 0,
 }
-"""No price ever rises. The cap on an item still ends an infinite loop within seconds."""
+"""The protocol parameters of the development profile.
+
+No price ever rises. The cap on an item still ends an infinite loop within seconds.
+"""
 DEVELOPMENT_LIMITS = RpcLimits(
     cpu_share=1.0,
     max_connections=4_096,

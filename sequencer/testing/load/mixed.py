@@ -55,7 +55,9 @@ class TxKind(enum.Enum):
 
 
 class _Route(enum.Enum):
-    """Items that stay in order although each is sent before the last is decided, and their indices in `LOAD_KEYS`.
+    """A class of items that stay in order although each is sent before the previous one is decided.
+
+    The value holds the indices of its senders in `LOAD_KEYS`.
 
     EVM items follow the nonce of their first leg. Wrappers follow their payer's nonce key, so a sender keeps one payer.
     A leg on an embedded EVM rollup uses its nonce only when its wrapper commits (A48), so a wrapper that is decided at
@@ -70,7 +72,10 @@ class _Route(enum.Enum):
 
 
 def _list_ordered_groups(legs: Legs) -> list[list[Rollup]]:
-    """Let only one external rollup share bundles with an embedded EVM rollup, because two could overtake each other."""
+    """Return the groups of rollups that share bundles, reduced so that their items stay in order.
+
+    Only one external rollup shares bundles with an embedded EVM rollup, because two could overtake each other.
+    """
     others = {rollup.id for rollup in [rollup for rollup in legs.rollups if rollup.is_external_ethereum][1:]}
     return [
         [rollup for rollup in group if not (rollup.is_embedded_evm and group[0].id in others)] for group in legs.groups

@@ -42,7 +42,7 @@ class LoadReport:
     latencies_ms: Counter[float] = field(default_factory=Counter)
     """A histogram with a resolution of 0.1 ms."""
     accepted_latencies_ms: Counter[float] = field(default_factory=Counter)
-    """The same from the time at which a node took each transaction, which excludes the client's retries."""
+    """A histogram of the latencies since a node accepted each transaction, which exclude the client's retries."""
     mismatches: list[str] = field(default_factory=list)
     """Descriptions of the first few transactions whose outcome was unexpected or could not be checked."""
 

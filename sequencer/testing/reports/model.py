@@ -15,7 +15,7 @@ class Finding(NamedTuple):
     """A violated rule, or another reason for which a run failed."""
 
     rule: str
-    """Its id and title."""
+    """The rule's id and title."""
     place: str
     """A phrase such as "on val2 at height 7"."""
     detail: str
@@ -76,7 +76,7 @@ class Report:
     seconds: float
     nodes: Sequence[NodeHistory] = ()
     findings: Sequence[Finding] = ()
-    """The first is the one that the other fields explain."""
+    """The reasons for which the run failed. The other fields explain the first."""
     cause: str = ""
     """Why the bundle is shown, if the first finding does not name it."""
     bundle_id: str = ""

@@ -21,7 +21,7 @@ BALANCE = 10**9
 RESERVE = 10**10
 """The pool's initial reserve of each asset."""
 MIX = Mix(bundles=40, invalid=10, aborting=8, hot=10, payments=4)
-"""The share of aborting legs is low because one such leg aborts its whole bundle."""
+"""The composition of the workload. The share of aborting legs is low because one such leg aborts its whole bundle."""
 EXTERNAL_ROLLUP: RollupId = 4
 """The external rollup with three executors, which are the ones that may be Byzantine."""
 REKEYED_ROLLUP: RollupId = 5

@@ -86,7 +86,7 @@ class Core:
         return [node for node in self._validators if node.index not in down and node.index not in self._history.faulty]
 
     def _is_connected(self, down: Collection[int], broken: Collection[tuple[int, int]]) -> bool:
-        """Return whether the network would meet the three requirements with only these faults."""
+        """Return whether each committee in use would have a core that all nodes can reach, given only these faults."""
         validators = self._list_correct(down)
         nodes = [*validators, *self._executors]
         links = {node.index: {other.index for other in nodes if _is_linked(node, other, broken)} for node in nodes}

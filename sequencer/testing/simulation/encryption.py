@@ -42,7 +42,10 @@ DEFECTS = (
     "replayed",
     "replayed",
 )
-"""A replayed plaintext is listed twice, because it is possible only once another has been decrypted."""
+"""The ways in which a client spoils an encrypted bundle.
+
+A replayed plaintext is listed twice, because it is possible only once another has been decrypted.
+"""
 RACE_INTERVAL_US = 6 * SECOND
 """The longest time between two races or replays."""
 POOR_BALANCE = 20_000
@@ -77,7 +80,7 @@ class EncryptingClients(Observer):
         `poor` holds the key of the account that has `POOR_BALANCE`.
         """
         self.submissions: dict[Digest, Submission] = {}
-        """By the id of the encrypted bundle."""
+        """The submissions by the id of their encrypted bundle."""
         self.secrets: dict[Digest, bytes] = {}
         """The `secret` of each submission. `SecrecyChecker` removes those that a finalized block has admitted."""
         self.payer = workload.accounts[0]

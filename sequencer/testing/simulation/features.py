@@ -39,7 +39,7 @@ FEATURES = {
     "paying_attacker": Feature(0.2),
     "unreliable": Feature(0.17),
 }
-"""By the name of its field in `SimulationOptions`. The rarest pair occurs about nine times in 300 seeds."""
+"""The features by their field names in `SimulationOptions`. The rarest pair occurs about nine times in 300 seeds."""
 WITH_EXECUTORS = frozenset({"external", "optimistic", "validity", "geth"})
 
 

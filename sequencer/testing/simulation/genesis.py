@@ -38,7 +38,7 @@ from sequencer.testing.simulation.validity.allocation import add_validity_rollup
 
 GENESIS_TIME_MS = 1_700_000_000_000
 SHORTEST_RETENTION = 6
-"""In heights."""
+"""The retention and snapshot interval, in heights, of the runs that prune soonest."""
 _ECONOMIC_PARAMETERS = (
     "evm_gas_per_second",
     "evm_gas_burst",

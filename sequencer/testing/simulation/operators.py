@@ -30,7 +30,10 @@ from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, Sim
 from sequencer.testing.simulation.workload import FOREVER
 
 LAST_ACTION_US = HEAL_US // 2
-"""An action takes effect two epochs later, which should often be while faults are still active."""
+"""The latest time for which an action is scheduled.
+
+An action takes effect two epochs later, which should often be while faults are still active.
+"""
 MAX_UNJAIL_DELAY_US = 8 * SECOND
 MIN_COMMITTEE_SIZE = 4
 """Departures that would leave fewer validators wait (K1)."""

@@ -31,10 +31,13 @@ SIMULATION_PARAMETERS = Parameters(
     snapshot_interval_heights=16,
     commitment_interval_ms=2_000,
 )
-"""Long intervals keep the event count low, and frequent snapshots exercise recovery."""
+"""The protocol parameters that each seed varies.
+
+Long intervals keep the event count low, and frequent snapshots exercise recovery.
+"""
 EPOCH_LENGTHS_MS = (4_000, 6_000, 8_000)
 JAIL_MIN_VIEWS = (1, 1, 2)
-"""A validator leads only one or two views of a simulated epoch."""
+"""The choices for `jail_min_views`. A validator leads only one or two views of a simulated epoch."""
 NEVER_JAIL_VIEWS = 10**9
 UNBONDING_MS = 30_000
 """Long enough for evidence to outlast the faults, and short enough for stake to be released within a run."""
@@ -51,7 +54,10 @@ _TIMERS = frozenset(
         "epoch_ms",
     }
 )
-"""An upgrade changes these only a little, because they must suit the network's delays and set the cost of a run."""
+"""The names of the timing parameters.
+
+An upgrade changes these only a little, because they must suit the network's delays and set the cost of a run.
+"""
 
 
 def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool = False) -> Parameters:

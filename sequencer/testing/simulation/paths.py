@@ -13,7 +13,7 @@ from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER, Workload
 
 NONCE_KEY = 12
-"""No other simulated user has this nonce key."""
+"""The nonce key of this module's transactions, which no other simulated client uses."""
 
 
 class PathChecker:

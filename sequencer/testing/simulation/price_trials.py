@@ -39,7 +39,10 @@ from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.workload import FOREVER
 
 MAX_UNPAID_PRICE = 2 * MIN_PRICE
-"""The last uses that are admitted at the lowest price raise it, but never this far."""
+"""The price that an attacker who pays only the lowest price must not cause.
+
+The last uses that are admitted at the lowest price raise it, but never this far.
+"""
 _LARGE, _SMALL, _SLOW, _SECURED = range(1, 5)
 """Two embedded rollups, named after their quotas, an attested one whose executor the client is, and a secured one."""
 
@@ -162,7 +165,7 @@ class Trial:
         return all(result.status in (Status.COMMIT, Status.PENDING) for result in results)
 
     def _make_due_verdicts(self) -> Iterator[bytes]:
-        """Answer at the last moment, because a timeout would suspend the rollup."""
+        """Yield a YES certificate for each bundle that is about to time out, which would suspend the rollup."""
         for bundle in self.list_waiting():
             if self.engine.get_deadline(bundle.id) == self.engine.height + 1:
                 verdict = VerdictAttestation(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))

@@ -270,7 +270,10 @@ def _leave_signals_to_parent() -> None:
 
 
 def _run_in_worker(seed: int, options: SimulationOptions) -> tuple[SeedResult, float]:
-    """Run a seed. On SIGTERM, unwind the stack so that its disks are removed, and then end the process."""
+    """Run a seed in a worker process, and return its result and its CPU seconds.
+
+    On SIGTERM, unwind the stack so that its disks are removed, and then end the process.
+    """
 
     def unwind(*_: object) -> None:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)

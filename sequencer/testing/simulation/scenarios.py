@@ -163,7 +163,10 @@ def make_item(harness: ScenarioHarness, sequence: int, nonce_key: int = 0) -> by
 
 
 def forwarding_deadlock(harness: ScenarioHarness) -> bool:
-    """The network must progress when only one validator sees view 1 notarized and the next leader is silent (F1-F4)."""
+    """The network must progress when only one validator sees view 1 notarized and the next leader is silent (F1-F4).
+
+    Return whether the scripted run reached the expected state.
+    """
     byzantine = harness.get_leader(2)
     proposer = harness.get_leader(1)
     late, chosen = (node for node in range(4) if node not in (byzantine, proposer))
@@ -182,7 +185,10 @@ def forwarding_deadlock(harness: ScenarioHarness) -> bool:
 
 
 def lost_push(harness: ScenarioHarness) -> bool:
-    """A batch lost with a connection must be pushed again and ordered, even with one validator down (L2b)."""
+    """A batch lost with a connection must be pushed again and ordered, even with one validator down (L2b).
+
+    Return whether the scripted run reached the expected state.
+    """
     owner = harness.get_leader(1)
     dead = harness.get_leader(2)
     victim = harness.get_leader(3)
@@ -211,7 +217,10 @@ def lost_push(harness: ScenarioHarness) -> bool:
 
 
 def sequence_gap(harness: ScenarioHarness) -> bool:
-    """Two transactions must both commit when they are submitted in reverse order to different validators (A6)."""
+    """Two transactions must both commit when they are submitted in reverse order to different validators (A6).
+
+    Return whether the scripted run reached the expected state.
+    """
     harness.advance(1)
     harness.submit(0, make_item(harness, 1))
     harness.advance(4)
@@ -222,7 +231,10 @@ def sequence_gap(harness: ScenarioHarness) -> bool:
 
 
 def gap_below_tip(harness: ScenarioHarness) -> bool:
-    """A validator that has a lane's second batch but not its first must not announce the second (L4)."""
+    """A validator that has a lane's second batch but not its first must not announce the second (L4).
+
+    Return whether the scripted run reached the expected state.
+    """
     owner = harness.get_leader(1)
     victim = harness.get_leader(4)
 
@@ -245,7 +257,10 @@ def gap_below_tip(harness: ScenarioHarness) -> bool:
 
 
 def restart_with_finalize(harness: ScenarioHarness) -> bool:
-    """The network must recover when all validators crash after only two have logged a finalize vote (F5)."""
+    """The network must recover when all validators crash after only two have logged a finalize vote (F5).
+
+    Return whether the scripted run reached the expected state.
+    """
     finalizers = (0, 1)
     others = (2, 3)
 
@@ -268,7 +283,10 @@ def restart_with_finalize(harness: ScenarioHarness) -> bool:
 
 
 def late_notarization(harness: ScenarioHarness) -> bool:
-    """A validator that restarts after voting in view 5 must not vote finalize on a notarization of view 3 (V12)."""
+    """A validator that restarts after voting in view 5 must not vote finalize on a notarization of view 3 (V12).
+
+    Return whether the scripted run reached the expected state.
+    """
     digest = bytes([3]) * 32
     for node in range(4):
         harness.crash(node)
@@ -284,7 +302,10 @@ def late_notarization(harness: ScenarioHarness) -> bool:
 
 
 def restart_alone(harness: ScenarioHarness) -> bool:
-    """A validator that logs a finalize vote and restarts without peers must not nullify that view (V11)."""
+    """A validator that logs a finalize vote and restarts without peers must not nullify that view (V11).
+
+    Return whether the scripted run reached the expected state.
+    """
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         if isinstance(message, Vote) and message.kind is VoteKind.FINALIZE:
@@ -303,7 +324,10 @@ def restart_alone(harness: ScenarioHarness) -> bool:
 
 
 def restart_with_own_batch(harness: ScenarioHarness) -> bool:
-    """A validator that crashes with an unordered batch must extend that batch after it restarts (rule L1)."""
+    """A validator that crashes with an unordered batch must extend that batch after it restarts (rule L1).
+
+    Return whether the scripted run reached the expected state.
+    """
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         if isinstance(message, Proposal) and harness.simulation.scheduler.now_us < 4_000_000:
@@ -322,7 +346,10 @@ def restart_with_own_batch(harness: ScenarioHarness) -> bool:
 
 
 def long_absence(harness: ScenarioHarness) -> bool:
-    """A validator must catch up after missing more blocks than fit in one sync response (R2)."""
+    """A validator must catch up after missing more blocks than fit in one sync response (R2).
+
+    Return whether the scripted run reached the expected state.
+    """
     harness.advance(3)
     harness.crash(3)
     for sequence in range(10):
@@ -335,7 +362,10 @@ def long_absence(harness: ScenarioHarness) -> bool:
 
 
 def state_sync_without_finality(harness: ScenarioHarness) -> bool:
-    """A validator that installs a snapshot must retain its certificates above the finalized view (R2, D1, F5)."""
+    """A validator that installs a snapshot must retain its certificates above the finalized view (R2, D1, F5).
+
+    Return whether the scripted run reached the expected state.
+    """
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
         # Without proposals, nullifications accumulate above the finalized view.
@@ -358,7 +388,10 @@ def state_sync_without_finality(harness: ScenarioHarness) -> bool:
 
 
 def relayed_vote(harness: ScenarioHarness) -> bool:
-    """A vote that a Byzantine validator relays as its own must not complete a quorum (G4)."""
+    """A vote that a Byzantine validator relays as its own must not complete a quorum (G4).
+
+    Return whether the scripted run reached the expected state.
+    """
     # The Byzantine validator leads view 2, so that no proposal reveals the real certificate.
     witness = harness.get_leader(1)
     byzantine = harness.get_leader(2)
@@ -382,7 +415,10 @@ def relayed_vote(harness: ScenarioHarness) -> bool:
 
 
 def malformed_evidence(harness: ScenarioHarness) -> bool:
-    """A malformed nullify vote that names a block must not produce evidence that fails to verify (X3)."""
+    """A malformed nullify vote that names a block must not produce evidence that fails to verify (X3).
+
+    Return whether the scripted run reached the expected state.
+    """
     byzantine = harness.get_leader(2)
     view = 5
     digest = bytes([7]) * 32
@@ -405,7 +441,10 @@ def malformed_evidence(harness: ScenarioHarness) -> bool:
 
 
 def skipped_view(harness: ScenarioHarness) -> bool:
-    """Validators must reject a proposal that skips a view without a nullification (V3)."""
+    """Validators must reject a proposal that skips a view without a nullification (V3).
+
+    Return whether the scripted run reached the expected state.
+    """
     byzantine = harness.get_leader(4)
     others = [node for node in harness.nodes if node.index != byzantine]
     harness.simulation.history.faulty.add(byzantine)
@@ -448,6 +487,8 @@ def skipped_view(harness: ScenarioHarness) -> bool:
 def skipped_notarization(harness: ScenarioHarness) -> bool:
     """A validator must request a nullification that does not fit in a proposal's justification (P3).
 
+    Return whether the scripted run reached the expected state.
+
     One validator sees view 1 notarized while the others see it nullified. Proposals are then dropped until more views
     have been skipped than one justification can cover. That validator must still vote for the next proposal.
     """
@@ -476,7 +517,10 @@ def skipped_notarization(harness: ScenarioHarness) -> bool:
 
 
 def log_of_another_epoch(harness: ScenarioHarness) -> bool:
-    """A restarting validator must ignore vote log records from another epoch (R1)."""
+    """A restarting validator must ignore vote log records from another epoch (R1).
+
+    Return whether the scripted run reached the expected state.
+    """
     harness.advance(0.1)
     harness.crash(0)
     for kind in (RecordKind.NOTARIZE, RecordKind.FINALIZE):
@@ -489,7 +533,10 @@ def log_of_another_epoch(harness: ScenarioHarness) -> bool:
 
 
 def store_behind_the_log(harness: ScenarioHarness) -> bool:
-    """A validator that loses its latest blocks but not its vote log must catch up without equivocating (D1)."""
+    """A validator that loses its latest blocks but not its vote log must catch up without equivocating (D1).
+
+    Return whether the scripted run reached the expected state.
+    """
     for sequence in range(4):
         harness.submit(sequence % 3, make_item(harness, sequence))
         harness.advance(4)
@@ -503,6 +550,8 @@ def store_behind_the_log(harness: ScenarioHarness) -> bool:
 
 def fork_above_finality(harness: ScenarioHarness) -> bool:
     """A validator must not announce two batches at one lane position, even across a restart (L4).
+
+    Return whether the scripted run reached the expected state.
 
     The victim holds one fork of a lane while the other is finalized, and announces a batch on top of the finalized
     fork. It crashes before the finalized block is durable, and then receives a batch that extends its original fork.
@@ -543,7 +592,10 @@ def fork_above_finality(harness: ScenarioHarness) -> bool:
 
 
 def restart_below_the_window(harness: ScenarioHarness) -> bool:
-    """A validator that loses finalized blocks in a crash may restore more batches than the lane window holds (I11)."""
+    """A validator that loses finalized blocks in a crash may restore more batches than the lane window holds (I11).
+
+    Return whether the scripted run reached the expected state.
+    """
     harness.reset(
         replace(SIMULATION_PARAMETERS, lane_window=8, lane_window_slack=1, max_lane_advance=1, batch_target_bytes=1)
     )
@@ -572,7 +624,10 @@ def restart_below_the_window(harness: ScenarioHarness) -> bool:
 
 
 def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
-    """An accepted item must survive when its epoch ends without it and its validator restarts in a later one (E5)."""
+    """An accepted item must survive when its epoch ends without it and its validator restarts in a later one (E5).
+
+    Return whether the scripted run reached the expected state.
+    """
     harness.reset(replace(SIMULATION_PARAMETERS, epoch_ms=4_000))
     owner = harness.nodes[0]
     is_lane_blocked = True
@@ -605,7 +660,10 @@ def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
 
 
 def silent_leader(harness: ScenarioHarness) -> bool:
-    """On a fast network, a leader that never proposes must cost no more in the tenth round than in the first (T6)."""
+    """On a fast network, a leader that never proposes must cost no more in the tenth round than in the first (T6).
+
+    Return whether the scripted run reached the expected state.
+    """
     harness.reset(replace(SIMULATION_PARAMETERS, max_view_timeout_ms=60_000))
     harness.intercept(lambda source, _, message: LOST if source == 3 and isinstance(message, Proposal) else MILLISECOND)
     harness.advance(60)
@@ -614,7 +672,10 @@ def silent_leader(harness: ScenarioHarness) -> bool:
 
 
 def lost_shares(harness: ScenarioHarness) -> bool:
-    """A block must be decrypted although every validator's shares were lost with its connections (H7, F5)."""
+    """A block must be decrypted although every validator's shares were lost with its connections (H7, F5).
+
+    Return whether the scripted run reached the expected state.
+    """
     harness.reset(SIMULATION_PARAMETERS, has_encrypted=True)
     simulation = harness.simulation
     checker = harness.simulation.decryption

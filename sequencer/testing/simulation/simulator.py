@@ -153,7 +153,7 @@ class SeedResult:
     enabled: tuple[str, ...]
     """The sorted names of the enabled faults and behaviours."""
     behaviours: tuple[str, ...]
-    """Those of the Byzantine validators."""
+    """The names of the Byzantine validators' behaviours."""
     features: tuple[str, ...]
     submissions: int
     refusals: dict[str, int]
@@ -207,7 +207,7 @@ class Simulation:
         allocation = GenesisAllocation(scheme, self.account_count, self._has_external)
         self.genesis = make_genesis(seed, options, scheme, allocation)
         self.checked: dict[tuple[bytes, bytes], CheckedItem] = {}
-        """Stateless validation has the same result on every node, so the nodes share a cache."""
+        """The results of stateless validation by item and directory digest. All nodes share this cache."""
         self.plaintexts: list[CheckedItem] = []
         self.trace = Trace(self.scheduler)
         max_faulty_power = 1 if options.has_jailing(seed) else None
@@ -240,7 +240,7 @@ class Simulation:
         watchers = [ExecutorIdentity(OPTIMISTIC_ROLLUP, 0, scheme.make_signer(WATCHER))] * self._has_optimistic
         followers += len(newcomers) + len(watchers)
         self.seat_behaviour = draw_seat_behaviour(str(seed))
-        """That of the first two seats of the optimistic rollup, if there is one."""
+        """The name of the behaviour of the optimistic rollup's first two seats, if the run has that rollup."""
         self.network = SimulatedNetwork(self.scheduler, str(seed), self._size, profile, followers)
         gossip = SimulatedGossip(self.scheduler, random.Random(f"{seed}/gossip"), self.network)
         environment = Environment(
@@ -259,7 +259,7 @@ class Simulation:
         ]
         """The validators of the genesis, followed by the full nodes that can become validators."""
         self.correct = [node for node in self.nodes if node.index not in self.roles.byzantine]
-        """Those of them that are not Byzantine."""
+        """The entries of `nodes` that are not Byzantine."""
         self.executors = ExecutorCluster(
             environment=environment,
             scheme=scheme,
@@ -466,7 +466,10 @@ class Simulation:
         return (self.isolation,)
 
     def _make_execution_observers(self) -> tuple[Observer, ...]:
-        """Put the checker that needs no reference interpreter first, so that its rules name a violation."""
+        """Return the observers of execution, and create the EVM clients and checkers if the seed needs them.
+
+        The checker that needs no reference interpreter comes first, so that its rules name a violation.
+        """
         if not self.options.has("evm", self.seed):
             return (self.execution,)
         rng = random.Random(f"{self.seed}/evm")

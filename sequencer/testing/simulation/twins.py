@@ -234,7 +234,10 @@ class _Script:
         return view.sides[self._numbers[peer] - self._twins]
 
     def intercept(self, source: ValidatorIndex, target: ValidatorIndex, message: PeerMessage) -> int | None:
-        """Drop messages between correct validators on different sides. The twins filter their own traffic."""
+        """Return `LOST` for a message between correct validators on different sides, and otherwise None.
+
+        The twins filter their own traffic.
+        """
         if min(self._numbers[source], self._numbers[target]) < self._twins:
             return None
         if self.get_sides(source, message) & self.get_sides(target, message):
@@ -264,7 +267,10 @@ class _ScriptedTwins(SimulatedBehaviour):
         self._second.boot()
 
     def on_event(self, event: Event) -> bool:
-        """Route a message to the twins on its sender's side, and other events to both twins."""
+        """Route a message to the twins on its sender's side, and other events to both twins.
+
+        Return whether the first twin should receive the event.
+        """
         if isinstance(event, MessageReceived):
             sides = self.script.get_sides(event.peer, event.message)
         else:

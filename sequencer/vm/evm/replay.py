@@ -24,7 +24,7 @@ class ReplayedChain(NamedTuple):
     """One chain's part of a height. A chain that sealed no block has neither transactions nor inputs."""
 
     vm: EvmVM
-    """It starts with the state before the height."""
+    """The VM of the replay, which starts with the state before the height."""
     environment: Environment
     transactions: Sequence[IncludedTransaction]
     inputs: BlockInputs

@@ -38,7 +38,7 @@ class Cursor(WireStruct, frozen=True):
     sealed: U64 = 0
     """The number of the last sealed block."""
     timestamp: U64 = 0
-    """That of the last block that was opened."""
+    """The timestamp of the last block that was opened."""
     certified: U64 = 0
     """The number of the last block whose hash the log has certified."""
     certified_hash: Digest = ZERO_DIGEST

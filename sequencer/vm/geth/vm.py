@@ -55,7 +55,7 @@ class GethVM(JournalVM):
     def __init__(self, rollup: Rollup, verdicts: VerdictCache, state: StateTree) -> None:
         super().__init__(state)
         self.verdicts = verdicts
-        """Shared by all VMs of one engine."""
+        """The cache of verdicts, which all VMs of one engine share."""
         self.missing: Digest | None = None
         """The first bundle that this VM was asked to run and has no verdict for."""
         self._rollup = rollup

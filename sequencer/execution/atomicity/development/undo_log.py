@@ -35,7 +35,7 @@ class Snapshot(NamedTuple):
     clock: Clock
     """Its `value_ms` is what it showed at that point."""
     previous_id: U64
-    """That of the snapshot that was the newest before, or 0."""
+    """The id of the snapshot that was the newest before this one, or 0."""
 
 
 class _Head(NamedTuple):

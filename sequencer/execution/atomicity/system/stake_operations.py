@@ -116,7 +116,10 @@ def parse_encoded(arguments: tuple[Value, ...], schema: object) -> Any:
 def apply_accusation(
     system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules
 ) -> Rejection | None:
-    """Apply an unsigned accusation. Its growth is counted but never refused, so a full state protects no offender."""
+    """Slash the validator that an unsigned accusation names, or return a rejection.
+
+    The state's growth is counted but never refused, so a full state protects no offender.
+    """
     savepoint = system.savepoint()
     if rejection := slash(system, accusation, block, rules):
         return rejection

@@ -50,7 +50,7 @@ def check_admission(
 def check_payer(
     system: Journal, bundle: Bundle, height: Height, time_ms: int, fee: int, origin: Origin = Origin.BATCH
 ) -> Rejection | None:
-    """Run `check_admission` with the payer's current sequence number and fee balance."""
+    """Return the rejection, if any, of `check_admission` with the payer's current sequence number and fee balance."""
     sequence = bundle.sequence
     if origin is not Origin.DECRYPTED:
         sequence = system.get_amount(make_sequence_key(bundle.payer, bundle.nonce_key))

@@ -30,7 +30,7 @@ LONGEST_VIEW_TIMEOUT_MS = 60_000
 
 
 class PeerCase(NamedTuple):
-    """A script and the rules that it tests. The group takes the place of a handler."""
+    """A scripted test of the peer protocol, with the rules that it covers. `group` serves as its handler name."""
 
     group: str
     name: str

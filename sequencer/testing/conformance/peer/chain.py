@@ -28,7 +28,10 @@ from sequencer.sdk.builder import Account
 from sequencer.testing.devnet.traffic.signer import Payer, Signer
 
 POWERS = (8, 24, *(1,) * 16)
-"""A quorum needs 33, which is one more than the node and the leader have. The others form one without the node."""
+"""The voting power of each validator.
+
+A quorum needs 33, which is one more than the node and the leader have. The others form one without the node.
+"""
 NODE, LEADER, VOTER, ABSENT = range(4)
 """The node under test, the validator that proposes to it, one that completes a quorum, and one that stays offline."""
 SPARES = range(ABSENT + 1, len(POWERS))
@@ -198,7 +201,10 @@ class ScriptedChain:
         return nullifications
 
     def finalize(self, header: BlockHeader) -> tuple[Certificate, CommitmentCertificate]:
-        """Finalize and execute a block of at most one batch, and enter the next view or epoch."""
+        """Finalize and execute a block of at most one batch, and enter the next view or epoch.
+
+        Return the block's finalization and the certificate of its commitment.
+        """
         engine = self._engine
         finalization = self.certify(VoteKind.FINALIZE, header.digest)
         batches = tuple(self._batches[tip.digest] for tip in header.cut if tip not in self.head.cut)

@@ -17,7 +17,10 @@ from sequencer.testing.devnet.errors import DevnetError
 
 
 class PeerRunner:
-    """Cases share one process until one fails, so that a run is fast and a failure cannot cause another."""
+    """Runs the cases of the peer protocol against a user's program.
+
+    Cases share one process until one fails, so that a run is fast and a failure cannot cause another.
+    """
 
     _nursery: trio.Nursery
     _directory: str

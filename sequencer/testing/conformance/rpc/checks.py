@@ -10,7 +10,10 @@ from sequencer.testing.conformance.rpc.client import Client, RpcCheck
 from sequencer_spec.encoding import InvalidError
 
 GROUPS = {"errors": errors.CHECKS, "bundles": bundles.CHECKS, "evm": evm.CHECKS, "chain": chain.CHECKS}
-"""The names take the place of handlers. The chain comes last, so that its latest blocks are not empty."""
+"""The checks by group, whose name serves as their handler name.
+
+The chain comes last, so that its latest blocks are not empty.
+"""
 
 
 def bind_checks(client: Client) -> list[Check]:

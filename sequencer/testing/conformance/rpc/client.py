@@ -44,7 +44,7 @@ class Client:
     """A connection to the node under test. Its methods raise `CaseFailed` if an answer is wrong or late."""
 
     def __init__(self, url: str, timeout_seconds: float) -> None:
-        """Raise `LocalError` if no HTTP server answers at the URL."""
+        """Check that an HTTP server answers at the URL, or raise `LocalError`."""
         self._url = url.rstrip("/")
         self._timeout_seconds = timeout_seconds
         self._has_timed_out = False

@@ -22,7 +22,10 @@ MAX_PARTITIONS = 64
 
 
 class FaultController:
-    """Runs one verb at a time. A verb raises `DevnetError` if its arguments are invalid or a node cannot start."""
+    """Injects and heals a devnet's faults, one command (*verb*) at a time.
+
+    A verb raises `DevnetError` if its arguments are invalid or a node cannot start.
+    """
 
     def __init__(
         self,

@@ -25,7 +25,10 @@ from sequencer.testing.devnet.fault_types import NodeFaults
 SEND_BUFFER_BYTES = 1 << 20
 """A connection that holds this much applies backpressure to its streams."""
 MAX_HELD_WRITES = 4_096
-"""The same for the number of writes. Control frames ignore backpressure, so twice as many close the connection."""
+"""The number of held writes at which a connection applies backpressure.
+
+Control frames ignore backpressure, so twice as many close the connection.
+"""
 SEGMENT_BYTES = 1_460
 RETRANSMISSION_SECONDS = 0.2
 """Linux's minimum retransmission timeout. It doubles each time that the same segment is lost."""
@@ -101,7 +104,7 @@ class _Queue:
     def __init__(self, peer_id: str) -> None:
         self._peer_id = peer_id
         self.writes: deque[tuple[Interface, float, float, bytearray]] = deque()
-        """Each has its interface, its time, its retransmission delay in seconds, and its remaining bytes."""
+        """The interface, time, retransmission delay in seconds and remaining bytes of each held write."""
         self.size = 0
         self.waiter = trio.lowlevel.ParkingLot()
 

@@ -20,7 +20,10 @@ from sequencer.testing.devnet.ports import HOST, find_free_addresses
 
 DEFAULT_PORT = 8_545
 BLOCK_SECONDS = 0.5
-"""With one slot per epoch, anvil calls a block finalized two blocks later, which is after one second."""
+"""The time between L1 blocks.
+
+With one slot per epoch, anvil calls a block finalized two blocks later, which is after one second.
+"""
 KEPT_STATES = 256
 START_TIMEOUT_SECONDS = 60
 STOP_TIMEOUT_SECONDS = 10
@@ -31,7 +34,7 @@ class Anvil(NamedTuple):
 
     url: str
     pid: int
-    """It is also the id of the process group."""
+    """The id of anvil's process and of its process group."""
 
 
 def find_anvil() -> str:

@@ -182,7 +182,10 @@ class Dashboard:
         return [child.rpc for child in running]
 
     async def _is_automining(self) -> bool:
-        """Return false if Ethereum transactions would wait on the executor, where the user's `evm_mine` misses them."""
+        """Return whether Ethereum transactions are mined without `evm_mine`.
+
+        Otherwise a sample would wait on the executor, where the user's `evm_mine` misses it.
+        """
         if not self._has_controls:
             return True
         return bool(await self._forward("anvil_getAutomine", [], self._evm_paths[0], NODE_TIMEOUT_SECONDS))
@@ -219,7 +222,10 @@ async def _is_connected(child: NodeProcess) -> bool:
 
 
 async def _serve_signatures(request: Request) -> Response:
-    """Read the project's artifacts for each request, because the user compiles while the devnet runs."""
+    """Respond with the ABI signatures in the project's artifacts.
+
+    They are read for each request, because the user compiles while the devnet runs.
+    """
     file = await trio.to_thread.run_sync(lambda: make_signatures_file(list_project_signatures()))
     return file.to_response()
 

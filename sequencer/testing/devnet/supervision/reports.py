@@ -15,7 +15,10 @@ from sequencer.testing.devnet.supervision.blocks import BlockSummary, summarize_
 from sequencer.testing.devnet.supervision.console import format_console
 
 MAX_BACKLOG_BYTES = 16 << 20
-"""A node drops reports rather than wait for a supervisor whose own output is blocked."""
+"""The limit on unwritten reports.
+
+A node drops reports rather than wait for a supervisor whose own output is blocked.
+"""
 STDOUT = 1
 STDERR = 2
 

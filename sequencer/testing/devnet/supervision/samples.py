@@ -16,7 +16,7 @@ from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, Payer, Signer
 
 _NONCE_KEY = 1
-"""No other tool pays from this nonce key of the hot account, so a sample does not disturb a run."""
+"""The hot account's nonce key for samples. No other tool uses it, so a sample does not disturb a run."""
 
 
 def _is_embedded(group: Sequence[Rollup]) -> bool:

@@ -230,7 +230,10 @@ class Supervisor:
         self.reporter.on_node_exited(child.name, message, has_quorum)
 
     async def _check_validators(self) -> tuple[str, bool]:
-        """Count the running members of the current committee. Those started elsewhere are assumed to be running."""
+        """Return a phrase such as "3 of 4 validators" for the running members, and whether they form a quorum.
+
+        Members of the committee that were started elsewhere are assumed to be running.
+        """
         genesis = self.homes[0].genesis
         urls = [child.rpc for child in self.children if child.is_running]
         powers = {validator.open: validator.power for validator in genesis.validators}

@@ -68,7 +68,7 @@ class Legs:
     """Makes legs for the rollups of a genesis. It leaves out a plug-in that lacks the built-in `set` operation."""
 
     def __init__(self, genesis: Genesis) -> None:
-        """Raise `LocalError` if that leaves no rollup."""
+        """Select and group the rollups for which legs can be made. Raise `LocalError` if there is none."""
         self._operations = {rollup.id: find_standard_operations(rollup) for rollup in genesis.rollups}
         self.rollups = [
             rollup for rollup in genesis.rollups if not rollup.has_operations or "set" in self._operations[rollup.id]

@@ -23,9 +23,12 @@ from sequencer.sdk.evm.wrappers import draft_wrapper
 from sequencer.testing.devnet.traffic.legs import Draft
 
 NO_EXPIRY = 2**40
-"""Transactions may be signed before a run starts, so their validity window must outlast it."""
+"""An expiry that no run reaches.
+
+Transactions may be signed before a run starts, so their validity window must outlast it.
+"""
 MAX_FEE_PER_GAS = 4 * MIN_BASE_FEE
-"""A transaction waits while the base fee is higher. Small balances must cover this fee."""
+"""The default fee cap in wei. A transaction waits while the base fee is higher. Small balances must cover this fee."""
 
 
 class Payer(NamedTuple):

@@ -24,11 +24,14 @@ from sequencer.testing.simulation.senders import Draft, Senders
 from sequencer.testing.simulation.workload import FOREVER
 
 ATTACKER = "paying attacker"
-"""The name of its account."""
+"""The name of the attacker's account."""
 _TARGET: RollupId = 3
 _QUOTA = 96 << 10
 _VALUES = 56
-"""Half of this quota has the lowest price, and this many values of a KiB exceed that but leave room for others."""
+"""The number of 1 KiB values that the attacker writes.
+
+They exceed the half of `_QUOTA` that has the lowest price, but leave room for others.
+"""
 _BALANCE = 10**13
 _PENNILESS_KEY = bytes([9]) * 32
 

@@ -17,7 +17,7 @@ _ALL: list[type[Behaviour]] = [*VALIDATOR_BEHAVIOURS.values(), SlowReader, Twins
 BEHAVIOURS: dict[str, type[Behaviour]] = {behaviour.name: behaviour for behaviour in _ALL if behaviour.is_simulated}
 """Every behaviour of the simulator by its command-line name."""
 MAX_BEHAVIOURS_PER_VALIDATOR = 2
-"""A small limit prevents behaviours from masking each other."""
+"""The most behaviours that one validator combines. It is small so that they do not mask each other."""
 MUTATOR_SHARE = 0.35
 """The probability of choosing the general adversary, which has far more attacks than any other behaviour."""
 STALLING_SHARE = 0.15

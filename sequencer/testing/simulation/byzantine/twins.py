@@ -33,7 +33,10 @@ class Twins(SimulatedBehaviour):
         self._regroup()
 
     def on_event(self, event: Event) -> bool:
-        """Route a message to the sender's twins, client items to one random twin, and other events to both."""
+        """Route a message to the sender's twins, client items to one random twin, and other events to both.
+
+        Return whether the first twin should receive the event.
+        """
         if isinstance(event, MessageReceived):
             if event.peer in self._second_peers:
                 self._second.handle(event)

@@ -75,7 +75,7 @@ class CommitmentChecker(Observer):
                 self._history.report("L7", newest, node.index, f"the latest snapshot is at height {saved}")
 
     def _is_signed_height(self, height: Height) -> bool | None:
-        """Return whether it is at a signed height, or None if its block or parent is unknown."""
+        """Return whether validators sign the commitment of this height, or None if its block or parent is unknown."""
         block = self._history.log.get(height)
         if block is None:
             return None

@@ -77,7 +77,7 @@ class _Instance:
         return member
 
     def translate_event(self, event: Event | None) -> Event | None:
-        """Replace a peer's id with its index, and a message that the epoch ignores with an event without meaning."""
+        """Return the event with the peer's index instead of its id, or `Continued` if the epoch ignores it."""
         if not isinstance(event, MessageReceived | PeerDisconnected):
             return event
         index = self._by_id.get(event.peer, _OUTSIDER)

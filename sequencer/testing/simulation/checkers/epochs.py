@@ -159,7 +159,10 @@ class EpochChecker(Observer):
             state.is_installing = False
 
     def _on_hello(self, node: int, peer: ValidatorId, number: Epoch, effects: tuple[Effect, ...]) -> None:
-        """Check that a member that arrives in the epoch is sent what it has dropped so far (E6)."""
+        """Check that a member answers with a HELLO when another member's HELLO shows that it has reached its epoch.
+
+        The latecomer has dropped that epoch's messages so far (E6).
+        """
         state = self._states[node]
         earlier = state.greeted_in.get(peer, number)
         state.greeted_in[peer] = max(earlier, number)

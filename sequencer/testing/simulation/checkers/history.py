@@ -49,9 +49,12 @@ class Violation:
     time_ms: int
     """Simulated time since the start of the run."""
     detail: str
-    """It names an item by the first eight hex digits of its id, which lets the report add that item's history."""
+    """A description of what went wrong.
+
+    It names an item by the first eight hex digits of its id, which lets the report add that item's history.
+    """
     unit: str = "height"
-    """That or "view", "epoch", "position" in a lane, the "number" of a signature, or empty for a mere amount."""
+    """What `number` is: a "height", "view", "epoch", lane "position" or signature "number", or empty for an amount."""
     epoch: Epoch = 0
     """The epoch of a view."""
 

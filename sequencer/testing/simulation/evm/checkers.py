@@ -28,14 +28,17 @@ _CONDITIONAL_USER = get_address(CONDITIONAL_KEY)
 
 
 class EvmChecker(Observer):
-    """Derives its expectations from the sealed blocks, without the reference interpreter."""
+    """Checks the EVM rollups' atomicity, ether and gas from their sealed blocks, without the reference interpreter."""
 
     def __init__(self, history: RunHistory) -> None:
         self._history = history
         self._height: Height = 0
         self._time_ms = history.genesis.time_ms
         self._debts: Counter[BudgetId] = Counter()
-        """In thousandths of a gas. Refunds and rounding make the real debts at least as large."""
+        """The debt of each gas budget, in thousandths of a gas.
+
+        Refunds and rounding make the real debts at least as large.
+        """
         self._burned: Counter[RollupId] = Counter()
         self._markers: list[tuple[bytes, RollupId, bytes, int, bool]] = []
         """The rollup, address and slot of each unchecked marker, and whether it must be set."""

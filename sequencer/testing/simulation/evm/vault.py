@@ -35,7 +35,8 @@ from sequencer_spec.generators.evm_programs import encode_send, encode_take
 
 LEG_GAS = 50_000
 ADVANCE = LEG_GAS * GENEROUS_FEE
-"""In wei. All amounts are multiples of it, and the courier's fees of a whole run are less."""
+"""The wei advanced for one leg's gas. All amounts are multiples of it, and the courier's fees of a whole run are less.
+"""
 DEPOSIT = 10 * ADVANCE
 WITHDRAWAL = 3 * ADVANCE
 
@@ -48,7 +49,7 @@ class VaultTransfer(NamedTuple):
     legs: tuple[Leg, ...]
     rollup: RollupId
     backing_change: int
-    """In wei. It is zero for a hostile transfer, which must have no effect."""
+    """The change of the rollup's backing in wei. It is zero for a hostile transfer, which must have no effect."""
     owner_key: bytes
     """The key of the account on the attested rollup."""
     transaction_hash: bytes
@@ -80,7 +81,7 @@ class VaultTransfers(Observer):
         return self._draw(payer, rollup, DEPOSIT, lock_key=key, nonce=nonce, release_key=self._rng.randbytes(32))
 
     def draw_withdrawal(self, payer: Address) -> VaultTransfer:
-        """Return a withdrawal by the owner of the oldest such deposit."""
+        """Return a withdrawal by the owner of the oldest committed deposit who has not tried to withdraw yet."""
         deposit = self._withdrawable.pop(0)
         key = deposit.owner_key
         return self._draw(payer, deposit.rollup, -WITHDRAWAL, lock_key=key, nonce=1, release_key=key)

@@ -47,7 +47,7 @@ from sequencer_spec.generators.evm_programs import (
 )
 
 NONCE_KEY = 15
-"""No other simulated client uses this nonce key."""
+"""The nonce key of this module's transactions, which no other simulated client uses."""
 
 
 @dataclass(slots=True)

@@ -34,7 +34,7 @@ from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.workload import FOREVER, Workload
 
 PROBE_NONCE_KEY = 2
-"""The workload uses only the nonce keys below this one."""
+"""The nonce key of the bundles that probe a rollup's recovery. The workload uses only lower ones."""
 
 
 class _Expected(NamedTuple):
@@ -214,7 +214,7 @@ class RecoveryChecker(Observer):
         return [rollup for rollup, count in able.items() if count >= sets[rollup].threshold and rollup not in dormant]
 
     def _find_probed(self) -> list[RollupId]:
-        """Leave out the Ethereum and validity rollups, which cannot run a probe's operations."""
+        """Return the live rollups that can run a probe's operations, which excludes Ethereum and validity rollups."""
         unable = {*self._history.genesis.item_rules.chain_ids, *self._reference.proven}
         return [rollup for rollup in self._find_live() if rollup not in unable]
 

@@ -21,7 +21,7 @@ from sequencer.vm.registry import has_balances
 
 NONCE_KEY = 11
 DEPOSIT = 100
-"""More than the registrant steals from its attested rollup during a run."""
+"""The amount sent to each rollup. It exceeds what the registrant steals from its attested rollup during a run."""
 
 
 class LeavingUser(Observer):

@@ -39,9 +39,12 @@ from sequencer.testing.simulation.senders import Draft, Senders
 from sequencer.testing.simulation.workload import ASSETS
 
 HOSTILE = "hostile"
-"""The name of its account, and the start of its rollups' names."""
+"""The name of the registrant's account, and the start of its rollups' names."""
 LEAVE_UNTIL_US = STOP_US + 10 * SECOND
-"""Rents run out at about `STOP_US`, so a run with this registrant gives users more time to leave."""
+"""The time until which users can leave the registrant's rollups.
+
+Rents run out at about `STOP_US`, so a run with this registrant gives users more time to leave.
+"""
 MAX_PENDING = 48
 """A backlog that is cheap to fill in the reference interpreter."""
 _DEAD = f"{HOSTILE}-dead"
@@ -59,7 +62,10 @@ def add_hostile_registrant(genesis: Genesis, scheme: SimulatedScheme) -> Genesis
 
 
 class HostileRegistrant:
-    """Adds the signatures of its votes that deserve no check to `unpaid`."""
+    """An attacker that registers rollups and signs votes for their seats.
+
+    It adds the signatures that validators must not spend time verifying to `unpaid`.
+    """
 
     def __init__(
         self,

@@ -23,7 +23,7 @@ from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from sequencer.testing.simulation.workload import ASSETS, FOREVER, Workload
 
 NONCE_KEY = 3
-"""Neither the workload nor the probes use it."""
+"""The team's nonce key, which neither the workload nor the probes use."""
 ROLLUP_RENT = 1_000
 
 

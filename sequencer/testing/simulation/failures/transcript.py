@@ -38,7 +38,7 @@ class Transcript(Observer):
         self.submissions: dict[Digest, tuple[float, int, str]] = {}
         """The time, the node and the status of the first answer to each item."""
         self.differences: list[Difference] = []
-        """Those after the first block at which a validator was seen to have any."""
+        """The keys in which a validator's state differs from the reference, after the first block that showed any."""
         simulation.observers.add(self)
         simulation.recorder.listener = _Listener(self._record_action)
 
@@ -74,7 +74,10 @@ class Transcript(Observer):
 
 
 class _Listener(Observer):
-    """Hears the trace's recorder, which also sees executors and Byzantine validators."""
+    """Passes each sent message and each execution of a block to a callback.
+
+    It listens to the trace's recorder, which also sees executors and Byzantine validators.
+    """
 
     def __init__(self, record: Callable[[SimulatedNode, PeerMessage | None], None]) -> None:
         self._record = record

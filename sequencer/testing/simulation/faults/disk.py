@@ -83,7 +83,7 @@ def _inject_bit_rot(fault: Fault, context: FaultContext) -> None:
 
 
 def _on_damaged_state(context: FaultContext, node: int) -> None:
-    """Follow the advice in the error with which the node has stopped."""
+    """Restart a node without its stored states, as the error about a damaged state advises."""
     context.crash(node, Survival.PREFIX, context.scheduler.now_us + 300 * MILLISECOND)
     context.nodes[node].store.discard_states()
     context.nodes[node].states_discarded += 1

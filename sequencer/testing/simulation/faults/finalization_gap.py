@@ -33,7 +33,7 @@ CATCH_UP_US = 8 * SECOND
 
 @contextmanager
 def lower_sync_limits() -> Iterator[None]:
-    """Apply the lower limits to all nodes of this process."""
+    """Lower the limits of block sync to `_LIMITS` for all nodes of this process, within this context."""
     with ExitStack() as stack:
         for name, value, modules in _LIMITS:
             for module in modules:

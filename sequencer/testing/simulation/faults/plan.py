@@ -16,7 +16,7 @@ from sequencer.testing.simulation.faults.roles import Roles
 SWARM_SHARE = 0.3
 """The probability that a seed enables an allowed kind."""
 BOUNDARY_SHARE = 0.6
-"""The same for the faults at the end of an epoch, in the seeds that have epochs."""
+"""The probability that a seed with epochs enables a kind of fault that needs them."""
 
 CATALOGUE: dict[str, FaultKind] = {
     kind.name: kind

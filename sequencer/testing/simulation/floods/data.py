@@ -125,7 +125,7 @@ class UnknownTipsLeader(Behaviour):
         return (Send(self.victim, self.make_proposal(replace(proposal.header, cut=tips), proposal.justification)),)
 
     def on_event(self, event: Event) -> bool:
-        """Respond to requests for the forked batches."""
+        """Respond to requests for the forked batches, and let the replica receive the event."""
         if isinstance(event, MessageReceived) and isinstance(event.message, GetBatches):
             found = []
             digest = event.message.tip_digest

@@ -18,7 +18,7 @@ from sequencer.testing.simulation.log_fuzzer.workload import GAMMA
 
 BLOCKS = 14
 OPTIMISTIC_BLOCKS = 30
-"""Enough for several segments to become final."""
+"""The length of a case with an optimistic rollup, which lets several segments become final."""
 MAX_BUNDLES_PER_BLOCK = 7
 MAX_HOSTILE_PER_BLOCK = 2
 SUBSETS: tuple[tuple[RollupId, ...], ...] = ((), (1,), (2, 3), (1, 2, 3))

@@ -34,14 +34,14 @@ FEE_BALANCE = 10**9
 PARAMETERS = replace(
     Parameters(), max_joint_bundles_per_rollup=10, max_pending_items_per_rollup=14, max_blocking_ticks=6, idle_ms=50
 )
-"""The pending limits are small so that short cases reach them."""
+"""The protocol parameters of a case. The pending limits are small so that short cases reach them."""
 
 SCHEME = SimulatedScheme()
 SIGNERS: dict[Address, SimulatedSigner] = {
     signer.public_key: signer for signer in (SCHEME.make_signer(f"account{number}") for number in range(7))
 }
 ACCOUNTS = tuple(SIGNERS)
-"""The last account has no fee balance."""
+"""The clients' addresses. The last has no fee balance."""
 EXECUTOR_SIGNERS = {
     (rollup, index): SCHEME.make_signer(f"{name}{index}") for rollup, name, _ in ROLLUPS for index in range(EXECUTORS)
 }

@@ -22,7 +22,7 @@ from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, WI
 
 OPTIMISTIC_ROLLUP: RollupId = 11
 SEATS = ("omega-0", "omega-1", "omega-2")
-"""The first two may be dishonest."""
+"""The names of the rollup's executors. The first two may be dishonest."""
 WATCHER = "omega watcher"
 """The name of the key of a further executor, which has no seat."""
 ACCOMPLICE = "omega accomplice"
@@ -38,7 +38,7 @@ DEPOSIT = 10**6
 def add_optimistic_rollup(
     genesis: Genesis, rng: random.Random, scheme: SimulatedScheme, accounts: Sequence[Address], allows_evm: bool
 ) -> Genesis:
-    """Return the genesis with the rollup, its parameters and the fee balances of its executors."""
+    """Return the genesis with an optimistic rollup of a random VM, its parameters and its executors' fee balances."""
     # Ether can leave an EVM rollup only if there is an L1, so those seeds choose one more often.
     vm = rng.choice(("transfer", PLUGIN_VM, *(EVM_VM,) * allows_evm * (1 if genesis.l1 is None else 2)))
     keys = [scheme.make_signer(name).public_key for name in (*SEATS, WATCHER)]

@@ -136,7 +136,10 @@ SEAT_BEHAVIOURS: dict[str, type[Executor]] = {
     "pricing_thieves": PricingForger,
     "unbonding_thieves": TransferForger,
 }
-"""Each seed draws one entry. `OptimisticClients` sends the bundles that belong to some of them."""
+"""The behaviours of the first two seats, by name.
+
+Each seed draws one entry. `OptimisticClients` sends the bundles that belong to some of them.
+"""
 
 
 def draw_seat_behaviour(seed: str) -> str:

@@ -42,9 +42,9 @@ from sequencer_spec.execution.meters import read_meter
 from sequencer_spec.generators.evm_programs import MARKER_BYTES, MARKER_CONTRACT
 
 NONCE_KEY = 14
-"""No other simulated client uses this nonce key."""
+"""The nonce key of this module's transactions, which no other simulated client uses."""
 USERS = ("account0", "account1")
-"""The first of them receives the L1's deposits."""
+"""The names of the users' accounts. The first receives the L1's deposits."""
 SPAMMERS = ("account4", "account5", "account6")
 
 

@@ -8,14 +8,17 @@ from sequencer.node.store.database import Record
 
 
 class SimulatedDatabase:
-    """Implements `Database`."""
+    """An in-memory `Database` that can lose unsynced writes and return damaged values."""
 
     def __init__(self) -> None:
         self.records: dict[bytes, bytes] = {}
         self.damaged: set[bytes] = set()
         """The keys whose values have a flipped bit until they are written again."""
         self.shows_damage = False
-        """Set only while a replica runs, because the checkers read its trees too."""
+        """Whether reads return damaged values.
+
+        It is set only while a replica runs, because the checkers read its trees too.
+        """
         self.unsynced: list[list[Record]] = []
         """The previous values of each write since the last sync."""
 

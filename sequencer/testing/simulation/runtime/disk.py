@@ -40,7 +40,7 @@ class SimulatedDisk(Disk):
 
     padding_bytes = 4 << 10
     protects_index = False
-    """No fault alters the index's rows, and their checksum would double its cost."""
+    """Whether the block index has a checksum. No fault alters its rows, and the checksum would double its cost."""
 
     def __init__(self, root: Path) -> None:
         super().__init__()

@@ -34,7 +34,7 @@ class _Validator(Protocol):
 
 
 class SimulatedFollowerServer:
-    """Holds at most one block request per follower."""
+    """Answers followers' requests from a node's store. It holds at most one block request per follower."""
 
     def __init__(self, node: _Validator, scheduler: Scheduler, network: SimulatedNetwork) -> None:
         self._node = node

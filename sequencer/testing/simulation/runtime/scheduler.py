@@ -8,7 +8,7 @@ from math import inf
 from typing import Any
 
 MILLISECOND = 1_000
-"""Virtual time is counted in microseconds."""
+"""One millisecond in microseconds, the unit of virtual time."""
 SECOND = 1_000_000
 HEAL_US = 30 * SECOND
 """The time by which all transient faults have ended."""

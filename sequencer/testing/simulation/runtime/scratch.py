@@ -21,11 +21,14 @@ from pathlib import Path
 PREFIX = "sequencer-disk-"
 MEMORY_DIRECTORY = Path("/dev/shm")
 MIN_FREE_BYTES = 1 << 30
-"""A container often has only 64 MB in `MEMORY_DIRECTORY`, which is too little for a campaign."""
+"""The free space without which `MEMORY_DIRECTORY` is not used. A container's 64 MB are too little for a campaign."""
 MIN_ABANDONED_SECONDS = 60
-"""The owner of a younger directory may be about to lock it."""
+"""The age from which an unlocked directory is removed. The owner of a younger directory may be about to lock it."""
 OPEN_FILES = 8_192
-"""Each simulated node needs about a dozen descriptors, and the default limit can be as low as 256."""
+"""The limit on open files to ask for.
+
+Each simulated node needs about a dozen descriptors, and the default limit can be as low as 256.
+"""
 
 _scopes: list[ExitStack] = []
 

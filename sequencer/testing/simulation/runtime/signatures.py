@@ -15,7 +15,7 @@ from sequencer.protocol.crypto.signatures import SEED_BYTES, SIGNATURE_BYTES, Ed
 
 _SECRET_BYTES = 32
 _CACHE_SIZE = 4_096
-"""Signatures are cached because every peer verifies the same ones."""
+"""The number of cached signatures. Every peer verifies the same ones."""
 
 
 class SimulatedSigner:

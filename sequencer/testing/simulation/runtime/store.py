@@ -50,7 +50,7 @@ STATE_CACHE_BYTES = 16 << 10
 SYNC_FAILURE_SHARE = 0.5
 """The probability with which a crash interrupts the work in progress at each of its syncs."""
 CONTINUATION_FAILURE_SHARE = 0.1
-"""The same for the move to a continuation, which has many more syncs."""
+"""The probability of a crash at each sync of the move to a continuation. It is low because there are many syncs."""
 
 
 class StoreHarness:

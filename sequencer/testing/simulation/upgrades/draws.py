@@ -27,7 +27,10 @@ from sequencer.testing.simulation.options import draw_upgraded_parameters
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 
 COMMITTEE_SIZES = (4, 4, 4, 5, 5, 7)
-"""A plan can remove a fifth validator, and seven have a longer minimum timeout (A21)."""
+"""The sizes from which a recovery's committee is drawn.
+
+A plan can remove a fifth validator, and seven have a longer minimum timeout (A21).
+"""
 EPOCH_LENGTHS_MS = (2_000, 3_000, 4_000)
 DOWNTIMES_MS = (1, 60_000, 86_400_000)
 
@@ -100,7 +103,10 @@ def draw_plan(rng: random.Random, genesis: Genesis, last_epoch: Epoch) -> Upgrad
 
 
 def _draw_parameters(rng: random.Random, genesis: Genesis) -> Parameters:
-    """Scale the first genesis's parameters, so that the factors of several continuations do not multiply."""
+    """Return random parameters for a continuation.
+
+    They scale those of the first genesis, so that the factors of several continuations do not multiply.
+    """
     return replace(draw_upgraded_parameters(rng, genesis.first_parameters), epoch_ms=rng.choice(EPOCH_LENGTHS_MS))
 
 

@@ -45,7 +45,11 @@ class Rollout:
         cluster.behind.clear()
 
     def give_plan(self, node: SimulatedNode, plan: UpgradePlan) -> None:
-        """Name the last epoch. A node that has entered the next one restarts, unless it has a block of it."""
+        """Schedule an upgrade on a node.
+
+        A node that is past the plan's last epoch restarts. It refuses the plan if it has a later block or finalize
+        vote.
+        """
         if node.epoch > self._last_epoch:
             self._counts["upgrade_late_plan"] += 1
             self._cluster.stop(node)

@@ -14,7 +14,7 @@ from sequencer.testing.simulation.optimistic.allocation import BOND, DEPOSIT
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 
 RHO: RollupId = 12
-"""Two of its three seats may be dishonest."""
+"""The id of the validity rollup rho. Two of its three seats may be dishonest."""
 SIGMA: RollupId = 13
 SEAT_COUNTS = {RHO: 3, SIGMA: 1}
 PROVERS = ("prover0", "prover1")

@@ -29,9 +29,9 @@ from sequencer.testing.simulation.workload import ASSETS
 from sequencer.vm.steps.payments import count_balances, iterate_balances
 
 NONCE_KEY = 13
-"""No other simulated client uses this nonce key."""
+"""The nonce key of this module's transactions, which no other simulated client uses."""
 USERS = ("account0", "account1")
-"""The first of them receives the L1's deposits."""
+"""The names of the users' accounts. The first receives the L1's deposits."""
 PAYEE = b"\x78" * 20
 """The L1 address of all withdrawals."""
 

@@ -232,7 +232,10 @@ class Controls:
         return await run_metered_thread(lambda: dump_accounts(state, chain.add_upstream(state)))
 
     async def load_state(self, chain: Chain, params: api.LoadParams) -> bool:
-        """Merge the accounts of a dump into this rollup. As on anvil, no nonce decreases."""
+        """Merge a dump's accounts into this rollup, and return whether that was applied.
+
+        As on anvil, no nonce decreases.
+        """
         try:
             accounts = await run_metered_thread(lambda: parse_accounts(params.state.encode()))
         except LocalError as error:

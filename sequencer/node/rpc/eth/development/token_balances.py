@@ -18,7 +18,10 @@ _BALANCE_OF = keccak(b"balanceOf(address)")[:4]
 _MAX_GAS = 1_000_000
 """The limit for `balanceOf`, which also bounds the number of slots to try."""
 _TRIAL_BALANCE = 0x1234_5678
-"""A slot must also produce this balance, because clearing a factor that all holders share produces a balance of 0."""
+"""An arbitrary balance with which a candidate slot is tested.
+
+A slot must also produce this balance, because clearing a factor that all holders share produces a balance of 0.
+"""
 
 
 class _Account(msgspec.Struct):

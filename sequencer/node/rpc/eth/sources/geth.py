@@ -246,7 +246,7 @@ class GethSource(ForwardedSource):
         return 0
 
     async def _check_admission(self, legs: Sequence[api.LegCall], advances: Sequence[int]) -> Problem | None:
-        """Apply the checks with which a block admits transactions. They read the accounts at the parent (A38)."""
+        """Return why a block would not admit the legs, given the accounts at its parent, or None (A38)."""
         accounts = dict[bytes, Account]()
         costs = Counter[bytes]()
         for leg, advance in zip(legs, advances, strict=True):

@@ -24,7 +24,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.vm.evm.execution import Tracer
 
 TRACERS = ("callTracer", "prestateTracer", "flatCallTracer", "4byteTracer", "noopTracer")
-"""The engine has further tracers, but cannot bound the size of what they record."""
+"""The tracers that clients may name. The engine has further tracers, but cannot bound the size of what they record."""
 
 
 async def trace_transaction(chain: Chain, params: api.DebugTransactionParams) -> Raw:

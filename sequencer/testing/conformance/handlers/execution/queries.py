@@ -28,7 +28,7 @@ def _run_queries(given: Json) -> Json:
 
 
 class _Answers:
-    """The answers just after one block."""
+    """Answers a case's queries, such as those for proofs, about the block that was executed last."""
 
     def __init__(self, chain: Chain, executes: RollupId) -> None:
         self._chain = chain

@@ -12,7 +12,7 @@ from sequencer.protocol.primitives import Instant
 from sequencer.replica.replica import Replica
 
 CLOCK_ORIGIN_MS = 10**9
-"""A real monotonic clock does not start at 0."""
+"""The monotonic time at the genesis. It is large because a real clock does not start at 0."""
 MAX_TIMERS_PER_STEP = 10_000
 
 

@@ -101,7 +101,7 @@ class _Driver(ReplicaDriver):
         self._published: set[str] = set()
         self._own_batches: set[Digest] = set()
         self._lanes: defaultdict[int, set[bytes]] = defaultdict(set)
-        """The items of those batches, by epoch."""
+        """The items in the node's own batches, by epoch."""
         self._requests: list[tuple[bytes, ...]] = [()]
         """The items of each submission by its number, which counts from 1."""
         self._item_ids: set[Digest] = set()
@@ -346,7 +346,10 @@ class _Driver(ReplicaDriver):
                 return None
 
     def _list_exceeded(self) -> list[str]:
-        """Measure tables afresh where possible, because a node that overlooks entries would also report too few."""
+        """Return the names of the replica's tables that exceed their bounds.
+
+        Tables are measured afresh where possible, because a node that overlooks entries would also report too few.
+        """
         replica = self._replica
         held = [entry for entry in map(replica.get_held, self._item_ids) if entry is not None]
         nonces = {nonce for entry in held for nonce in entry.nonces}

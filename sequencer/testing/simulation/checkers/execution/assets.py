@@ -20,7 +20,10 @@ from sequencer.testing.simulation.workload import ASSETS
 
 
 class AssetChecker(LogObserver):
-    """Keeps its own ledger of committed burns, mints and transfers. It never reads the product's reserves."""
+    """Checks the conservation of assets with its own ledger of committed burns, mints and transfers.
+
+    It never reads the product's reserves.
+    """
 
     def __init__(
         self, history: RunHistory, allocation: GenesisAllocation, check: Callable[[bytes], CheckedItem]

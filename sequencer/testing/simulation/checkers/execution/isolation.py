@@ -25,7 +25,7 @@ from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
 
 BYSTANDER = "bystander"
-"""The name of its account, which the genesis must fund."""
+"""The name of the bystander's account, which the genesis must fund."""
 MAX_PRICE = 1_000_000
 
 

@@ -30,7 +30,10 @@ from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types import bundle as spec_bundle
 
 TOLERATED_DRIFTS = 3
-"""A correct clock can be one drift limit ahead or behind, and it accepts a timestamp that is ahead by another."""
+"""How much longer than its ticks a wait may take, in multiples of `max_clock_drift_ms`.
+
+A correct clock can be one drift limit ahead or behind, and it accepts a timestamp that is ahead by another.
+"""
 
 
 class _Wait(NamedTuple):

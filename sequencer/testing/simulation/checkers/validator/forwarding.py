@@ -87,7 +87,10 @@ class ForwardingMonitor(DecisionMonitor):
             report("F5", number, node.index, f"hello lacks a logged {kind.name.lower()} vote")
 
     def _is_voting(self, node: SimulatedNode, hello: Hello) -> bool:
-        """Return false for an observer, and once the closing block is final or the epoch is over (E4, E6)."""
+        """Return whether the node still votes.
+
+        An observer does not, nor does a node whose closing block is final or whose epoch is over (E4, E6).
+        """
         finalized = self._history.headers.get(hello.finalized_digest)
         is_over = hello.newest_epoch > hello.epoch or (
             finalized is not None and (finalized.is_closing or finalized.is_suffix)
