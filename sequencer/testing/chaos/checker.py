@@ -23,8 +23,8 @@ Nodes that are added during the run are checked from the next wait on.
 
 Every block is compared, whereas the state is sampled about once a second and read from every node at the end. On an
 external Ethereum rollup, conservation covers only the checker's own accounts, and the executors must agree on the block
-hashes. A data rollup gets load but has no state to check. A
-plug-in gets load only if it has the built-in `set` operation, and otherwise only agreement covers it.
+hashes. A data rollup gets load but has no state to check. A plug-in gets load only if it has the built-in `set`
+operation, and otherwise only agreement and conservation cover it.
 """
 
 from __future__ import annotations
@@ -95,6 +95,9 @@ class Checker:
     Enter it before injecting faults. Leaving the `with` block heals the devnet, completes the checks and raises
     `ViolationError` if any failed. It then writes a report, and the devnet keeps its files. A later error or
     signal becomes a note of that exception. Within the block, SIGTERM acts like Ctrl-C.
+
+    The checker sends bundles to a plug-in only if its table includes `sequencer.vm.KEY_VALUE_OPERATIONS`. On any other
+    plug-in it checks agreement and conservation, but not atomicity or whether bundles commit.
 
     Args:
         devnet: A running devnet. The checker spends from `hot`, the `load` accounts and Ethereum accounts of its own,
@@ -271,7 +274,10 @@ class Checker:
         first = len(self.workload.submissions)
         wanted = {rollup.name for group in self.workload.groups.values() for rollup in group}
         if rollups is not None and not wanted.issuperset(rollups):
-            raise ValueError(f"rollups: expected some of {sorted(wanted)}, got {rollups!r}")
+            raise ValueError(
+                f"rollups: expected a list of rollups that get the checker's bundles ({', '.join(sorted(wanted))}), "
+                f"got {rollups!r}"
+            )
 
         def find_missing() -> list[str]:
             committed = (

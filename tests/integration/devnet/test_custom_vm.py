@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from sequencer import sdk
+from sequencer.testing import Checker, Devnet, wait_until
 from tests.support.devnet import DevnetProcess, start_devnet
 from tests.support.plugins import EXAMPLE, install_example
 from tests.support.repository import ROOT
@@ -98,3 +100,25 @@ def test_plugin_state_from_the_guide_survives_a_crash_and_a_clean_restart(
         second.stop(signal.SIGINT)
     with start_devnet(tmp_path, *home) as third:
         assert read_counter(third) == 700
+
+
+@pytest.mark.slow
+def test_assets_that_move_to_a_plugin_without_load_count_as_conserved(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    install_example(tmp_path)
+    # Only the nodes can load the plug-in, so the checker sends no bundles to it.
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    with (
+        Devnet(validators=1, rollups="alpha,mine:counter") as network,
+        sdk.SyncClient(network.get_url("val0")) as client,
+        Checker(network) as checker,
+    ):
+        with pytest.raises(ValueError, match="get the checker's bundles"):
+            checker.wait_for_commits(["mine"])
+        wait_until(lambda: checker.samples > 0, 60, "the first count of the supply")
+        alice = next(sdk.Account(entry.seed) for entry in client.get_dev_accounts() if entry.name == "alice")
+        builder = sdk.BundleBuilder(client.fetch_genesis())
+        builder.add_leg("alpha", alice, [sdk.operation("burn", "gold", 5)])
+        builder.add_leg("mine", alice, [sdk.operation("mint", "gold", alice.address, 5)])
+        assert client.transact(builder, alice).status is sdk.Status.COMMIT
