@@ -250,7 +250,9 @@ ABORT_SENTENCES = {
 FAILURE_PHRASES = {
     "ABOVE_MAXIMUM": "the sum exceeds the maximum",
     "ACCESS": "the leg did not declare that access to the key",
+    "BAD_ARGUMENT": "the number, type or value of the arguments is wrong",
     "BAD_DESTINATION": "the destination is not another rollup that has balances",
+    "BAD_KEY": "the key is malformed, or a write is outside kv/",
     "BELOW_MINIMUM": "the amount would be below the minimum",
     "BUSY": "a test control ran in the same block",
     "CONDITION": "the condition is false",
@@ -275,11 +277,17 @@ FAILURE_PHRASES = {
     "TOO_LOW": "the amount is too low",
     "UNDERPRICED": "the maximum fee or price is below the current one",
     "UNTAKEN_MESSAGE": "no later leg took its message",
+    "VM_ERROR": "the VM raised an exception or broke a rule for VMs",
 }
 
 
 def explain_abort(reason: str) -> str:
-    """Turn an abort reason such as `NO:beta:TOO_LOW@legs[1].conditions[0]` into a sentence."""
+    """Turn an abort reason such as `NO:beta:TOO_LOW@legs[1].conditions[0]` into a sentence.
+
+    A bundle that committed has an empty reason, whose explanation is empty too.
+    """
+    if not reason:
+        return ""
     code, _, detail = reason.partition(":")
     if code == "NO":
         rollup, _, failure = detail.partition(":")

@@ -10,6 +10,8 @@ import secrets
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from types import UnionType
+from typing import TypeVar
 
 from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import ConditionalOptions
@@ -66,10 +68,26 @@ DEFAULT_DECIDE_WITHIN = 64
 MAX_ENTRY_BYTES = MAX_ITEM_BYTES - 384
 """The largest entry that fits into any bundle with one data leg, no conditions and at most one dependency."""
 _ENTRY_HEADER_BYTES = 3
+_T = TypeVar("_T")
 
 
 def _get_address(account: Account | Address) -> Address:
-    return account.address if isinstance(account, Account) else account
+    if isinstance(account, Account):
+        return account.address
+    if not isinstance(account, bytes):
+        raise LocalError(f"signer or payer: expected an Account or an address of 32 bytes, got {account!r}")
+    return account
+
+
+def collect_instances(field: str, values: Iterable[_T], kind: type | UnionType, description: str) -> tuple[_T, ...]:
+    """Return a caller's list as a tuple, or raise `LocalError` unless all of its elements have the type `kind`."""
+    if not isinstance(values, Iterable):
+        raise LocalError(f"{field}: expected a list, got {type(values).__name__}")
+    collected = tuple(values)
+    for index, value in enumerate(collected):
+        if not isinstance(value, kind):
+            raise LocalError(f"{field}[{index}]: expected {description}, got {type(value).__name__}")
+    return collected
 
 
 class Account:
@@ -122,6 +140,9 @@ def operation(name: str, *arguments: Argument) -> Operation:
     | `amm` | `swap(asset_in, asset_out, amount_in, min_out)` | Trade against a pool. | `out` |
     | | `add_liquidity(asset_a, asset_b, amount_a, amount_b)` | Give funds to a pool for good. | |
     """
+    for argument in arguments:
+        if isinstance(argument, Account):
+            raise LocalError(f"{name}: an argument cannot be an Account; pass its `address`")
     return Operation(name, arguments)
 
 
@@ -201,11 +222,13 @@ class BundleBuilder:
                 leg (A7).
 
         Raises:
-            LocalError: The genesis has no such rollup.
+            LocalError: The genesis has no such rollup, or an argument has the wrong type.
         """
         address = _get_address(signer)
         rollup_id = self._genesis.get_rollup_by_name(rollup).id
-        self._legs.append(Leg(rollup_id, address, tuple(conditions), tuple(operations), access))
+        calls = collect_instances("operations", operations, Operation, "a result of `operation`")
+        checks = collect_instances("conditions", conditions, Condition, "a condition such as `AtLeast`")
+        self._legs.append(Leg(rollup_id, address, checks, calls, access))
         return self
 
     def get_output(self, name: str) -> OutputReference:

@@ -75,7 +75,14 @@ from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address
 from sequencer.protocol.results.claims import ClaimProof
 from sequencer.protocol.security.records import StepStatus
 from sequencer.sdk.block_stream import follow_blocks
-from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle, with_suggested_price
+from sequencer.sdk.builder import (
+    Account,
+    BundleBuilder,
+    collect_instances,
+    make_unique,
+    sign_bundle,
+    with_suggested_price,
+)
 from sequencer.sdk.directory import sync_directory
 from sequencer.sdk.encryption import EncryptedItem, check_payer_option, encrypt_item, fetch_committees
 from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs, verify_with_sync
@@ -96,6 +103,11 @@ MAX_FETCHED_CLAIMS = 65_536
 ANCHOR_POLL_SECONDS = 1.0
 DEFAULT_WAIT_SECONDS = 30.0
 _Verified = TypeVar("_Verified", bound=VerifiedFile)
+
+
+def _check_signed(transaction: object) -> None:
+    if isinstance(transaction, Bundle | BundleBuilder):
+        raise LocalError("signed: the bundle has no signatures; use `sign_bundle`, or pass its builder to `transact`")
 
 
 class Client(RpcCaller):
@@ -283,6 +295,7 @@ class Client(RpcCaller):
             RejectedError: The node refused the transaction.
             UnreachableError: No node answered, although one may have received the transaction.
         """
+        _check_signed(signed)
         return await self.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(signed.item_bytes)))
 
     async def send_many(self, transactions: Sequence[SignedBundle]) -> tuple[SubmissionResponse, ...]:
@@ -525,6 +538,9 @@ class Client(RpcCaller):
             NotFinalError: The outcome is unknown, and the bundle may still commit. Call `wait_for_final`.
             DecryptionError: The encrypted bundle aborted before its contents could run.
         """
+        if not isinstance(payer, Account):
+            raise LocalError(f"payer: expected an Account, which can sign, got {type(payer).__name__}")
+        signers = collect_instances("signers", signers, Account, "an Account")
         if no_wait is None:
             no_wait = encrypt
 
@@ -624,6 +640,7 @@ class Client(RpcCaller):
             NotFinalError: The transaction is not final after `seconds`, but a node may have it. Or its sequence number
                 is used, and the nodes have pruned the blocks that could contain it.
         """
+        _check_signed(signed)
         check_payer_option(encrypt, payer)
         item: SignedBundle | EncryptedItem = signed
         if payer is not None:

@@ -14,10 +14,14 @@ To run the example of `VMDefinition`, save it as `tally_vm.py` in a directory `t
     tally = "tally_vm:TALLY"
 
 Then `uv run --with-editable ./tally sequencer devnet --rollups alpha,mine:tally` starts a rollup `mine`, on which a leg
-can run `operation("count", 60)`. Add `TRANSFER_OPERATIONS` to the table to give the rollup balances.
+can run `operation("count", 60)`. With `mine:tally:executors=1`, an executor runs the same VM instead of the validators.
+Add `TRANSFER_OPERATIONS` to the table to give the rollup balances, which a devnet funds. Add `KEY_VALUE_OPERATIONS` if
+`sequencer.testing.Checker` should send bundles to it.
 
 An operation must be deterministic, so it must not use a clock, randomness, files or variables that outlive the call.
-It must also leave the total of each asset unchanged. An unexpected exception fails the leg with `VM_ERROR`.
+It must also leave the total of each asset unchanged. An unexpected exception fails the leg with `VM_ERROR`, and
+`sequencer bundle trace ID` shows the exception. If a leg without an access set fails with `ACCESS`, the operation
+probably belongs in `VMDefinition.dynamic_operations`.
 """
 
 from sequencer.protocol.items.assets import make_balance_key

@@ -596,7 +596,8 @@ class Genesis(WireStruct, frozen=True, dict=True):
         for candidate in self.rollups:
             if candidate.name == name:
                 return candidate
-        raise LocalError(f"no rollup is called {name!r}")
+        names = ", ".join(rollup.name for rollup in self.rollups)
+        raise LocalError(f"no rollup is called {name!r}; choose from {names}")
 
     def get_data_rollup(self, name: str) -> Rollup:
         """Return the data rollup with this name, or raise `LocalError`."""

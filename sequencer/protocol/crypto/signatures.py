@@ -79,7 +79,7 @@ def verify_batch_with_libsodium(cases: Sequence[SignedMessage]) -> list[bool]:
 
 
 verify_ed25519: Verifier = verify_with_libsodium if native.LOAD_ERROR else native.extension.verify_ed25519
-"""Return the same result as `verify_with_libsodium`, but faster if the native extension has loaded."""
+"""Return whether an Ed25519 signature is valid. The result is the same with and without the native extension."""
 verify_ed25519_batch: BatchVerifier = (
     verify_batch_with_libsodium if native.LOAD_ERROR else native.extension.verify_ed25519_batch
 )

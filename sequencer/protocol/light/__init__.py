@@ -114,7 +114,7 @@ _VERIFIERS: dict[str, FileVerifier[VerifiedFile]] = {
 def verify_file(
     data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
 ) -> VerifiedFile:
-    """Verify a file of any supported format, or raise `VerificationError`."""
+    """Verify a file of any supported format. The arguments and errors are those of `verify_receipt`."""
     for file_format, verify in _VERIFIERS.items():
         # The format string follows a one-byte array header and a one-byte string header.
         if data[2 : 2 + len(file_format)] == file_format.encode():

@@ -89,7 +89,14 @@ def verify_inclusion(
 def verify_receipt(
     data: bytes, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
 ) -> VerifiedReceipt:
-    """Verify a receipt file, or raise `VerificationError`."""
+    """Verify a receipt file without contacting a node, or raise `VerificationError`.
+
+    Args:
+        data: The file's contents, or the `proof` that `Client.get_receipt` returns.
+        genesis: The genesis that you trust.
+        verifier: The function that checks signatures. Pass `verify_ed25519`.
+        committees: The source of the committees that the genesis does not determine, such as a `LightClient`.
+    """
     receipt = decode_file(Receipt.from_bytes, data)
     ordered = verify_chain(receipt.chain, genesis, verifier, committees)
     decided = receipt.chain.commitments[receipt.decided_after]

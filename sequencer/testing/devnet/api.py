@@ -72,7 +72,7 @@ class Devnet:
         evm_port: int | None = None,
         commands: Mapping[str, str] | None = None,
     ) -> None:
-        """Describe the network. It starts when the `with` block is entered.
+        """Describe the network. Entering the `with` block starts it, or raises `DevnetError`.
 
         Args:
             rollups: The value of `--rollups`, such as "alpha,evm-a:evm".
@@ -86,6 +86,8 @@ class Devnet:
             evm_port: The value of `--evm-port`.
             commands: The program that takes the seat of each of these validators, as for `--node`.
         """
+        if not isinstance(rollups, str | None):
+            raise DevnetError(f"rollups: expected one string such as 'alpha,beta:amm', got {rollups!r}", "usage")
         self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes), "--profile", profile]
         named = {
             "rollups": rollups,
@@ -112,8 +114,14 @@ class Devnet:
         self._added: list[dict[str, Any]] = []
         self._candidates: list[str] = []
         self._retired: set[str] = set()
-        self.ready: dict[str, Any] = {}
+        self._ready: dict[str, Any] | None = None
+
+    @property
+    def ready(self) -> dict[str, Any]:
         """The devnet's ready file, which lists its nodes, rollups and accounts. `get_pid` has the current pids."""
+        if self._ready is None:
+            raise DevnetError("the devnet has not started; use `with Devnet() as devnet:`", "no_devnet")
+        return self._ready
 
     @classmethod
     def attach(cls, ready_file: Path | None = None) -> Self:
@@ -130,7 +138,7 @@ class Devnet:
             problem = "no devnet is running" if ready_file is None else f"{ready_file} is not a ready file"
             raise DevnetError(f"{problem}; start one with `sequencer devnet`", "no_devnet")
         devnet = cls()
-        devnet.ready = ready
+        devnet._ready = ready
         devnet.directory = Path(str(ready["genesis"])).parent
         devnet._is_attached = True
         devnet.control("fault_list")
@@ -557,8 +565,9 @@ class Devnet:
         self._devnet = process
         wait_until(lambda: ready_file.exists() or process.poll() is not None, MAX_READY_SECONDS, "the devnet to start")
         if not ready_file.exists():
-            raise RuntimeError(f"the devnet did not start:\n{(self.directory / 'devnet.log').read_text()[-2000:]}")
-        self.ready = json.loads(ready_file.read_text())
+            output = (self.directory / "devnet.log").read_text()[-2000:]
+            raise DevnetError(f"the devnet did not start:\n{output}", "failed")
+        self._ready = json.loads(ready_file.read_text())
 
     def _stop(self) -> None:
         with self._resources:

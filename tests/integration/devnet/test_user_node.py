@@ -47,7 +47,7 @@ def test_js_libp2p_peer_holds_its_seat_through_link_faults_a_pause_and_a_restart
 def test_program_that_exits_at_once_fails_the_start_with_its_output() -> None:
     command = shlex.join([sys.executable, "-c", "raise SystemExit('no ' + 'luck')"])
     with (
-        pytest.raises(RuntimeError, match="no luck"),
+        pytest.raises(DevnetError, match="no luck"),
         Devnet(validators=2, rollups="alpha", commands={"val1": command}),
     ):
         pass

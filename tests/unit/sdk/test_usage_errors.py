@@ -1,0 +1,52 @@
+"""Common mistakes with the SDK get an error that names the argument, before any node is contacted."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from sequencer import sdk
+from tests.support.core.execution import GENESIS
+
+ALICE = sdk.Account(bytes(32))
+READ = sdk.operation("read", "kv/a")
+BUILDER = sdk.BundleBuilder(GENESIS).add_leg("alpha", ALICE, [READ])
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (("alfa", ALICE, [READ]), "choose from alpha"),
+        (("alpha", "alice", [READ]), "expected an Account or an address"),
+        (("alpha", ALICE, READ), "operations: expected a list"),
+        (("alpha", ALICE, [sdk.AtLeast("kv/a", 1)]), r"operations\[0\].*got AtLeast"),
+        (("alpha", ALICE, [], [READ]), r"conditions\[0\].*got Operation"),
+    ],
+)
+def test_leg_with_a_wrong_argument_is_refused(arguments: tuple[Any, ...], message: str) -> None:
+    with pytest.raises(sdk.LocalError, match=message):
+        sdk.BundleBuilder(GENESIS).add_leg(*arguments)
+
+
+@pytest.mark.parametrize(
+    ("method", "arguments", "message"),
+    [
+        ("transact", (BUILDER, ALICE.address), "payer: expected an Account"),
+        ("transact", (BUILDER, ALICE, ALICE), "signers: expected a list"),
+        ("send", (BUILDER,), "no signatures"),
+        ("send_and_wait", (BUILDER.build(ALICE, 0, 0),), "no signatures"),
+    ],
+)
+def test_submission_with_a_wrong_argument_is_refused(method: str, arguments: tuple[Any, ...], message: str) -> None:
+    with sdk.SyncClient("http://127.0.0.1:1", GENESIS) as client, pytest.raises(sdk.LocalError, match=message):
+        getattr(client, method)(*arguments)
+
+
+def test_account_as_a_recipient_is_refused() -> None:
+    with pytest.raises(sdk.LocalError, match="pass its `address`"):
+        sdk.operation("transfer", "gold", ALICE, 1)  # type: ignore[arg-type]
+
+
+def test_empty_reason_of_a_commit_is_not_explained_as_a_failure() -> None:
+    assert sdk.explain_abort("") == ""
