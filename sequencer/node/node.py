@@ -113,8 +113,8 @@ class NodeHooks:
     get_time_ns: Callable[[], int] = time.time_ns
     wrap_replica: Callable[[Replica, CollectorRegistry], Core] | None = None
     """Returns the state machine to run in place of the replica. It may register metrics."""
-    transform_votes: VoteTransform | None = None
-    """Changes an executor's votes before they are gossiped."""
+    make_vote_transform: Callable[[Genesis], VoteTransform | None] = lambda genesis: None
+    """Returns a function that changes an executor's votes under a genesis before they are gossiped."""
     describe_stop: Callable[[], str] = lambda: "the node's task was cancelled"
     """Says who has asked the node to stop."""
     on_restarted: Callable[[], None] = lambda: None
@@ -265,7 +265,7 @@ async def _run_services(
         hooks.on_block(replica.engine.genesis, block)
 
     gossip = GossipBatcher(network, get_rules=get_rules)
-    verdicts = VerdictGossip(network, hooks.transform_votes, get_rules)
+    verdicts = VerdictGossip(network, hooks.make_vote_transform(home.genesis), get_rules)
     directory = PeerDirectory(home)
     router = MessageRouter(
         network,

@@ -24,6 +24,7 @@ def chaos(
     validators: Annotated[int, Option(metavar="N", help="Number of validators at the start.")] = 4,
     rollups: Annotated[str, Option(metavar="LIST", help="The rollups, as for `sequencer devnet`.")] = DEFAULT_ROLLUPS,
     l1: Annotated[bool, Option("--l1", help="Settle on anvil, use the bridge and inject provider faults.")] = False,
+    upgrades: Annotated[bool, Option("--upgrades", help="Upgrade the network, and kill nodes meanwhile.")] = False,
     report: Annotated[
         Path | None, Option(metavar="FILE", help="Write the report here, even without a violation.")
     ] = None,
@@ -50,7 +51,9 @@ def chaos(
     seed = secrets.randbelow(10**6) if seed is None else seed
     print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")
     with interrupt_on_termination():
-        result = run_chaos(seed, minutes, Network(validators, rollups, l1), print_diagnostic)
+        result = run_chaos(
+            seed, minutes, Network(validators, rollups, has_l1=l1, has_upgrades=upgrades), print_diagnostic
+        )
     with ignore_interrupts():
         try:
             if report is not None:

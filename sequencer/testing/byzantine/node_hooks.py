@@ -39,7 +39,9 @@ def add_behaviours(hooks: NodeHooks, home: Home) -> NodeHooks:
         hooks = replace(hooks, wrap_replica=partial(_wrap_replica, home.config.devnet))
     if home.config.executor.behaviour and (identity := find_executor_identity(home)) is not None:
         forge = FORGERIES[home.config.executor.behaviour]
-        hooks = replace(hooks, transform_votes=partial(falsify_votes, home.genesis.hash, identity, forge=forge))
+        hooks = replace(
+            hooks, make_vote_transform=lambda genesis: partial(falsify_votes, genesis.hash, identity, forge=forge)
+        )
     return hooks
 
 

@@ -14,7 +14,7 @@ The checker verifies five invariants on all honest nodes:
 - Conservation: the supplies of all assets, of the fee token and of each EVM rollup's ether are constant. Stakes and
   burned fees count towards them.
 - Progress: no node exits or stops signing, and after healing, all catch up and new bundles commit on all rollups.
-  A light client that starts from the genesis can verify their receipts.
+  A light client that starts from the genesis can verify their receipts. A scheduled upgrade completes on every node.
 
 With an L1, the supply of ether must equal the contract's deposits, and the contract must anchor the nodes' results and
 pay no more than was withdrawn. After healing, every inbox entry must run, every ended epoch must be anchored, and the
@@ -33,7 +33,7 @@ import itertools
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, nullcontext
 from functools import partial
@@ -42,6 +42,10 @@ from typing import Self
 
 import trio
 
+from sequencer.api.genesis_file import read_genesis
+from sequencer.node.home.home import GENESIS_FILE
+from sequencer.node.home.upgrades import read_predecessors
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 from sequencer.protocol.items.inbox import ETHER, INBOX_COUNT_KEY
@@ -240,9 +244,11 @@ class Checker:
     def heal(self) -> None:
         """Heal the devnet, and wait until all nodes have caught up and new bundles commit.
 
-        Unlike `Devnet.heal`, this reports a node that has exited by itself or cannot restart as a violation.
+        Unlike `Devnet.heal`, this reports a node that has exited by itself or cannot restart as a violation. It also
+        waits for an upgrade that `Devnet.schedule_upgrade` has scheduled.
         """
         self.inject(self._devnet.heal)
+        self._require(self._list_upgrading_nodes, "the upgrade did not complete on")
         self.wait_for_commits()
         self.wait_for_nodes()
         self._check_backing()
@@ -357,6 +363,9 @@ class Checker:
                 counts[decision.reason.split(":")[0]] += 1
         return counts
 
+    def _list_upgrading_nodes(self) -> list[str]:
+        return [node for node in self._devnet.list_upgrading_nodes() if node not in self._byzantine]
+
     def _check_backing(self) -> None:
         """Wait until the vaults agree. A transfer in flight makes them differ briefly, and an error for good."""
         if (audit := self.backing) is None:
@@ -427,14 +436,28 @@ class Checker:
         """
         if self.violations:
             return []
-        committed = [
-            submission
+        committed = {
+            submission.marker.bundle_id: submission.decision.height
             for submission in self.workload.submissions
             if submission.decision and submission.decision.is_committed
-        ]
-        async with Client(list(self._urls.values()), self.workload.genesis) as client:
-            for submission in committed[:: -(len(committed) // VERIFIED_RECEIPTS + 1)]:
-                bundle_id = submission.marker.bundle_id
+        }
+        home = self._devnet.get_home(self._validators[0])
+        newest = read_genesis(home / GENESIS_FILE)
+        # A proof verifies only against the genesis under which its block was made.
+        last_height = self.chain.height
+        for genesis in (newest, *read_predecessors(home, newest)):
+            bundle_ids = [
+                bundle_id for bundle_id, height in committed.items() if genesis.header.height < height <= last_height
+            ]
+            if unverified := await self._verify_receipts(genesis, bundle_ids):
+                return unverified
+            last_height = genesis.header.height
+        return []
+
+    async def _verify_receipts(self, genesis: Genesis, bundle_ids: Sequence[str]) -> list[str]:
+        """Verify a sample of the bundles that committed under one genesis, and describe the first that fails."""
+        async with Client(list(self._urls.values()), genesis) as client:
+            for bundle_id in bundle_ids[:: -(len(bundle_ids) // VERIFIED_RECEIPTS + 1)]:
                 try:
                     if (await client.get_receipt(bytes.fromhex(bundle_id[2:]))).status == "unknown" and self._is_pruned:
                         continue

@@ -8,6 +8,9 @@ of the same seed.
 The other episodes begin with one of `CHANGES`, which takes effect during later faults. A committee always has as many
 validators with a full stake (K1) as the genesis and never a larger stake, so it tolerates as many Byzantine ones.
 With an L1, every third episode also has a fault of its provider. Faults that a network cannot have are left out.
+
+With upgrades, the first episode and every fourth after it instead upgrade the network, and kill nodes at one of the
+upgrade's stages.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from dataclasses import dataclass
 from sequencer.node.genesis.executors import make_default_executors
 from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.protocol.chain.kinds import GETH_VM
+from sequencer.testing.devnet.upgrades import STAGES
 
 MIN_TOLERANT_VALIDATORS = 4
 """The smallest committee that tolerates a faulty validator."""
@@ -66,6 +70,12 @@ These repeat in order, because a validator can leave or be jailed only while fou
 PROVIDER_FAULTS = ("l1_errors", "l1_log_limit", "l1_loss", "l1_lag", "l1_outage")
 OUTAGE_SECONDS = 2.5 * EPOCH_SECONDS
 """The length of `long_outage`, which replaces its episode's disruption. It covers a whole epoch."""
+UPGRADE_PERIOD = 4
+UPGRADE_KILLS = ("kill", "kill_quorum", "kill_all", "kill_executor", "kill_full_node")
+UPGRADE_PARAMETERS = {"fee_base": (500, 1_500), "pace_ms": (100, 150), "snapshot_interval_heights": (100, 1_000)}
+"""The range from which an upgrade draws each of its parameters."""
+UPGRADE_SECONDS = 1.5 * EPOCH_SECONDS
+"""The average wait for the halt. Nodes that are killed as the last epoch begins stay down this long, to miss it."""
 WARM_UP_SECONDS = 3.0
 FAULT_SECONDS = (2.0, 6.0)
 REST_SECONDS = (5.0, 7.0)
@@ -108,14 +118,16 @@ class Episode:
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """The devnet of a run: the options `--validators`, `--rollups` and `--l1`."""
+    """The devnet of a run: the options `--validators`, `--rollups`, `--l1` and `--upgrades`."""
 
     validators: int
     rollups: str
     has_l1: bool = False
+    has_upgrades: bool = False
 
     def __str__(self) -> str:
-        return f"--validators {self.validators} --rollups {self.rollups}{' --l1' * self.has_l1}"
+        flags = " --l1" * self.has_l1 + " --upgrades" * self.has_upgrades
+        return f"--validators {self.validators} --rollups {self.rollups}{flags}"
 
     def list_executors(self, vm: str | None = None) -> list[str]:
         """Name the executors of all rollups, or of those with one VM. Raise `LocalError` if `rollups` is invalid."""
@@ -128,23 +140,38 @@ class Network:
             return self.validators >= MIN_TOLERANT_VALIDATORS
         if kind in EXECUTOR_FAULTS:
             return bool(self.list_executors(EXECUTOR_FAULTS[kind][1]))
+        if kind == "clock_ahead" and self.has_upgrades:
+            return self.validators > 1  # A lone validator would postpone the end of its epoch by up to an hour.
         if kind == "partition_around_hub":
             return self.validators > 2
         return self.validators > 1 or not kind.startswith("partition")
 
 
 def draw_schedule(seed: int, seconds: float, network: Network) -> list[Episode]:
-    """Return the episodes that end within `seconds`. There are about ten faults per minute."""
+    """Return the episodes that end within `seconds`, which only an upgrade may exceed.
+
+    There are about ten faults per minute.
+    """
     generator = random.Random(str(seed))  # An integer seed would lose its sign.
     disruptions = _draw_kinds(generator, list(filter(network.allows, DISRUPTIONS)))
-    degradations = _draw_kinds(generator, DEGRADATIONS)
+    degradations = _draw_kinds(generator, list(filter(network.allows, DEGRADATIONS)))
     episodes: list[Episode] = []
     start = WARM_UP_SECONDS
     changes = itertools.cycle(filter(network.allows, CHANGES))
     provider_faults = _draw_kinds(generator, PROVIDER_FAULTS)
     staked = [f"val{index}" for index in range(network.validators)]
     retired = list[str]()
+    stages = _draw_kinds(generator, STAGES)
+    upgrade_kills = _draw_kinds(generator, list(filter(network.allows, UPGRADE_KILLS)))
     while True:
+        if network.has_upgrades and len(episodes) % UPGRADE_PERIOD == 0:
+            if start + max(FAULT_SECONDS) > seconds:
+                return episodes
+            kill = _draw_fault(generator, next(upgrade_kills), network, staked, retired)
+            episode = _draw_upgrade(generator, start, next(stages), kill)
+            episodes.append(episode)
+            start = round(start + UPGRADE_SECONDS + episode.seconds + generator.uniform(*REST_SECONDS), 1)
+            continue
         # The disruption comes last, because it may stop a node that the others need.
         kinds = [next(changes if len(episodes) % 2 else degradations)]
         if "long_outage" in kinds:
@@ -160,6 +187,14 @@ def draw_schedule(seed: int, seconds: float, network: Network) -> list[Episode]:
         faults = tuple(_draw_fault(generator, kind, network, staked, retired) for kind in kinds)
         episodes.append(Episode(start, duration, faults))
         start = round(start + duration + generator.uniform(*REST_SECONDS), 1)
+
+
+def _draw_upgrade(generator: random.Random, start: float, stage: str, kill: Fault) -> Episode:
+    """Draw an episode that changes some parameters, and injects `kill` once a node has reached `stage`."""
+    parameters = tuple(f"{name}={generator.randint(*limits)}" for name, limits in UPGRADE_PARAMETERS.items())
+    upgrade = Fault("upgrade", (Step("schedule_upgrade", parameters), Step("wait_for_upgrade_stage", (stage,))))
+    duration = UPGRADE_SECONDS if stage == "last_epoch" else round(generator.uniform(*FAULT_SECONDS), 1)
+    return Episode(start, duration, (upgrade, kill))
 
 
 def _draw_kinds(generator: random.Random, kinds: Sequence[str]) -> Iterator[str]:

@@ -2,7 +2,8 @@
 
 There are two sources. A validator's vote log records each message before it is sent. The `wire.jsonl` of a node with
 the setting `is_wire_recorded` records the signatures that it received. Crash scenarios compare the two to show that a
-restart never makes a validator lose a vote or sign a conflicting one.
+restart never makes a validator lose a vote or sign a conflicting one. The audit follows vote logs across upgrades, but
+reads wire logs of one genesis only.
 """
 
 from __future__ import annotations
@@ -12,6 +13,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from sequencer.api.genesis_file import read_genesis
+from sequencer.node.home.upgrades import CONTINUATION_FILE, UPGRADES_DIRECTORY, VOTES_FILE
 from sequencer.node.store.disk import Disk, Durability
 from sequencer.node.store.epoch_changes import EpochChangeStore
 from sequencer.node.store.node_store import EPOCH_DIRECTORY
@@ -50,6 +53,11 @@ def find_equivocations(records: Iterable[SignedRecord]) -> list[tuple[str, Recor
         if len(signed) > 1
         or (kind is RecordKind.FINALIZE and (validator, RecordKind.NULLIFY, number, epoch) in digests)
     )
+
+
+def _read_signed_records(validator: str, path: Path) -> set[SignedRecord]:
+    _, records = read_records(path)
+    return {SignedRecord(validator, record.kind, record.number, record.digest, record.epoch) for record in records}
 
 
 class VoteAudit:
@@ -92,9 +100,16 @@ class VoteAudit:
         return [record for record, signature in self.received.items() if not self._verify(record, signature)]
 
     def _read_files(self, validator: str, home: Path) -> None:
+        for path in home.glob(f"{UPGRADES_DIRECTORY}/*/{VOTES_FILE}"):
+            if path.stat().st_size == 0:
+                continue  # The node had no usable log before this upgrade.
+            records = _read_signed_records(validator, path)
+            first_epoch = read_genesis(path.with_name(CONTINUATION_FILE)).first_epoch
+            self.logged |= records
+            # A validator that got the plan late has voted in the next epoch, which the new genesis starts again (U1).
+            self.logged -= {record for record in records if record.epoch >= first_epoch}
         for path in sorted((home / "votes").glob("*.log")):
-            for record in read_records(path)[1]:
-                self.logged.add(SignedRecord(validator, record.kind, record.number, record.digest, record.epoch))
+            self.logged |= _read_signed_records(validator, path)
 
     def _verify(self, record: SignedRecord, signature: bytes) -> bool:
         genesis = self._light.genesis

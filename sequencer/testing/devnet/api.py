@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 import msgspec
 
@@ -28,7 +28,10 @@ from sequencer.testing.devnet.temporary import temporary_directory
 from sequencer.testing.interrupts import describe_error
 from sequencer.testing.reports.model import Finding, NodeHistory, Report
 from sequencer.testing.reports.storage import make_failure_directory, write_report
-from sequencer.testing.rpc import call_batch, send
+from sequencer.testing.rpc import CallError, call, call_batch, send
+
+if TYPE_CHECKING:
+    from sequencer.testing.devnet.upgrades import ScheduledUpgrade
 
 MAX_READY_SECONDS = 60.0
 MAX_CONTROL_SECONDS = 130.0
@@ -114,6 +117,8 @@ class Devnet:
         self._added: list[dict[str, Any]] = []
         self._candidates: list[str] = []
         self._retired: set[str] = set()
+        self._upgrade: ScheduledUpgrade | None = None
+        self._upgraded: set[str] = set()
         self._ready: dict[str, Any] | None = None
 
     @property
@@ -538,6 +543,65 @@ class Devnet:
         if names := [name for name in (*self.validators, *self._candidates) if self.is_responding(name)]:
             return names
         raise DevnetError("no validator responds; restart one", "no_validator")
+
+    def schedule_upgrade(self, *parameters: str) -> None:
+        """Give all nodes, including dead ones, the plan of an upgrade that sets parameters such as "fee_base=500".
+
+        The nodes upgrade at the end of the next epoch at the earliest, so use `--epoch-seconds`. The file
+        `ready["genesis"]` then changes to the new genesis.
+
+        Raises:
+            DevnetError: A parameter is invalid, the previous upgrade is incomplete, or a node is a user's program.
+        """
+        from sequencer.testing.devnet.upgrades import schedule_upgrade
+
+        if any(node.get("is_user_node") for node in self.ready["validators"]):
+            raise DevnetError("a devnet cannot upgrade a user's program; start it without --node", "usage")
+        self._upgrade = schedule_upgrade(Path(self.ready["genesis"]), self._list_homes(), parameters)
+        self._upgraded.clear()
+
+    def list_upgrading_nodes(self) -> list[str]:
+        """Return the nodes that do not yet serve a block from after the upgrade of `schedule_upgrade`, if any."""
+        from sequencer.api.genesis_file import read_genesis
+
+        if self._upgrade is None:
+            return []
+        urls = {node["name"]: node["rpc"] for node in self.control("fault_list")["nodes"]}
+        genesis_file = Path(self.ready["genesis"])
+        if not self._upgrade.has_replaced_genesis(genesis_file.parent):
+            return list(urls)
+        halt_height = read_genesis(genesis_file).header.height
+        for name, url in urls.items():
+            with suppress(CallError):
+                if name not in self._upgraded and call(url, "seq_status")["height"] > halt_height:
+                    self._upgraded.add(name)
+        return [name for name in urls if name not in self._upgraded]
+
+    def wait_for_upgrade(self, max_seconds: float = 120.0) -> float:
+        """Wait until all running nodes have completed the scheduled upgrade, and return the elapsed seconds."""
+        self._get_upgrade()
+        running = {name for name, state in self.states.items() if state == "running"}
+        return wait_until(lambda: running.isdisjoint(self.list_upgrading_nodes()), max_seconds, "the upgrade")
+
+    def wait_for_upgrade_stage(self, stage: str, max_seconds: float = 120.0) -> float:
+        """Wait until the first node reaches a stage of the scheduled upgrade, and return the elapsed seconds.
+
+        Use this to time a fault. A node enters the "last_epoch", reaches the "halt" at its end, writes its "export",
+        and makes the "switch" to the new genesis.
+        """
+        upgrade = self._get_upgrade()
+        homes = self._list_homes()
+        description = f"the stage {stage} of the upgrade"
+        return wait_until(lambda: any(upgrade.has_reached(stage, home) for home in homes), max_seconds, description)
+
+    def _get_upgrade(self) -> ScheduledUpgrade:
+        if self._upgrade is None:
+            raise DevnetError("no upgrade is scheduled; call schedule_upgrade first", "usage")
+        return self._upgrade
+
+    def _list_homes(self) -> list[Path]:
+        """Return the homes of all nodes, including those that another `Devnet` object has added."""
+        return [Path(self.ready["genesis"]).with_name(name) for name in self.states]
 
     def change_setting(self, name: str, setting: str, value: object) -> None:
         """Change a setting such as `log.level` in a node's `config.toml`. It takes effect at the next start."""

@@ -26,7 +26,6 @@ from sequencer.node.home.home import (
     get_p2p_addresses,
     read_home,
     write_config,
-    write_home,
 )
 from sequencer.node.home.registration import make_home_registration, rotate_keys
 from sequencer.protocol.errors import SequencerError
@@ -38,6 +37,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.faucet import FEE_AMOUNT, request_funds
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ports import find_free_addresses
+from sequencer.testing.devnet.upgrades import write_joining_home
 
 
 def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home:
@@ -62,7 +62,7 @@ def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home
     }
     config = replace(template.config, name=name, validator=ValidatorConfig(), devnet=DevnetFaultsConfig())
     keys = make_validator_keys(secrets.token_bytes(32), name)
-    write_home(directory / name, override(config, settings), keys, template.genesis, template.accounts)
+    write_joining_home(directory / name, override(config, settings), keys, homes)
     write_key(_get_account_path(directory / name), secrets.token_bytes(32))
     return read_home(directory / name)
 

@@ -54,6 +54,7 @@ from sequencer.testing.devnet.forks import ForkOptions, check_resumed_forks, cre
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.ports import HOST, find_free_addresses, is_port_free
 from sequencer.testing.devnet.profile import Profile, make_development_settings
+from sequencer.testing.devnet.upgrades import write_joining_home
 
 CONFIG_FILE = "devnet.json"
 L1_POLL_SECONDS = 1.0
@@ -224,7 +225,7 @@ def _add_full_nodes(directory: Path, validators: Sequence[Home], options: RunOpt
     configs = _make_full_node_configs(names, [home.config for home in validators])
     for config in _apply_profile(configs, validators[0].genesis, read_config(directory).accounts, options):
         keys = make_full_node_keys(None, config.name)
-        write_home(directory / config.name, config, keys, validators[0].genesis, validators[0].accounts)
+        write_joining_home(directory / config.name, config, keys, validators)
 
 
 def _make_full_node_configs(names: Sequence[str], validators: Sequence[NodeConfig]) -> list[NodeConfig]:

@@ -53,6 +53,18 @@ def test_short_chaos_run_with_an_l1_geth_and_an_optimistic_rollup_has_no_violati
     assert (result["violations"], result["bundles"]["committed"] > 0) == ([], True)
 
 
+def test_chaos_run_that_kills_all_validators_during_an_upgrade_has_no_violations(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(runner, "EPOCH_SECONDS", 5)
+    options = ["--validators", "2", "--rollups", "alpha,gamma:executors=1", "--minutes", str(MINUTES), "--seed", "10"]
+    status = main(["chaos", "--upgrades", "--json", *options])
+    result = json.loads(capsys.readouterr().out)
+    assert (status, result["violations"]) == (0, [])
+    assert result["faults"] == {"upgrade": 1, "kill_all": 1}
+    assert not {"pending", "BAD_CIPHERTEXT", "WRONG_RECIPIENTS"} & result["bundles"].keys()
+
+
 def test_chaos_fails_when_nodes_apply_half_a_bundle(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 import trio
 import trio.testing
 
+from sequencer.node.node import NodeHooks
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VerdictValidator
 from sequencer.protocol.chain.genesis import GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.codec import decode, encode
@@ -24,6 +26,9 @@ from sequencer.protocol.items.attestation import (
 )
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.testing.byzantine.faulty_executor import falsify, falsify_votes
+from sequencer.testing.byzantine.node_hooks import add_behaviours
+from sequencer.testing.devnet.directory import RunOptions, create
+from sequencer.testing.devnet.network import DevnetConfig
 from tests.support.core.execution import GENESIS
 from tests.unit.node.test_gossip import Sink, drain
 
@@ -122,3 +127,14 @@ def test_falsified_votes_are_validly_signed_and_invert_the_verdict() -> None:
         Verdict.NO,
         Verdict.YES,
     ]
+
+
+def test_faulty_executor_signs_its_lies_under_the_genesis_of_an_upgrade(tmp_path: Path) -> None:
+    options = RunOptions(0, "os", None, (), (), behaviours=("gamma-0=false-attestations",))
+    _, home = create(tmp_path, DevnetConfig(1, "gamma:executors=1", 7), options)
+    upgraded = replace(home.genesis, time_ms=home.genesis.time_ms + 1)
+    transform = add_behaviours(NodeHooks(), home).make_vote_transform(upgraded)
+    assert transform is not None
+    (vote,) = transform(VOTES[:1])
+    message = compute_attestation_signing_bytes(upgraded.hash, vote.attestation)
+    assert verify_ed25519(upgraded.rollups[0].executors[0].public_key, message, vote.signature)

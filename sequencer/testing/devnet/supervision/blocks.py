@@ -51,8 +51,8 @@ class BlockSummary(msgspec.Struct, frozen=True, tag=True):
     """Short descriptions of the first bundles across several rollups that this block decided."""
     transactions: tuple[str, ...] = ()
     """On a development network, a line for each Ethereum transaction and for each of its calls of `console.log`."""
-    follows_upgrade: bool = False
-    """Whether this is the first block under a new genesis."""
+    genesis_hash: bytes = b""
+    """The genesis under which the block was executed, which changes in an upgrade."""
 
     @property
     def is_empty(self) -> bool:
@@ -99,7 +99,7 @@ def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
         certificates=certificates,
         bundles=tuple(_describe_bundle(genesis, bundle) for bundle in bundles),
         transactions=tuple(describe_transactions(genesis, block)) if genesis.is_development else (),
-        follows_upgrade=genesis.predecessor is not None and block.header.height == genesis.header.height + 1,
+        genesis_hash=genesis.hash,
     )
 
 

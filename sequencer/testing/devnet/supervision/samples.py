@@ -56,7 +56,7 @@ class SampleSender:
             if not should_commit:
                 drafts[-1] = legs.make_failing(second, hot.address)
             payer = Payer(hot, _NONCE_KEY, state.pending_sequences[_NONCE_KEY])
-            item, transactions = Signer(self._genesis, state.height).sign(drafts, payer, sender)
+            item, transactions = Signer(client.genesis, state.height).sign(drafts, payer, sender)
             if isinstance(item, SignedBundle):
                 await client.send(item)
             else:

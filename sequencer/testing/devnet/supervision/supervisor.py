@@ -18,6 +18,7 @@ from typing import Any, Protocol
 import trio
 
 from sequencer.api.discovery import make_discovery_path
+from sequencer.api.genesis_file import read_genesis
 from sequencer.node.home.home import GENESIS_FILE, Home, compute_peer_ids, read_home
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.guard import EVM_PATH_PREFIX
@@ -26,6 +27,7 @@ from sequencer.node.http.jsonrpc import Invoke
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.process import stop_on_closed_stdin
 from sequencer.node.store.disk import Disk
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.client import Client
 from sequencer.sdk.transport import Endpoint
@@ -49,6 +51,7 @@ from sequencer.testing.devnet.supervision.blocks import BlockSummary
 from sequencer.testing.devnet.supervision.dashboard import Dashboard
 from sequencer.testing.devnet.supervision.reports import REPORT_DECODER, CallReport
 from sequencer.testing.devnet.supervision.timeline import Timeline
+from sequencer.testing.devnet.upgrades import copy_plan
 
 EXIT_POLL_SECONDS = 0.5
 REQUEST_TIMEOUT_SECONDS = 2.0
@@ -124,6 +127,8 @@ class Supervisor:
     _totals: Totals = field(default_factory=Totals)
     _height: int = 0
     """Height of the last reported block."""
+    _genesis: Genesis = field(init=False)
+    """The newest genesis, which the devnet's directory holds. Those in `homes` do not follow upgrades."""
 
     async def run(self, is_stdin_watched: bool = False) -> None:
         """Run until cancelled or, with `is_stdin_watched`, until standard input closes. Then stop every node.
@@ -141,6 +146,10 @@ class Supervisor:
             byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
             height = await wait_until_ready(self.children, byzantine=byzantine)
             self._height = height if self.is_resumed else 0
+            # The previous run may have stopped after its nodes had upgraded, but before it published their genesis.
+            self._genesis = read_genesis(self.directory / GENESIS_FILE)
+            for child in self.children:
+                self._follow_upgrade(child.name)
             genesis = self.homes[0].genesis
             urls = [child.rpc for child in self.children if not child.is_user_node]
             if self.l1 is not None and not self.is_resumed:
@@ -208,8 +217,9 @@ class Supervisor:
             home = read_home(self.directory / name)
         except (SequencerError, OSError) as error:
             raise DevnetError(f"node: {error}", "usage") from error
-        if home.config.name != name or home.genesis.hash != self.homes[0].genesis.hash:
+        if home.config.name != name or home.genesis.hash != self._genesis.hash:
             raise DevnetError(f"node: {home.path} is not the home of a node {name} with this genesis", "usage")
+        copy_plan(self.homes[0].path, home.path)
         child = spawn_node(name, home.path, self.restart_command, NodeFaults())
         await _wait_or_kill(child)
         self.homes.append(home)
@@ -265,19 +275,19 @@ class Supervisor:
             self.reporter.on_call(report)
             return
         self._timeline.add_height(node, report.height)
-        if report.follows_upgrade:
-            self._on_upgraded(node)
+        if report.height > self._genesis.header.height and report.genesis_hash != self._genesis.hash:
+            self._follow_upgrade(node)
         if report.height > self._height:
             self._height = report.height
             self._totals.add(report)
             self.reporter.on_block(report)
 
-    def _on_upgraded(self, node: str) -> None:
-        """Read a node's new genesis, and publish it in the file that clients and new nodes use."""
-        index = [child.name for child in self.children].index(node)
-        self.homes[index] = read_home(self.homes[index].path)
-        newest = max((home.genesis for home in self.homes), key=lambda genesis: genesis.header.height)
-        Disk().replace(self.directory / GENESIS_FILE, newest.to_bytes())
+    def _follow_upgrade(self, node: str) -> None:
+        """Publish a node's genesis in the file that clients and new nodes use, if it is newer than that file's."""
+        genesis = read_genesis(self.directory / node / GENESIS_FILE)
+        if genesis.header.height > self._genesis.header.height:
+            self._genesis = genesis
+            Disk().replace(self.directory / GENESIS_FILE, genesis.to_bytes())
 
     async def _stop(self) -> None:
         await stop_nodes(self.children)

@@ -1,6 +1,7 @@
 """Tests of the fault schedule of `sequencer chaos`."""
 
 import inspect
+import itertools
 
 import pytest
 
@@ -13,10 +14,12 @@ from sequencer.testing.chaos.schedule import (
     DEGRADATIONS,
     DISRUPTIONS,
     PROVIDER_FAULTS,
+    UPGRADE_KILLS,
     Fault,
     Network,
     draw_schedule,
 )
+from sequencer.testing.devnet.upgrades import STAGES
 
 ROLLUPS = "alpha,g:geth:executors=2,o:evm:executors=1:security=optimistic"
 NETWORK, WITH_L1 = Network(4, ROLLUPS), Network(4, ROLLUPS, has_l1=True)
@@ -72,6 +75,17 @@ def test_every_step_is_a_call_of_the_devnet_api() -> None:
 
 def list_faults(network: Network) -> list[Fault]:
     return [fault for episode in draw_schedule(0, 7_200, network) for fault in episode.faults]
+
+
+def test_upgrades_occur_only_on_request_and_kill_every_role_at_every_stage() -> None:
+    assert "upgrade" not in {fault.kind for fault in list_faults(NETWORK)}
+    network = Network(4, ROLLUPS, has_upgrades=True)
+    episodes = draw_schedule(0, 7_200, network)
+    upgrades = [episode.faults for episode in episodes if episode.faults[0].kind == "upgrade"]
+    drawn = {(upgrade.steps[-1].arguments[0], kill.kind) for upgrade, kill in upgrades}
+    assert drawn == set(itertools.product(STAGES, UPGRADE_KILLS))
+    assert {fault.kind for fault in list_faults(network)} == {"upgrade", *DISRUPTIONS, *DEGRADATIONS, *CHANGES}
+    assert str(network).endswith(" --upgrades")
 
 
 def test_every_executor_is_killed_but_only_those_with_geth_lose_it() -> None:
