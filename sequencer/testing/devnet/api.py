@@ -419,9 +419,12 @@ class Devnet:
         """Return whether a node is at most `max_lag` blocks behind `others` and has the same commitment."""
         if not self.is_responding(name):
             return False
-        heights = {node: self.get_height(node) for node in (name, *others)}
+        statuses = {node: self.call(node, "seq_status") for node in (name, *others)}
+        heights = {node: status["height"] for node, status in statuses.items()}
         common = min(heights.values())
-        if common == 0 or heights[name] + max_lag < max(heights.values()):  # The API has no block at height 0.
+        # A node has no block at the height from which it started, which is 0 or that of a snapshot or an export.
+        oldest = max(status["oldest_height"] for status in statuses.values())
+        if common < max(1, oldest) or heights[name] + max_lag < max(heights.values()):
             return False
         return len({self.get_commitment(node, common) for node in heights}) == 1
 
