@@ -168,7 +168,8 @@ def draw_schedule(seed: int, seconds: float, network: Network) -> list[Episode]:
             if start + max(FAULT_SECONDS) > seconds:
                 return episodes
             kill = _draw_fault(generator, next(upgrade_kills), network, staked, retired)
-            episode = _draw_upgrade(generator, start, next(stages), kill)
+            dispensable = staked if network.validators >= MIN_TOLERANT_VALIDATORS else []
+            episode = _draw_upgrade(generator, start, next(stages), kill, dispensable)
             episodes.append(episode)
             start = round(start + UPGRADE_SECONDS + episode.seconds + generator.uniform(*REST_SECONDS), 1)
             continue
@@ -189,10 +190,21 @@ def draw_schedule(seed: int, seconds: float, network: Network) -> list[Episode]:
         start = round(start + duration + generator.uniform(*REST_SECONDS), 1)
 
 
-def _draw_upgrade(generator: random.Random, start: float, stage: str, kill: Fault) -> Episode:
-    """Draw an episode that changes some parameters, and injects `kill` once a node has reached `stage`."""
+def _draw_upgrade(
+    generator: random.Random, start: float, stage: str, kill: Fault, dispensable: Sequence[str]
+) -> Episode:
+    """Draw an episode that changes some parameters, and injects `kill` once a node has reached `stage`.
+
+    Half of the episodes first isolate one of the `dispensable` validators, without which the others have a quorum.
+    """
     parameters = tuple(f"{name}={generator.randint(*limits)}" for name, limits in UPGRADE_PARAMETERS.items())
-    upgrade = Fault("upgrade", (Step("schedule_upgrade", parameters), Step("wait_for_upgrade_stage", (stage,))))
+    steps = [Step("schedule_upgrade", parameters)]
+    if dispensable and generator.choice((True, False)):
+        # An isolated validator accepts bundles that no block orders before the halt, and must not lose them.
+        steps.append(Step("wait_for_upgrade_stage", ("last_epoch",)))
+        steps.append(Step("partition", (generator.choice(dispensable),)))
+    steps.append(Step("wait_for_upgrade_stage", (stage,)))
+    upgrade = Fault("upgrade", tuple(steps))
     duration = UPGRADE_SECONDS if stage == "last_epoch" else round(generator.uniform(*FAULT_SECONDS), 1)
     return Episode(start, duration, (upgrade, kill))
 

@@ -57,7 +57,10 @@ def test_chaos_run_that_kills_all_validators_during_an_upgrade_has_no_violations
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(runner, "EPOCH_SECONDS", 5)
-    options = ["--validators", "2", "--rollups", "alpha,gamma:executors=1", "--minutes", str(MINUTES), "--seed", "10"]
+    seed = 10
+    (episode,) = draw_schedule(seed, 60 * MINUTES, Network(4, "alpha,beta", has_upgrades=True))
+    assert "partition" in str(episode.faults[0])  # Only then are accepted bundles sure to be unordered at the halt.
+    options = ["--rollups", "alpha,beta", "--minutes", str(MINUTES), "--seed", str(seed)]
     status = main(["chaos", "--upgrades", "--json", *options])
     result = json.loads(capsys.readouterr().out)
     assert (status, result["violations"]) == (0, [])
