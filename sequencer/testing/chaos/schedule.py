@@ -199,7 +199,8 @@ def _draw_upgrade(
     """
     parameters = tuple(f"{name}={generator.randint(*limits)}" for name, limits in UPGRADE_PARAMETERS.items())
     steps = [Step("schedule_upgrade", parameters)]
-    if dispensable and generator.choice((True, False)):
+    isolates = generator.choice((True, False))
+    if dispensable and isolates:
         # An isolated validator accepts bundles that no block orders before the halt, and must not lose them.
         steps.append(Step("wait_for_upgrade_stage", ("last_epoch",)))
         steps.append(Step("partition", (generator.choice(dispensable),)))

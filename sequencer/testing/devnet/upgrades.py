@@ -64,7 +64,8 @@ class ScheduledUpgrade:
                 return has_export(home) or self.has_replaced_genesis(home)
             case "switch":
                 return self.has_replaced_genesis(home)
-        raise DevnetError(f"stage: {stage!r} is unknown; choose from {', '.join(STAGES)}", "usage")
+            case _:
+                raise DevnetError(f"stage: {stage!r} is unknown; choose from {', '.join(STAGES)}", "usage")
 
 
 def schedule_upgrade(genesis_file: Path, homes: Sequence[Path], parameters: Sequence[str]) -> ScheduledUpgrade:

@@ -148,8 +148,8 @@ class Supervisor:
             self._height = height if self.is_resumed else 0
             # The previous run may have stopped after its nodes had upgraded, but before it published their genesis.
             self._genesis = read_genesis(self.directory / GENESIS_FILE)
-            for child in self.children:
-                self._follow_upgrade(child.name)
+            newest = max((home.genesis.original for home in self.homes), key=lambda genesis: genesis.header.height)
+            self._publish_genesis(newest)
             genesis = self.homes[0].genesis
             urls = [child.rpc for child in self.children if not child.is_user_node]
             if self.l1 is not None and not self.is_resumed:
@@ -276,16 +276,15 @@ class Supervisor:
             return
         self._timeline.add_height(node, report.height)
         if report.height > self._genesis.header.height and report.genesis_hash != self._genesis.hash:
-            self._follow_upgrade(node)
+            self._publish_genesis(read_genesis(self.directory / node / GENESIS_FILE))  # The node has upgraded.
         if report.height > self._height:
             self._height = report.height
             self._totals.add(report)
             self.reporter.on_block(report)
 
-    def _follow_upgrade(self, node: str) -> None:
-        """Publish a node's genesis in the file that clients and new nodes use, if it is newer than that file's."""
-        genesis = read_genesis(self.directory / node / GENESIS_FILE)
-        if genesis.header.height > self._genesis.header.height:
+    def _publish_genesis(self, genesis: Genesis) -> None:
+        """Write the network's current genesis to the file that clients and new nodes use, unless it is there."""
+        if genesis.hash != self._genesis.hash:
             self._genesis = genesis
             Disk().replace(self.directory / GENESIS_FILE, genesis.to_bytes())
 
