@@ -7,13 +7,17 @@ import pytest
 from sequencer.testing import Devnet, DevnetError
 
 
-@pytest.mark.parametrize(("height", "is_synced"), [(0, False), (1, True)])
-def test_node_of_a_young_chain_is_synced_only_once_it_has_a_block_to_compare(
-    monkeypatch: pytest.MonkeyPatch, height: int, is_synced: bool
+@pytest.mark.parametrize("start", [0, 25])
+@pytest.mark.parametrize(("blocks", "is_synced"), [(0, False), (1, True)])
+def test_new_node_is_synced_only_once_it_has_a_block_to_compare(
+    monkeypatch: pytest.MonkeyPatch, start: int, blocks: int, is_synced: bool
 ) -> None:
-    monkeypatch.setattr(Devnet, "is_responding", lambda *_: True)
-    monkeypatch.setattr(Devnet, "get_height", lambda _, name: height if name == "new" else 2)
-    monkeypatch.setattr(Devnet, "get_commitment", lambda _, _name, at: {1: "digest"}[at])
+    statuses = {
+        "new": {"height": start + blocks, "oldest_height": start + 1},
+        "val0": {"height": start + 2, "oldest_height": 1},
+    }
+    monkeypatch.setattr(Devnet, "call", lambda _, name, method, **options: statuses[name])
+    monkeypatch.setattr(Devnet, "get_commitment", lambda _, name, height: {start + 1: "0x01"}[height])
     assert Devnet().is_synced("new", ["val0"]) is is_synced
 
 
