@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from sequencer.execution.atomicity.meters import Meters
 from sequencer.protocol.chain.batch import encode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate
@@ -23,7 +24,8 @@ from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import compute_item_id
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import Tip
+from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Tip
 from sequencer.protocol.signing import encode_signers
 from sequencer.testing.simulation.checkers.agreement import CertificateChecker, PrefixChecker
 from sequencer.testing.simulation.checkers.commitments import CommitmentChecker
@@ -422,6 +424,24 @@ def test_O5_well_formed_bundle_rejected_as_malformed_is_reported() -> None:
         response = RespondToSubmission(1, (SubmissionResult(SubmissionStatus.REJECTED, name, rejection),))
         harness.observers.on_response(harness.nodes[0], response)
         assert harness.rules == expected
+
+
+@pytest.mark.parametrize(
+    ("namespace", "excess", "expected"), [(SYSTEM_NAMESPACE, 1, []), (SYSTEM_NAMESPACE, 0, ["O5"]), (1, 1, ["O5"])]
+)
+def test_O5_bundle_rejected_as_underpriced_is_reported_unless_one_of_its_prices_exceeds_its_limit(
+    monkeypatch: pytest.MonkeyPatch, namespace: int, excess: int, expected: list[str]
+) -> None:
+    harness = CheckerHarness()
+    bundle = Bundle(harness.genesis.network_id, A, 0, 0, 0, 100, 0, (), ())
+    rejection = Rejection(Reason.UNDERPRICED, "item.body.max_price")
+    harness.observers.add(SubmissionChecker(harness.history, 4, {A: bundle}, lambda _: rejection))
+    harness.nodes[0].boot()
+    prices = [(namespace, Resource.STATE, bundle.max_price * MIN_PRICE + excess)]
+    monkeypatch.setattr(Meters, "list_raised_prices", lambda meters: prices)
+    response = RespondToSubmission(1, (SubmissionResult(SubmissionStatus.REJECTED, A, rejection),))
+    harness.observers.on_response(harness.nodes[0], response)
+    assert harness.rules == expected
 
 
 def test_C1_C2_ban_and_alarm_among_honest_validators_are_reported() -> None:

@@ -15,7 +15,8 @@ from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem, ClientItem, compute_item_id
 from sequencer.protocol.items.outcome import Reason
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.pricing import MIN_PRICE
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.node import Observer
 
@@ -108,5 +109,11 @@ class SubmissionChecker(Observer):
                 return bundle.valid_until < engine.time_ms // 1_000
             case Reason.UNFUNDED:
                 return bundle.payer not in self._funded
+            case Reason.UNDERPRICED:
+                namespaces = {SYSTEM_NAMESPACE, *bundle.rollups, *(destination for _, destination in bundle.sends)}
+                return any(
+                    namespace in namespaces and price > bundle.max_price * MIN_PRICE
+                    for namespace, _, price in engine.meters.list_raised_prices()
+                )
             case _:
                 return reason is Reason.QUEUE_FULL
