@@ -13,7 +13,9 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import change_setting, read_home
+from sequencer.node.runtime.transaction_journal import GATEWAY_JOURNAL_FILE
 from sequencer.node.store.export_file import open_export_file, write_export_file
+from sequencer.node.store.node_store import JOURNAL_FILE
 from sequencer.node.upgrade.exports import read_progress
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
@@ -77,6 +79,12 @@ async def test_U2_network_that_lost_its_quorum_continues_with_one_old_validator_
     assert await cluster.get_gold("full", "bob") == await cluster.get_gold("val0", "bob") == gold + 3
 
 
+def delete_journals(home: Path) -> None:
+    """Keep a node from resubmitting a lost transfer, which would look as if the transfer had not been rolled back."""
+    for name in (JOURNAL_FILE, GATEWAY_JOURNAL_FILE):
+        (home / name).unlink(missing_ok=True)
+
+
 @pytest.mark.slow
 async def test_U4_executor_forgets_the_transfer_above_the_export_in_recoveries_before_and_after_an_upgrade(
     tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
@@ -95,6 +103,7 @@ async def test_U4_executor_forgets_the_transfer_above_the_export_in_recoveries_b
         for name in names:
             await operators.upgrade(name, "--export", export, "--force")
             await operators.upgrade(name, "--genesis", genesis)
+            delete_journals(tmp_path / name)
         await cluster.start(*names)
         await commit_transfer(cluster, 1)
         assert await cluster.get_gold("alpha-0", "bob") == USER_BALANCE + number
@@ -129,6 +138,7 @@ async def test_U4_geth_forgets_the_blocks_above_the_export(
     genesis = await operators.assemble_recovery(export, ["val0"])
     for name in names:
         await operators.upgrade(name, "--genesis", genesis, "--export", export, "--force")
+        delete_journals(tmp_path / name)
     await cluster.start(*names)
     assert await pay(100) == 101
     await cluster.kill(*names)
