@@ -98,7 +98,7 @@ MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
         lambda self, dep: Status.COMMIT,
     ),
     "fees are free (A17)": (fees, "compute_fee", lambda *arguments: 0),
-    "sequences are not checked (A6)": (system_state, "check_admission", lambda *arguments: None),
+    "sequences are not checked (A6)": (system_state, "check_admission", lambda **arguments: None),
     "access is not checked (A7)": (context.LegContext, "get", lambda self, key: self.journal.get(key)),
     "nonces are not consumed (A6)": (conditions, "_consume_nonce", lambda state, account, nonce: None),
     "pools take no fee": (amm, "compute_amount_out", lambda x, y, amount: y * amount // (x + amount)),

@@ -11,7 +11,7 @@ import { createLibp2p } from 'libp2p'
 
 const [HELLO, HAVE, VOTE, COMMITMENT_VOTE] = [1, 2, 4, 8]
 const COMMITMENT_KIND = 6
-const HELLO_VOTES = 8
+const HELLO_VOTES = 7
 
 const node = JSON.parse(readFileSync(process.argv[2]))
 const fromHex = (text) => Buffer.from(text.slice(2), 'hex')
