@@ -71,6 +71,8 @@ async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_roll
         await evm.send_bundle(bridge("right", RECIPIENT, 200_000), payer=alice, seconds=SECONDS)
     assert aborted.value.outcome is not None
     assert aborted.value.outcome.reason == "NO:right:REVERT@legs[1]"
+    with pytest.raises(RevertedError, match="no such message"):  # An embedded leg runs after the executors' verdicts.
+        await evm.send_bundle(bridge("inner", RECIPIENT, 200_000), payer=alice, seconds=SECONDS)
 
     await evm.send_bundle(bridge("inner"), seconds=SECONDS)
     builder = BundleBuilder(cluster.genesis).add_leg("alpha", alice, [operation("set", "kv/mixed", 1)])
