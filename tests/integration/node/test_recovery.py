@@ -292,7 +292,7 @@ async def test_U5_continuation_keeps_contracts_and_takes_over_the_bridge_with_a_
         await evm.transact(Call("evm-a", counter, key=key), seconds=WAIT_SECONDS)
         assert int(await evm.request("evm-a", "eth_getStorageAt", counter, "0x0", "latest"), 16) == 2
         assert await evm.request("evm-a", "eth_getBlockByNumber", "0x0", False) == first_block
-        with pytest.raises(ResponseError, match="before the last upgrade"):
+        with pytest.raises(ResponseError, match="kept its history through the upgrades"):
             await evm.request("evm-a", "eth_getStorageAt", counter, "0x0", "0x1")
         head = await evm.request("evm-a", "eth_getBlockByNumber", "latest", False)
         assert int(head["gasLimit"], 16) > cluster.genesis.parameters.evm_block_gas_limit
