@@ -5,7 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, contextmanager, nullcontext, suppress
-from typing import Self, TypeAlias
+from functools import partial
+from typing import Self, TypeAlias, TypeVar
 
 import anyio
 
@@ -44,6 +45,10 @@ from sequencer.vm.registry import has_balances
 
 DEFAULT_WAIT_SECONDS = 60.0
 MAX_PAYMENT_ATTEMPTS = 10
+RESTART_SECONDS = 30.0
+"""How long an operation that has moved ether waits for an unreachable node to return."""
+
+_Result = TypeVar("_Result")
 
 ClaimSource: TypeAlias = Callable[[Epoch, bytes], Awaitable[Sequence[ClaimProof]]]
 """Returns the claims of an L1 address at the end of an epoch. It needs no trust, because the contract checks them."""
@@ -139,9 +144,10 @@ class Bridge:
 
     async def _wait_until_executed(self, record: InboxRecord, seconds: float) -> None:
         """Wait until an inbox entry has run. Unlike `wait_for_entry`, this works after its receipt is pruned."""
+        read_count = partial(self.client.get_state_proof, "state", rollup=SYSTEM_NAME, key=INBOX_COUNT_KEY)
         poller = Poller()
         while True:
-            count = (await self.client.get_state_proof("state", rollup=SYSTEM_NAME, key=INBOX_COUNT_KEY)).value
+            count = (await self._read_with_retries(read_count)).value
             if isinstance(count, int) and count > record.position:
                 return
             if poller.elapsed >= seconds:
@@ -334,7 +340,7 @@ class Bridge:
         """Return a height by which a secured rollup's withdrawals of `height` have reached the system state (W7)."""
         poller = Poller()
         while True:
-            status = await self.client.get_status()
+            status = await self._read_with_retries(self.client.get_status)
             if any(listed.name == rollup.name and (listed.final_height or 0) >= height for listed in status.rollups):
                 return status.height
             await poller.sleep()
@@ -372,12 +378,13 @@ class Bridge:
 
     async def _fetch_claims(self, epoch: Epoch, payee: bytes) -> list[ClaimProof]:
         """Return the proofs of a payee's claims from the first node that has the epoch."""
+        read_claims = partial(self.client.get_claims, payee, epoch)
         for _ in self.client.endpoints[1:]:
             with suppress(ResponseError):
-                return await self.client.get_claims(payee, epoch)
+                return await self._read_with_retries(read_claims)
             self.client.switch_endpoint()
         try:
-            return await self.client.get_claims(payee, epoch)
+            return await self._read_with_retries(read_claims)
         except ResponseError as error:
             if epoch >= self.client.genesis.first_epoch:
                 raise
@@ -385,6 +392,20 @@ class Bridge:
                 problem = f"the contract pays the claims of epoch {epoch}"
                 raise ClientError(f"{problem}; ask a node that already ran before the upgrade") from error
             return []  # Withdrawals resume with the continuation's first checkpoint.
+
+    async def _read_with_retries(self, read: Callable[[], Awaitable[_Result]]) -> _Result:
+        """Repeat a read while no node answers, because all nodes restart together at an upgrade.
+
+        This gives up after `RESTART_SECONDS`, or at once if the contract is frozen and the network is presumably gone.
+        """
+        poller = Poller()
+        while True:
+            try:
+                return await read()
+            except UnreachableError:
+                if poller.elapsed >= RESTART_SECONDS or await self.contract.read("isFrozen()(bool)"):
+                    raise
+            await poller.sleep()
 
     def _get_rollup(self, name: str) -> Rollup:
         rollup = self.client.genesis.get_rollup_by_name(name)
