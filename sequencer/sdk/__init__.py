@@ -37,7 +37,6 @@ from sequencer.protocol.chain.staking import Registration, make_registration
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError, VerificationError
-from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import (
     MAX_NONCE_KEY,
     AccessMode,
@@ -90,6 +89,7 @@ from sequencer.sdk.builder import (
     BundleBuilder,
     conditional,
     declare_access,
+    make_balance_key,
     operation,
     pack_entries,
     sign_bundle,

@@ -23,6 +23,7 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.items import assets
 from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.bundle import (
     ACCUSE,
@@ -71,11 +72,17 @@ _ENTRY_HEADER_BYTES = 3
 _T = TypeVar("_T")
 
 
-def _get_address(account: Account | Address) -> Address:
+def make_balance_key(asset: str, account: Account | Address) -> str:
+    """Return the key under which a built-in rollup stores an account's balance of one asset."""
+    return assets.make_balance_key(asset, to_address(account, "account"))
+
+
+def to_address(account: Account | Address, field: str = "signer or payer") -> Address:
+    """Return an account's address, or an address unchanged. Otherwise raise a `LocalError` that names `field`."""
     if isinstance(account, Account):
         return account.address
     if not isinstance(account, bytes):
-        raise LocalError(f"signer or payer: expected an Account or an address of 32 bytes, got {account!r}")
+        raise LocalError(f"{field}: expected an Account or an address of 32 bytes, got {account!r}")
     return account
 
 
@@ -224,7 +231,7 @@ class BundleBuilder:
         Raises:
             LocalError: The genesis has no such rollup, or an argument has the wrong type.
         """
-        address = _get_address(signer)
+        address = to_address(signer)
         rollup_id = self._genesis.get_rollup_by_name(rollup).id
         calls = collect_instances("operations", operations, Operation, "a result of `operation`")
         checks = collect_instances("conditions", conditions, Condition, "a condition such as `AtLeast`")
@@ -245,7 +252,7 @@ class BundleBuilder:
         The signed bundle must fit into 64 KiB, and `pack_entries` splits a longer list accordingly. The leg declares no
         keys, so it never waits for another bundle, and its `conditions` can only be height and time windows.
         """
-        address = _get_address(signer)
+        address = to_address(signer)
         rollup_id = self._genesis.get_data_rollup(rollup).id
         self._legs.append(Leg(rollup_id, address, tuple(conditions), operations=(), access=(), entries=tuple(entries)))
         return self
@@ -300,7 +307,7 @@ class BundleBuilder:
 
     def add_system_operation(self, payer: Account | Address, call: Operation) -> BundleBuilder:
         """Append a leg on the system state. It must be the only leg and have no dependencies (A27)."""
-        address = _get_address(payer)
+        address = to_address(payer)
         self._legs.append(Leg(SYSTEM_NAMESPACE, address, conditions=(), operations=(call,), access=None))
         return self
 
@@ -340,7 +347,7 @@ class BundleBuilder:
         default_timeout = DEFAULT_DECIDE_WITHIN if any(rollup.is_external for rollup in rollups) else 0
         bundle = Bundle(
             network_id=self._genesis.network_id,
-            payer=_get_address(payer),
+            payer=to_address(payer),
             nonce_key=nonce_key,
             sequence=sequence,
             valid_from=valid_from,

@@ -81,6 +81,7 @@ from sequencer.sdk.builder import (
     collect_instances,
     make_unique,
     sign_bundle,
+    to_address,
     with_suggested_price,
 )
 from sequencer.sdk.directory import sync_directory
@@ -275,9 +276,9 @@ class Client(RpcCaller):
         """Return the status of the current node."""
         return await self.request(methods.STATUS, methods.NoParams())
 
-    async def get_account(self, address: Address) -> AccountResponse:
+    async def get_account(self, address: Account | Address) -> AccountResponse:
         """Return a payer's fee balance and next sequence numbers, unverified."""
-        return await self.request(methods.GET_ACCOUNT, methods.AccountParams(address))
+        return await self.request(methods.GET_ACCOUNT, methods.AccountParams(to_address(address, "address")))
 
     async def get_dev_accounts(self) -> list[DevAccount]:
         """Return a devnet's funded accounts. On other networks, raise `ResponseError`."""
@@ -476,9 +477,10 @@ class Client(RpcCaller):
         problem = f"validator {evidence.signer} of epoch {evidence.epoch} did not make these signatures"
         raise VerificationError(f"invalid evidence: {problem}", check="evidence.signatures")
 
-    async def get_stakes(self, account: Address | None = None) -> StakesResponse:
+    async def get_stakes(self, account: Account | Address | None = None) -> StakesResponse:
         """Return one account's stake, or those of all validators and candidates, unverified."""
-        return await self.request(methods.GET_STAKES, methods.StakesParams(account))
+        address = None if account is None else to_address(account, "account")
+        return await self.request(methods.GET_STAKES, methods.StakesParams(address))
 
     async def get_slashings(self, start: int = 0) -> list[SlashingInfo]:
         """Return up to 100 slashings from index `start`, unverified."""

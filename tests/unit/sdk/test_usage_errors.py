@@ -34,11 +34,13 @@ def test_leg_with_a_wrong_argument_is_refused(arguments: tuple[Any, ...], messag
     [
         ("transact", (BUILDER, ALICE.address), "payer: expected an Account"),
         ("transact", (BUILDER, ALICE, ALICE), "signers: expected a list"),
+        ("get_account", ("alice",), "address: expected an Account or an address"),
+        ("get_stakes", ("alice",), "account: expected an Account or an address"),
         ("send", (BUILDER,), "no signatures"),
         ("send_and_wait", (BUILDER.build(ALICE, 0, 0),), "no signatures"),
     ],
 )
-def test_submission_with_a_wrong_argument_is_refused(method: str, arguments: tuple[Any, ...], message: str) -> None:
+def test_request_with_a_wrong_argument_is_refused(method: str, arguments: tuple[Any, ...], message: str) -> None:
     with sdk.SyncClient("http://127.0.0.1:1", GENESIS) as client, pytest.raises(sdk.LocalError, match=message):
         getattr(client, method)(*arguments)
 
@@ -46,6 +48,12 @@ def test_submission_with_a_wrong_argument_is_refused(method: str, arguments: tup
 def test_account_as_a_recipient_is_refused() -> None:
     with pytest.raises(sdk.LocalError, match="pass its `address`"):
         sdk.operation("transfer", "gold", ALICE, 1)  # type: ignore[arg-type]
+
+
+def test_balance_key_takes_an_account_or_its_address_but_not_its_name() -> None:
+    assert sdk.make_balance_key("gold", ALICE) == sdk.make_balance_key("gold", ALICE.address)
+    with pytest.raises(sdk.LocalError, match="account: expected an Account"):
+        sdk.make_balance_key("gold", "alice")  # type: ignore[arg-type]
 
 
 def test_empty_reason_of_a_commit_is_not_explained_as_a_failure() -> None:
