@@ -30,6 +30,7 @@ operation, and otherwise only agreement and conservation cover it.
 from __future__ import annotations
 
 import itertools
+import sys
 import threading
 import time
 from collections import Counter
@@ -100,8 +101,9 @@ class Checker:
     `ViolationError` if any failed. It then writes a report, and the devnet keeps its files. A later error or
     signal becomes a note of that exception. Within the block, SIGTERM acts like Ctrl-C.
 
-    The checker sends bundles to a plug-in only if its table includes `sequencer.vm.KEY_VALUE_OPERATIONS`. On any other
-    plug-in it checks agreement and conservation, but not atomicity or whether bundles commit.
+    The checker sends bundles to a plug-in only if this process can import it, and if its table includes
+    `sequencer.vm.KEY_VALUE_OPERATIONS`. For any other plug-in it prints a warning, and checks agreement and
+    conservation, but not atomicity or whether bundles commit.
 
     Args:
         devnet: A running devnet. The checker spends from `hot`, the `load` accounts and Ethereum accounts of its own,
@@ -146,6 +148,10 @@ class Checker:
                 self._executors.setdefault(node["rollup"], []).append(node["name"])
         url = self._urls[self._validators[0]]
         self.workload = Workload(ready, url)
+        for rollup in self.workload.skipped_rollups:
+            note = f"{rollup.name} gets no bundles, because its VM lacks `set` or this process cannot import it."
+            self.notes.append(note)
+            sys.stderr.write(f"warning: {note}\n")
         self.chain = Chain(max(0, call(url, "seq_status")["height"] - 1))
         self._heights = dict.fromkeys(self._urls, self.chain.height)
         self._first_height = self.chain.height

@@ -83,6 +83,8 @@ class Workload:
         self._payments: Counter[str] = Counter()
         self._lock = threading.Lock()
         self._legs = Legs(self.genesis)
+        self.skipped_rollups = [rollup for rollup in self.genesis.rollups if rollup not in self._legs.rollups]
+        """The plug-ins for which no legs can be made."""
         self.native_rollups = [rollup for rollup in self.genesis.rollups if rollup.has_operations]
         """The rollups with named operations, including plug-ins without load, to which users can move assets."""
         self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]

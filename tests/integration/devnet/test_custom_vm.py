@@ -114,6 +114,7 @@ def test_assets_that_move_to_a_plugin_without_load_count_as_conserved(
         sdk.SyncClient(network.get_url("val0")) as client,
         Checker(network) as checker,
     ):
+        assert any(note.startswith("mine gets no bundles") for note in checker.notes)
         with pytest.raises(ValueError, match="get the checker's bundles"):
             checker.wait_for_commits(["mine"])
         wait_until(lambda: checker.samples > 0, 60, "the first count of the supply")
