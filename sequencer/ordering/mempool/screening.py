@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from sequencer.ordering.mempool.window import AdmissionWindow, Charge, compute_weight
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.bundle import BundleHeader
-from sequencer.protocol.items.bundle_checks import check_chain_and_window
+from sequencer.protocol.items.bundle_checks import check_network
 from sequencer.protocol.items.item import peek_bundle_header, peek_bundle_id
 from sequencer.protocol.items.outcome import Rejection
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
@@ -68,7 +68,7 @@ class ItemScreen:
     def _check(self, item: bytes, header: BundleHeader | None) -> SubmissionResult | None:
         if header is None or len(item) > MAX_ITEM_BYTES:
             return None
-        rejection = check_chain_and_window(header, self.network_id) or self.check_header(header, len(item))
+        rejection = check_network(header, self.network_id) or self.check_header(header, len(item))
         return None if rejection is None else _reject(item, rejection)
 
 

@@ -36,7 +36,7 @@ _Balance: TypeAlias = defaultdict[tuple[str, OutputReference | None], int]
 """Burns minus mints, by asset and output reference. The key None accumulates the literal amounts."""
 
 
-def check_chain_and_window(bundle: Bundle | BundleHeader, network_id: Digest) -> Rejection | None:
+def check_network(bundle: Bundle | BundleHeader, network_id: Digest) -> Rejection | None:
     """Return a rejection if a bundle names another network. This stateless check needs only the header."""
     if bundle.network_id != network_id:
         return Rejection(Reason.WRONG_CHAIN, "item.body.network_id", "belongs to another network")
@@ -45,7 +45,7 @@ def check_chain_and_window(bundle: Bundle | BundleHeader, network_id: Digest) ->
 
 def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     """Return a rejection if the bundle is invalid regardless of its position in the log (A3)."""
-    if rejection := check_chain_and_window(bundle, rules.network_id):
+    if rejection := check_network(bundle, rules.network_id):
         return rejection
     if bundle.is_encrypted:
         return _check_system_item(bundle) or _check_encrypted_bundle(bundle, rules.max_item_gas)
