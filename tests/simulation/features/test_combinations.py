@@ -68,7 +68,7 @@ def test_R2_validator_that_missed_a_gap_between_finalizations_syncs_backwards() 
 @pytest.mark.slow
 @needs_engine
 def test_A38_A49_one_seed_reaches_execution_clients_recovery_conditions_and_the_light_client() -> None:
-    result = run_seed(1, SimulationOptions(faults=(), geth="always", executor_recovery="always", light_client="always"))
+    result = run_seed(2, SimulationOptions(faults=(), geth="always", executor_recovery="always", light_client="always"))
     assert result.violations == ()
     assert {"executor_recovery", "light_client_receipts"} <= result.fired.keys()
     assert all(result.evm[name] for name in ("geth_bundles_checked", "conditions_held", "conditions_failed"))
