@@ -23,7 +23,7 @@ BURST_SECONDS: Final = 2.0
 HARD_LIMIT_FACTOR: Final = 2
 """The multiple of an address's rate or the total rate at which all peers that share it must wait.
 
-Work is charged afterwards, so each new identity gets some on credit.must wait.
+Work is charged afterwards, so each new identity gets some on credit.
 """
 MIN_PAUSE_SECONDS: Final = 0.05
 """The shortest pause of a peer. Waking a peer costs CPU time too, so a flood is paused rarely and for longer."""

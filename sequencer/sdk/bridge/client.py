@@ -394,7 +394,7 @@ class Bridge:
             return []  # Withdrawals resume with the continuation's first checkpoint.
 
     async def _read_with_retries(self, read: Callable[[], Awaitable[_Result]]) -> _Result:
-        """Repeat a read while no node answers, because all nodes restart together at an upgrade.
+        """Repeat a read while no node answers, so that a restart does not end an operation that has moved ether.
 
         This gives up after `RESTART_SECONDS`, or at once if the contract is frozen and the network is presumably gone.
         """

@@ -1,4 +1,4 @@
-"""A bridge operation that has moved ether outlasts a restart of its node, as at an upgrade."""
+"""A bridge operation that has moved ether outlasts a restart of its node."""
 
 from __future__ import annotations
 

@@ -110,7 +110,8 @@ class SubmissionChecker(Observer):
             case Reason.UNFUNDED:
                 return bundle.payer not in self._funded
             case Reason.UNDERPRICED:
-                namespaces = {SYSTEM_NAMESPACE, *bundle.rollups, *(destination for _, destination in bundle.sends)}
+                destinations = [destination for _, destination in bundle.sends]
+                namespaces = {SYSTEM_NAMESPACE, *bundle.rollups, *destinations}
                 return any(
                     namespace in namespaces and price > bundle.max_price * MIN_PRICE
                     for namespace, _, price in engine.meters.list_raised_prices()
