@@ -23,7 +23,6 @@ from sequencer.sdk.evm import (
     Outcome,
     SignedItem,
     derive_key,
-    explain_missing_rollups,
     get_address,
     load_contract,
     verify_proof,
@@ -181,7 +180,7 @@ async def run(session: ExampleSession) -> dict[str, object]:
     genesis, log = session.client.genesis, session.log
     rollups = [rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm]
     if len(rollups) < 2:
-        raise LocalError(f"this example needs two embedded EVM rollups; {explain_missing_rollups()}")
+        raise LocalError("this example needs two embedded EVM rollups; start a network with `sequencer devnet --evm`")
     async with EvmClient(session.client.endpoint.url, genesis) as evm:
         log(f"Deploying pools in which gold costs {LOW_PRICE} on {rollups[0]} and {HIGH_PRICE} on {rollups[1]}.")
         cheap = await deploy_market(evm, rollups[0], LOW_PRICE)

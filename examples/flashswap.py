@@ -25,7 +25,6 @@ from sequencer.sdk.evm import (
     Outcome,
     compute_create2_address,
     derive_key,
-    explain_missing_rollups,
     get_address,
     load_contract,
     verify_proof,
@@ -128,7 +127,7 @@ def find_chains(evm: EvmClient) -> tuple[int, int]:
         group = [each.chain_id for each in evm.rollups if each.call_group and each.call_group == rollup.call_group]
         if len(group) >= 2:
             return group[0], group[1]
-    remedy = "the default devnet has them" if evm.rollups else explain_missing_rollups()
+    remedy = "start a network with `sequencer devnet --evm`"
     raise LocalError(f"this example needs two embedded EVM rollups in one call group; {remedy}")
 
 

@@ -30,7 +30,7 @@ from sequencer.sdk import (
     make_balance_key,
     sign_bundle,
 )
-from sequencer.sdk.evm import Call, EvmClient, RevertedError, explain_missing_rollups
+from sequencer.sdk.evm import Call, EvmClient, RevertedError
 from sequencer.sdk.rpc import Endpoint, ErrorCode, StateResponse, methods
 
 ACCOUNT_NAMES = ("alice", "bob")
@@ -51,7 +51,7 @@ def describe_outcome(receipt: VerifiedReceipt) -> str:
 def get_two_chains(evm: EvmClient) -> list[tuple[int, str]]:
     """Return the chain ids and names of the first two embedded EVM rollups, or raise `LocalError`."""
     if len(evm.rollups) < 2:
-        raise LocalError(f"this example needs two embedded EVM rollups; {explain_missing_rollups()}")
+        raise LocalError("this example needs two embedded EVM rollups; start a network with `sequencer devnet --evm`")
     return [(each.chain_id, each.name) for each in evm.rollups[:2]]
 
 

@@ -154,7 +154,7 @@ def _list_proofs(events: list[dict[str, Any]]) -> list[list[str]]:
 def main(is_json: bool = False) -> int:
     """Run the example and return its exit status."""
     log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
-    build_prover(partial(print, file=sys.stderr, flush=True))
+    build_prover()
     log(f"Starting a validator and the executors of {NORTH} and {SOUTH}. Two of {NORTH}'s three are dishonest.")
 
     async def run(devnet: Devnet) -> dict[str, bool]:

@@ -48,9 +48,9 @@ def install(uv: str, wheel: Path, directory: Path) -> dict[str, str]:
 
 
 def run_on_devnet(bash: str, script: str, directory: Path, environment: dict[str, str]) -> str:
-    """Start the default devnet on a free port, and return the script's output."""
+    """Start a devnet with the EVM chains on a free port, and return the script's output."""
     ready, deadline = directory / "ready.json", time.monotonic() + TIMEOUT_SECONDS
-    command = ["sequencer", "devnet", "--port", "0", "--ready-file", str(ready)]
+    command = ["sequencer", "devnet", "--evm", "--port", "0", "--ready-file", str(ready)]
     with subprocess.Popen(command, cwd=directory, env=environment, stdout=subprocess.DEVNULL) as devnet:
         try:
             while not ready.exists():

@@ -10,7 +10,8 @@ import base64
 import textwrap
 from pathlib import Path
 
-from sequencer.node.prover.program import ProverProgram, VerifierKeys, build_prover
+from sequencer.node.cargo import build_prover
+from sequencer.node.prover.program import ProverProgram, VerifierKeys
 
 PATH = Path(__file__).parents[1] / "sequencer/protocol/validity/keys.py"
 HEADER = '''"""The verifier keys of the circuits, written by `scripts/pin_verifier_keys.py`."""

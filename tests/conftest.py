@@ -1,13 +1,15 @@
 """Order the tests, choose their clock, hide the user's keys and trusted state, and decide which tests may skip.
 
-Without the EVM engine, whatever fails for lack of it is skipped instead. In CI, which has all tools, every skip fails.
-GitHub has only the repository, so the tests that read data from outside it may skip there.
+A machine with Rust compiles the EVM engine first. On any other, whatever fails for lack of the engine is skipped
+instead. In CI, which has all tools, every skip fails. GitHub has only the repository, so the tests that read data from
+outside it may skip there.
 """
 
 from __future__ import annotations
 
 import gc
 import os
+import shutil
 import signal
 import sys
 from collections import Counter
@@ -19,14 +21,16 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from sequencer.api import keys
-from sequencer.protocol.native import FAILURE, LOAD_ERROR
+from sequencer.node.cargo import NO_BUILD_VARIABLE, build_engine
+from sequencer.protocol import native
+from sequencer.protocol.errors import MissingEngineError
 from sequencer.testing.devnet.l1.anvil import Anvil, run_l1_anvil
 from sequencer.testing.simulation.runtime.scratch import remove_new_directories
 from tests.support.clock import run_test
 from tests.support.guides import list_steps
 from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
-from tests.support.tools import ETHEREUM_DATA_IS_MISSING, TOOL_PATH
+from tests.support.tools import ENGINE_IS_MISSING, ETHEREUM_DATA_IS_MISSING, TOOL_PATH
 
 RECURSION_LIMIT = sys.getrecursionlimit()
 
@@ -37,6 +41,20 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 # A busy machine must not fail a test, and a failure must be reproducible.
 settings.register_profile("tests", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("tests")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_cmdline_main() -> None:
+    """Compile the EVM engine if this machine has Rust, and start again so that every module uses it."""
+    if not native.IS_LOADED and shutil.which("cargo") and not os.environ.get(NO_BUILD_VARIABLE):
+        try:
+            build_engine("the test suite")
+            native.require_engine("the test suite")
+        except MissingEngineError as error:
+            print(f"warning: {error}", file=sys.stderr)
+        else:
+            os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+    os.environ[NO_BUILD_VARIABLE] = "1"  # No test may spend its time on a build that has just failed.
 
 
 @pytest.hookimpl(wrapper=True)
@@ -98,8 +116,11 @@ def pytest_runtest_call(item: pytest.Function) -> Generator[None, None, None]:
 
 
 def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: str = "") -> None:
-    if LOAD_ERROR and report.failed and FAILURE in error + report.longreprtext + report.capstdout + report.capstderr:
-        report.outcome, report.longrepr = "skipped", (report.fspath, 0, LOAD_ERROR)
+    if report.failed and not native.IS_LOADED:
+        output = error + report.longreprtext + report.capstdout + report.capstderr
+        if MissingEngineError.SUMMARY in output:
+            report.outcome = "skipped"
+            report.longrepr = (report.fspath, 0, ENGINE_IS_MISSING)
     may_skip = os.environ.get("GITHUB_ACTIONS") == "true" and ETHEREUM_DATA_IS_MISSING in str(report.longrepr)
     if report.skipped and os.environ.get("CI") == "true" and not may_skip:
         report.outcome = "failed"
@@ -107,8 +128,8 @@ def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: s
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    if LOAD_ERROR:
-        terminalreporter.write_line(f"Tests of EVM rollups cannot run: {LOAD_ERROR}", yellow=True)
+    if not native.IS_LOADED:
+        terminalreporter.write_line(f"Each skipped test of an EVM rollup {ENGINE_IS_MISSING}.", yellow=True)
 
 
 @pytest.fixture(scope="session", autouse=True)

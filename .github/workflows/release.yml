@@ -23,7 +23,9 @@ jobs:
         with:
           python-version: "3.13"
       - name: Build the wheel with the runner's cargo
-        run: uv build --managed-python --wheel --out-dir built
+        run: |
+          engine=$(uv run --managed-python --no-dev sequencer build)
+          SEQUENCER_ENGINE=$engine uv build --managed-python --wheel --out-dir built
       - name: Check its libraries and give it a manylinux tag
         if: runner.os == 'Linux'
         run: uv tool run --with patchelf auditwheel repair --wheel-dir dist built/*.whl

@@ -22,10 +22,13 @@ COPY native native
 COPY p2p p2p
 COPY sequencer sequencer
 COPY specs specs
+# The first installation only compiles the EVM engine. The second one includes it, so the image needs no cache.
 RUN --mount=type=cache,target=/cache \
-    XDG_CACHE_HOME=/cache CARGO_HOME=/cache/cargo UV_LINK_MODE=copy UV_PROJECT_ENVIRONMENT=/opt/sequencer \
-    uv sync --python /usr/bin/python3 --no-dev --no-editable --compile-bytecode --reinstall-package shared-sequencer-node
-# The installation succeeds even if the EVM engine does not compile. The import then fails with the reason.
+    export XDG_CACHE_HOME=/cache CARGO_HOME=/cache/cargo UV_LINK_MODE=copy UV_PROJECT_ENVIRONMENT=/opt/sequencer \
+    && install="uv sync --python /usr/bin/python3 --no-dev --no-editable --reinstall-package shared-sequencer-node" \
+    && $install \
+    && engine=$(/opt/sequencer/bin/sequencer build) \
+    && SEQUENCER_ENGINE=$engine $install --compile-bytecode
 RUN /opt/sequencer/bin/python -c "import _sequencer_evm"
 
 FROM python

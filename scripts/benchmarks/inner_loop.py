@@ -119,7 +119,7 @@ def compare_with_anvil(sizes: Sequence[int], seconds: float) -> list[Row]:
     with run_anvil(()) as anvil:
         servers = {"anvil": measure_server(anvil.url, anvil.pid, seconds)}
     for size in sizes:
-        with Devnet(size, profile="development") as devnet:
+        with Devnet(size, profile="development", evm=True) as devnet:
             url = next(each["eth_rpc"] for each in devnet.ready["rollups"] if "eth_rpc" in each)
             supervisor = psutil.Process(devnet.get_pid("val0")).ppid()
             servers[f"{size} validator{'s' * (size > 1)}"] = measure_server(url, supervisor, seconds)

@@ -9,7 +9,8 @@ from functools import partial
 
 from scripts.benchmarks.anvil_baseline import read_cpu_seconds
 from scripts.benchmarks.tables import Row, format_table
-from sequencer.node.prover.program import ProverProgram, build_prover
+from sequencer.node.cargo import build_prover
+from sequencer.node.prover.program import ProverProgram
 from sequencer.protocol.validity.ledger import BATCH_STEPS, Ledger
 from sequencer.protocol.validity.proofs import Transition, verify_transitions
 from sequencer.protocol.validity.state import make_domain

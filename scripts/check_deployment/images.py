@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import runpy
 import shlex
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ from typing import Any
 import yaml
 
 from scripts.check_deployment.shell import ROOT, run
+from sequencer.node.cargo import build_engine
 
 COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
 DEBOOTSTRAP = "mmdebstrap --mode=root --variant=apt --dpkgopt=force-unsafe-io"
@@ -87,7 +87,7 @@ def _build_dockerfile() -> Any:
 def reuse_compiled_engine() -> None:
     """Put the host's build of the EVM engine into the Dockerfile's cache, so that the image need not compile it."""
     _build_base_images()
-    library: Path = runpy.run_path(str(ROOT / "native/build_hook.py"))["build"]()
+    library = build_engine("the image")
     run(f"mkdir -p engine && cp {shlex.quote(str(library))} engine/")
     Path("engine/Dockerfile").write_text(
         "FROM localhost/base\n"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import gc
+import os
 import sys
 from collections.abc import Sequence
 from functools import cache
@@ -14,14 +15,15 @@ from typer.core import TyperGroup
 
 from p2p.lazy_imports import defer_imports
 from sequencer import __version__
-from sequencer.cli.commands import account, bridge, bundle, init, new, node, proof, prove, query, rollup, stake
-from sequencer.cli.common import ExitCode, run_guarded
+from sequencer.cli.commands import account, bridge, build, bundle, init, new, node, proof, prove, query, rollup, stake
+from sequencer.cli.common import ExitCode, find_cause, run_guarded
 from sequencer.cli.help import use_sections
 from sequencer.cli.output import prepare_standard_streams, print_diagnostic
 from sequencer.cli.testing import chaos, conformance, devnet, fault, simulate, workloads
+from sequencer.protocol.errors import MissingEngineError
 
 SECTIONS = {
-    "Run": ("devnet", "new", "init", "node", "prove"),
+    "Run": ("devnet", "new", "init", "node", "prove", "build"),
     "Use": ("account", "bundle", "proof", "status", "query", "bridge", "stake", "rollup", "example"),
     "Test": ("simulate", "conformance", "fault", "chaos", "load", "bench"),
 }
@@ -51,6 +53,7 @@ app.command()(devnet.devnet)
 app.command()(init.init)
 app.command()(new.new)
 app.command()(prove.prove)
+app.command()(build.build)
 app.command()(query.status)
 app.command()(workloads.example)
 app.command()(simulate.simulate)
@@ -109,5 +112,30 @@ def main(argv: Sequence[str] | None = None) -> int:
         with command.make_context("sequencer", list(arguments)) as context:
             command.invoke(context)
 
+    def invoke_with_engine() -> None:
+        """Run the command. If it lacks the engine, which it reports before it has any effect, build that and repeat."""
+        try:
+            invoke()
+        except (MissingEngineError, ExceptionGroup) as error:
+            cause = find_cause(error)
+            if not isinstance(cause, MissingEngineError) or not _build_missing_engine(cause):
+                raise
+            if argv is None:  # A new interpreter also uses the engine for hashes and signatures.
+                sys.stdout.flush()
+                os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+            invoke()
+
     with defer_imports("httpx._main"):  # httpx imports its own command line, and with it rich and pygments.
-        return run_guarded(invoke, as_json="--json" in arguments)
+        return run_guarded(invoke_with_engine, as_json="--json" in arguments)
+
+
+def _build_missing_engine(error: MissingEngineError) -> bool:
+    """Compile the engine if the error says that nobody has tried yet, and return whether it can now be loaded."""
+    from sequencer.node.cargo import NO_BUILD_VARIABLE, build_engine
+    from sequencer.protocol.native import require_engine
+
+    if error.problem is not None or os.environ.get(NO_BUILD_VARIABLE):
+        return False
+    build_engine(error.user, print_diagnostic)
+    require_engine(error.user)
+    return True

@@ -21,6 +21,30 @@ class LocalError(SequencerError):
     """A usage or configuration error by the local caller. No state has changed."""
 
 
+class MissingEngineError(SequencerError):
+    """Something needs the EVM engine, which this installation does not have yet.
+
+    It is not a `LocalError`, because it says nothing about the caller's input.
+
+    Attributes:
+        user: What needs the engine, such as "the rollup evm-a".
+        problem: Why it cannot be compiled or loaded, with the remedy. It is None if nobody has tried to compile it.
+    """
+
+    SUMMARY = "needs the EVM engine"
+    """The part of the message that never changes."""
+    reason = "missing_engine"
+
+    def __init__(self, user: str, problem: str | None = None) -> None:
+        super().__init__(user, problem, check="engine.missing")
+        self.user = user
+        self.problem = problem
+
+    def __str__(self) -> str:
+        problem = self.problem or "it has not been compiled; run `sequencer build`"
+        return f"{self.user} {self.SUMMARY}, but {problem}"
+
+
 class PeerError(SequencerError):
     """A peer violated the protocol. Its message is dropped, and the peer may be banned."""
 

@@ -1,42 +1,95 @@
-"""Load the extension module that `native/` builds. Contracts and validity rollups need it.
+"""Load the EVM engine, the extension module that `native/` builds. Contracts and validity rollups need it.
 
-Hashes and signature checks use it if it has loaded. Otherwise they give the same results more slowly.
+A release wheel contains the engine. Any other installation finds it in the user's cache, once `sequencer.node.cargo`
+has compiled it. Hashes and signature checks use the engine if it was there when the process started. Otherwise they
+give the same results more slowly.
 """
 
 from __future__ import annotations
 
-from typing import NoReturn
+import hashlib
+import os
+import sys
+import sysconfig
+from importlib.machinery import ExtensionFileLoader, ModuleSpec
+from importlib.util import find_spec, module_from_spec
+from pathlib import Path
+from types import ModuleType
 
-from sequencer.protocol.errors import LocalError
+from sequencer.protocol.errors import MissingEngineError
 
-FAILURE = "the EVM engine could not be built"
-REMEDY = (
-    "install Rust 1.94.1 or later (https://rustup.rs) and a C compiler, "
-    "then run `uv sync --reinstall-package shared-sequencer-node` in a checkout or project, "
-    "or repeat `uv tool install --reinstall` or `pip install`"
-)
+MODULE_NAME = "_sequencer_evm"
+_PACKAGED_SOURCES = Path(__file__).parents[1] / "crates"
+SOURCES = _PACKAGED_SOURCES if _PACKAGED_SOURCES.is_dir() else Path(__file__).parents[2] / "native"
+"""The engine's crate, which a wheel holds as data. The prover's crate is its subdirectory `prover`."""
+
+
+def get_cache_directory() -> Path:
+    """Return the directory that caches the compiled engine and the compiled prover."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "shared-sequencer-node")
+
+
+def identify_build(crate: Path) -> str:
+    """Return a name for the result of compiling the crate's current sources on this platform."""
+    files = sorted([*crate.glob("Cargo.*"), *crate.glob("src/*.rs")])
+    digests = b"".join(hashlib.sha256(file.read_bytes()).digest() for file in files)
+    platform = sysconfig.get_platform().replace("-", "_").replace(".", "_")
+    return f"{hashlib.sha256(digests).hexdigest()[:32]}-{platform}"
+
+
+def locate_engine() -> Path:
+    """Return the path at which the cache holds the engine, or will hold it once it is compiled."""
+    return get_cache_directory() / f"{identify_build(SOURCES)}.so"
+
+
+def require_engine(user: str) -> ModuleType:
+    """Return the engine, which may have been compiled since the process started.
+
+    Args:
+        user: What needs the engine, such as "the rollup evm-a".
+
+    Raises:
+        MissingEngineError: The engine has not been compiled, or cannot be loaded.
+    """
+    if MODULE_NAME not in sys.modules:
+        library = locate_engine()
+        specification = find_spec(MODULE_NAME)
+        if specification is None and not library.exists():
+            raise MissingEngineError(user)
+        loader = ExtensionFileLoader(MODULE_NAME, str(library))
+        specification = specification or ModuleSpec(MODULE_NAME, loader, origin=str(library))
+        assert specification.loader is not None
+        try:
+            module = module_from_spec(specification)
+            specification.loader.exec_module(module)
+        except ImportError as error:
+            raise MissingEngineError(user, f"it cannot be loaded ({error}); delete it to compile it again") from error
+        sys.modules[MODULE_NAME] = module
+    return sys.modules[MODULE_NAME]
+
 
 try:
-    import _sequencer_evm as extension
-except ImportError as error:
-    LOAD_ERROR: str | None = f"{FAILURE}, because {error}; {REMEDY}"
-    """Why the extension is missing and how to get it, or None if it has loaded. Otherwise `extension` raises it."""
+    require_engine("this process")
+except MissingEngineError:
+    IS_LOADED = False
+    """Whether the engine was there when the process started."""
 
-    def __getattr__(name: str) -> NoReturn:
-        raise LocalError(LOAD_ERROR, check="vm.missing") if name == "extension" else AttributeError(name)
+    def __getattr__(name: str) -> ModuleType:
+        if name != "extension":
+            raise AttributeError(name)
+        return require_engine("an EVM or validity rollup")
 
 else:
-    LOAD_ERROR = None
+    import _sequencer_evm as extension
 
-__all__ = ["FAILURE", "LOAD_ERROR", "explain_missing_rollups", "extension", "require_engine"]
+    IS_LOADED = True
 
-
-def require_engine(rollup: str) -> None:
-    """Raise `LocalError` with the cause and the remedy if this installation cannot execute the named EVM rollup."""
-    if LOAD_ERROR is not None:
-        raise LocalError(f"rollup {rollup}: {LOAD_ERROR}", check="vm.missing")
-
-
-def explain_missing_rollups() -> str:
-    """Return the advice for a user whose network lacks the EVM rollups of the default devnet."""
-    return LOAD_ERROR or "`sequencer devnet` has two unless --rollups says otherwise"
+__all__ = [
+    "IS_LOADED",
+    "SOURCES",
+    "extension",
+    "get_cache_directory",
+    "identify_build",
+    "locate_engine",
+    "require_engine",
+]

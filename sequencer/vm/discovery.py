@@ -75,21 +75,25 @@ def load_rollup_vm(rollup: Rollup) -> VMDefinition:
 def load_node_vms(
     genesis: Genesis, external_rollups: Collection[RollupId] = (), upstreams: Collection[Upstream] = ()
 ) -> dict[str, VMDefinition]:
-    """Return the VMs of a node that executes the embedded rollups and `external_rollups`, or raise `LocalError`."""
+    """Return the VMs of a node that executes the embedded rollups and `external_rollups`, or raise `LocalError`.
+
+    Raises `MissingEngineError` if one of them needs the EVM engine, which this installation does not have yet.
+    """
     # A node must keep voting while another thread computes an expensive precompile.
     evm = VMDefinition(
         make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS, upstreams=upstreams)
     )
     vms = {**BUILTIN_VMS, EVM_VM: evm}
     for rollup in list_executed(genesis, external_rollups):
-        if rollup.has_evm_state:
-            require_engine(rollup.name)
+        if rollup.supports.needs_engine:
+            require_engine(f"the rollup {rollup.name}")
         elif rollup.plugin is not None:
             vms[rollup.vm] = load_rollup_vm(rollup)
             with report_plugin_errors(rollup.vm):
                 make_vm_factory(vms[rollup.vm], rollup, genesis)(StateTree())
     if genesis.registration.accounts != () and genesis.registration.gas_per_second:
-        require_engine("registration")  # Otherwise the first EVM rollup that registers would stop this node.
+        # Otherwise the first such rollup would stop this node.
+        require_engine("a network on which EVM rollups can register")
     return vms
 
 

@@ -18,7 +18,6 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.execution.atomicity.clock import advance_clock
 from sequencer.execution.engine.block_run import BlockRun
-from sequencer.protocol import native
 from sequencer.protocol.pricing import PriceRule
 from sequencer.protocol.security.window_clock import WindowClock
 from sequencer.testing.conformance import shrinking
@@ -87,12 +86,6 @@ def test_failure_is_reported_although_it_cannot_be_saved(run: Run) -> None:
 def test_run_fails_if_the_adapter_supports_no_selected_draw(run: Run) -> None:
     code, result = run("--random", 200, "--rule", "O3", *COMMAND)
     assert (code, result["passed"], result["skipped"]) == (1, 0, 1)
-
-
-def test_draws_that_need_a_missing_extension_are_skipped(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(native, "LOAD_ERROR", "no compiler")
-    code, result = run("--random", 3, "--seed", 1, "--handler", "execution_wrappers", "--handler", "thresholds")
-    assert (code, result["passed"], result["handlers"]["execution_wrappers"]["skipped"]) == (0, 3, 1)
 
 
 @pytest.mark.parametrize("arguments", ["--seed 1", "--random 1 --vectors .", "--random 1 --handler vote_steps"])

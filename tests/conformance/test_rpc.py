@@ -21,7 +21,7 @@ from tests.support.terminal import Terminal
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1", "--profile", "public") as devnet:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--evm", "--validators", "1", "--profile", "public") as devnet:
         yield devnet.ready["rpc"]
 
 

@@ -13,9 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import psutil
-import pytest
 
-from sequencer.protocol.native import LOAD_ERROR
 from sequencer.testing.rpc import call_batch
 
 STOP_TIMEOUT_SECONDS = 60
@@ -115,8 +113,6 @@ def start_devnet(directory: Path, *arguments: str) -> Iterator[DevnetProcess]:
     """Start a devnet and kill it when the block exits. If the block fails, print the nodes' logs."""
     devnet = DevnetProcess(directory, *arguments)
     try:
-        if LOAD_ERROR and LOAD_ERROR in devnet.read_errors():
-            pytest.skip(LOAD_ERROR)  # The test expects the default rollups.
         yield devnet
     except BaseException:
         devnet.print_logs()

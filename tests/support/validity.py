@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from sequencer.node.prover.program import ProverProgram, build_prover
+from sequencer.node.cargo import build_prover
+from sequencer.node.prover.program import ProverProgram
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.validity.ledger import Ledger

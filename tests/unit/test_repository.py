@@ -18,7 +18,7 @@ PURE_MODULES = {
     *("__future__", "abc", "array", "base64", "binascii", "bisect", "collections", "contextlib", "copy"),
     *("dataclasses", "enum", "functools", "hashlib", "heapq", "itertools", "math", "operator", "re", "struct"),
     *("types", "typing", "msgpack", "msgspec", "nacl", "pyrsistent", "sequencer"),
-    *("coincurve", "Crypto", "cryptography", "fractions", "zlib", "_sequencer_evm"),
+    *("coincurve", "Crypto", "cryptography", "fractions", "zlib"),
 }
 IMPURE_BUILTINS = {"open", "print", "input", "exec", "eval", "breakpoint", "__import__", "hash", "id"}
 """`hash` and `id` are listed because their results differ between processes."""
@@ -47,6 +47,7 @@ def is_impure(node: ast.AST) -> bool:
 def test_G5_core_uses_no_clock_randomness_or_io() -> None:
     core = [path for package in CORE_PACKAGES for path in get_sources(f"sequencer/{package}")]
     core.remove(ROOT / "sequencer/vm/discovery.py")  # It reads entry points, and only the drivers call it.
+    core.remove(ROOT / "sequencer/protocol/native.py")  # It loads the engine, whose functions are pure.
     assert ROOT / "sequencer/replica/replica.py" in core
     nodes = ((path, node) for path in core for node in ast.walk(ast.parse(path.read_text())))
     assert [f"{path}: {ast.unparse(node)}" for path, node in nodes if is_impure(node)] == []

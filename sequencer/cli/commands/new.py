@@ -44,7 +44,7 @@ def new(
     print_line(f"Created {directory}. It needs Foundry and Node.js.", "bold")
     print_line("\nStart the chains in another terminal, and leave them running", "bold cyan")
     print_line(f"  cd {shlex.quote(str(directory))}")  # The dashboard reads the ABIs in the devnet's directory.
-    print_line("  sequencer devnet --validators 1")
+    print_line("  sequencer devnet --evm --validators 1")
     print_line("\nThen run", "bold cyan")
     steps = {
         f"cd {shlex.quote(str(directory))}": "Enter the project",

@@ -41,7 +41,8 @@ def prove(
     """
     from sequencer.cli.commands.stake import get_signer
     from sequencer.cli.sending.wallet import run_with_wallet
-    from sequencer.node.prover.program import ProverProgram, build_prover
+    from sequencer.node.cargo import build_prover
+    from sequencer.node.prover.program import ProverProgram
     from sequencer.node.prover.service import ProverService, reclaim_deposit, run_in_thread
 
     def report(sentence: str, fields: dict[str, object]) -> None:

@@ -438,10 +438,8 @@ def request_ether(url: str | None, address: bytes) -> dict[str, str]:
 
 def _list_rollups(client: EvmClient) -> list[str]:
     if not client.rollups:
-        from sequencer.protocol.native import explain_missing_rollups
-
         problem = "this network has no embedded EVM rollup, so an address must have 64 hex digits"
-        raise CommandError(f"{problem}; {explain_missing_rollups()}")
+        raise CommandError(f"{problem}; `sequencer devnet --evm` has two")
     return [rollup.name for rollup in client.rollups]
 
 

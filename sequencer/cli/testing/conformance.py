@@ -14,6 +14,7 @@ from typer import Exit, Option
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
 from sequencer.cli.output import print_diagnostic, print_json, print_line
+from sequencer.protocol.errors import MissingEngineError
 
 if TYPE_CHECKING:
     from sequencer.testing.conformance.results import Check, Result
@@ -32,7 +33,7 @@ def _keep_failures(outcomes: list[Result]) -> Iterator[None]:
             yield
     except (Exception, KeyboardInterrupt, BaseExceptionGroup) as error:
         if all(outcome.status != "failed" for outcome in outcomes):
-            if outcomes:
+            if outcomes and not isinstance(error, MissingEngineError):
                 print_diagnostic(f"None of the first {len(outcomes)} cases failed.")
             raise
         print_diagnostic(f"After {len(outcomes)} cases, the run was ended by {describe_error(error)}.")
@@ -141,7 +142,6 @@ def conformance(
                 process = adapter.Adapter(command, timeout or DEFAULT_TIMEOUT_SECONDS)
                 implementation = stack.enter_context(closing(process))
             if random is not None:
-                from sequencer.protocol import native
                 from sequencer.testing.conformance.random_runner import RandomRunner
 
                 random_runner = RandomRunner(
@@ -150,7 +150,6 @@ def conformance(
                     seed=secrets.randbelow(10**9) if seed is None else seed,
                     directory=save or DEFAULT_SAVE_DIRECTORY,
                     report_progress=print_diagnostic,
-                    engine_error=native.LOAD_ERROR if command is None else None,
                 )
                 checks = random_runner.checks
                 run_selected = random_runner.run

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
@@ -35,9 +35,10 @@ from sequencer.cli.common import (
     run_guarded,
 )
 from sequencer.cli.help import GENESIS_SECTION, L1_SECTION
-from sequencer.cli.keyring import resolve_allocation
+from sequencer.cli.keyring import is_ethereum_address, resolve_allocation
 from sequencer.cli.output import prepare_standard_streams
 from sequencer.cli.sending.evm import parse_key
+from sequencer.node.genesis.rollups import EVM_ROLLUPS, parse_rollups
 from sequencer.node.signals import defer_signals, run_until_signal
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MAX_CODE_LIMIT
@@ -61,6 +62,15 @@ _RPC_SECTION = "RPC endpoints"
 def devnet(
     validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
     rollups: Rollups = None,
+    evm: Annotated[
+        bool,
+        Option(
+            "--evm",
+            rich_help_panel=_EVM_SECTION,
+            help="Add the EVM chains evm-a and evm-b. The first use compiles their engine with Rust. "
+            "Without --rollups, each of the options below implies this one.",
+        ),
+    ] = False,
     fork: Annotated[
         list[str] | None,
         Option(
@@ -270,7 +280,7 @@ def devnet(
     """Start a local network with funded accounts.
 
     Each node runs in its own process until you press Ctrl-C. Without --home, all data is deleted on exit. A resumed
-    network cannot change its --validators, --rollups, --alloc, --genesis-state, --param, --epoch-seconds, --l1,
+    network cannot change its --validators, --rollups, --evm, --alloc, --genesis-state, --param, --epoch-seconds, --l1,
     --mnemonic, --accounts, --balance, --base-fee, --code-size-limit, --fork-block, --profile or --seed.
     """
     from sequencer.testing.devnet.temporary import temporary_directory
@@ -311,22 +321,32 @@ def devnet(
         from sequencer.node.executor.geth_runner import check_geth
         from sequencer.node.genesis.files import prepare_directory
         from sequencer.node.genesis.network import NetworkSpec
-        from sequencer.node.genesis.rollups import parse_rollups
         from sequencer.node.genesis.settlement import check_settlement
-        from sequencer.protocol.native import LOAD_ERROR
+        from sequencer.protocol.native import require_engine
         from sequencer.testing.devnet.accounts import FundedAccounts
         from sequencer.testing.devnet.directory import RunOptions, check_genesis_options, create, is_devnet, resume
         from sequencer.testing.devnet.fork_state import list_edited_addresses
         from sequencer.testing.devnet.forks import parse_fork_options, pin_forks
         from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
         from sequencer.testing.devnet.l1.bridge import STATE_FILE, L1Access, open_l1, settle_devnet
-        from sequencer.testing.devnet.network import DevnetConfig, choose_default_rollups, generate_network
+        from sequencer.testing.devnet.network import (
+            DevnetConfig,
+            add_evm_rollups,
+            choose_default_rollups,
+            generate_network,
+        )
         from sequencer.testing.devnet.process import fork_node
         from sequencer.testing.devnet.supervision.supervisor import Supervisor
         from sequencer.testing.devnet.user_node import assign_seats, parse_commands
         from sequencer.vm.discovery import load_node_vms
 
         default_rollups = choose_default_rollups(is_gossip_enabled=gossip is not False)
+        evm_options = [*chain_options.values(), mnemonic, accounts, balance, evm_port]
+        has_evm_option = any(value is not None for value in evm_options)
+        if evm or has_evm_option or _names_evm_rollups(allocations, genesis_state or ()):
+            default_rollups = add_evm_rollups(default_rollups)
+        if evm and rollups is not None:
+            rollups = add_evm_rollups(rollups)
         mnemonic = mnemonic and " ".join(mnemonic.split())
         funding: dict[str, Any] = {"mnemonic": mnemonic, "count": accounts, "ether": balance}
         config = DevnetConfig(
@@ -369,6 +389,7 @@ def devnet(
                 directory=directory,
                 validators=validators,
                 rollups=rollups,
+                evm=evm,
                 seed=seed,
                 allocations=allocations,
                 state_files=config.state_files,
@@ -385,13 +406,17 @@ def devnet(
         if not config.is_development:
             reject_options("requires --profile development", **chain_options)
         if not any(rollup.supports.controls for rollup in parse_rollups(config.rollups)):
-            reject_options("requires an embedded EVM rollup; add NAME:evm to --rollups", **chain_options)
+            reject_options("requires an embedded EVM rollup; add --evm", **chain_options)
         if config.l1 is None:
             reject_options("requires --l1", freeze_delay=freeze_delay)
         else:
             reject_options("cannot be used with --l1, whose deposits must back all ether", fork=fork or None)
         fork_options = parse_fork_options(fork or (), fork_block or (), config.rollups)
-        options = replace(options, forks=fork_options, is_temporary=home is None)
+        for rollup in parse_rollups(config.rollups):
+            if rollup.supports.needs_engine:
+                require_engine(f"the rollup {rollup.name}")  # The command starts again, so it must not have acted yet.
+        warnings: list[str] = []
+        options = replace(options, forks=fork_options, is_temporary=home is None, warn=warnings.append)
         forks = {}
         if any(fork_options) and not is_resumed:
             edited = list_edited_addresses(config.accounts, config.allocations)
@@ -403,11 +428,8 @@ def devnet(
             key_source = "random keys"
         else:
             key_source = f"seed {seed}"
-        lacks_evm = LOAD_ERROR is not None and rollups is None and not is_resumed
-        warning = f"warning: this devnet has no EVM chains: {LOAD_ERROR}" if lacks_evm else None
-        if fork_warnings := [f"warning: {text}" for pinned in forks.values() for text in pinned.warnings]:
-            warning = "\n".join(fork_warnings)
-        reporter = JsonReporter(warning) if as_json else TextReporter(key_source, warning)
+        warnings += [text for pinned in forks.values() for text in pinned.warnings]
+        reporter = JsonReporter(warnings) if as_json else TextReporter(key_source, warnings)
 
         def start() -> None:
             network = None if is_resumed else generate_network(config, forks=forks)
@@ -444,10 +466,18 @@ def devnet(
                     restart_command=RESTART_COMMAND,
                     l1=access,
                     controls=controls,
+                    warn=options.warn,
                 )
                 trio.run(run_until_signal, partial(supervisor.run, stop_when_stdin_closes), supervisor.kill, stop)
 
         start_with_retries(start, directory, port)
+
+
+def _names_evm_rollups(allocations: Sequence[str], state_files: Sequence[str]) -> bool:
+    """Return whether an `--alloc` or a `--genesis-state` concerns the chains that `--evm` adds."""
+    evm_names = {rollup.name for rollup in parse_rollups(EVM_ROLLUPS)}
+    has_address = any(is_ethereum_address(entry.partition(",")[0]) for entry in allocations)
+    return has_address or any(entry.partition("=")[0] in evm_names for entry in state_files)
 
 
 def start_with_retries(start: Callable[[], None], directory: Path, requested_port: int | None) -> None:

@@ -33,12 +33,12 @@ class JsonReporter:
     The events are `ready`, `block`, `fault`, `node_exited`, `checkpoint`, `relay_failed` and `stopped`.
     """
 
-    warning: str | None = None
-    """A warning to print to stderr once the devnet is ready."""
+    warnings: Sequence[str] = ()
+    """The warnings to print to stderr once the devnet is ready. The caller may add to them until then."""
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
-        if self.warning:
-            print_diagnostic(self.warning)
+        for warning in dict.fromkeys(self.warnings):
+            print_diagnostic(f"warning: {warning}")
         print_json({"event": "ready", "ready_ms": round(seconds * 1000), **ready})
 
     def on_block(self, summary: BlockSummary) -> None:
@@ -67,8 +67,8 @@ class TextReporter:
 
     key_source: str
     """The origin of the devnet's keys as the banner shows it, for example `seed 42` or `resumed`."""
-    warning: str | None = None
-    """A warning to print after the banner, where it cannot scroll out of sight."""
+    warnings: Sequence[str] = ()
+    """The warnings to print after the banner, where they cannot scroll out of sight."""
     _log: BlockLog = field(default_factory=BlockLog)
 
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
@@ -78,8 +78,8 @@ class TextReporter:
             if fields:
                 print_line(f"\n{title}", "bold cyan")
                 print_result(fields, indent="  ")
-        if self.warning:
-            print_diagnostic(f"\n{self.warning}", "yellow")
+        for warning in dict.fromkeys(self.warnings):
+            print_diagnostic(f"\nwarning: {warning}", "yellow")
         for rollup in ready["rollups"]:
             if "pin" in rollup and rollup["pin"]["chain_id"] == rollup["chain_id"]:
                 problem = f"what you sign for {rollup['name']} is also valid on the real chain {rollup['chain_id']}"
@@ -114,7 +114,7 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
     directory = Path(ready["genesis"]).parent
     l1 = ready.get("l1")
     chains = {rollup["name"]: _describe_chain(rollup) for rollup in ready["rollups"] if "eth_rpc" in rollup}
-    yield "EVM chains", chains
+    yield "EVM chains", chains or {"none": "start the devnet with --evm to add evm-a and evm-b"}
     if chains:
         ethereum = ready["ethereum"]
         first = ethereum["accounts"][0]

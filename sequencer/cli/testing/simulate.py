@@ -188,14 +188,9 @@ class NetworkFlags:
         return options
 
     def _select(self, defaults: SimulationOptions | None, features: Mapping[str, _Selection]) -> dict[str, Any]:
-        from sequencer.protocol import native
         from sequencer.testing.simulation.features import FEATURES
 
         selections: dict[str, Any] = dict.fromkeys(FEATURES, "mixed") if defaults is None else defaults.get_selections()
-        if defaults is None and native.LOAD_ERROR is not None:
-            selections |= {name: "never" for name, feature in FEATURES.items() if feature.is_native}
-            if features["evm"] is None:
-                print_diagnostic(f"Simulating without EVM rollups: {native.LOAD_ERROR}")
         if self.faults not in (None, "all"):  # These features are faults too.
             selections |= dict.fromkeys(("executor_recovery", "backward_sync", "stored_states", "unreliable"), "never")
         if self.behaviours not in (None, "all") or (self.byzantine or 0) > 1:

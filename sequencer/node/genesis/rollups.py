@@ -31,6 +31,7 @@ BUILTIN_ROLLUPS = "alpha,beta,gamma"
 BUILTIN_ROLLUPS_WITH_EXECUTOR = "alpha,beta,gamma:transfer:executors=1"
 """A devnet starts with these, so that it shows gossip and external execution."""
 EVM_ROLLUPS = "evm-a:evm,evm-b:evm"
+"""`sequencer devnet --evm` adds these."""
 DEFAULT_ROLLUPS = f"{BUILTIN_ROLLUPS},{EVM_ROLLUPS}"
 """The default of `sequencer init`, which needs no nodes but the validators."""
 DEFAULT_VM_BY_ROLLUP = {"alpha": "transfer", "beta": "amm", "gamma": "key_value"}
@@ -77,7 +78,7 @@ def describe_entry() -> list[tuple[str, str]]:
         ("VM", f"{', '.join(VM_NAMES)} or an installed plug-in"),
         *((f"{name}=N", option.meaning) for name, option in _OPTIONS.items()),
         ("security=KIND", f"what keeps executors honest: {'|'.join(Security)}"),
-        ("(default list)", f"{DEFAULT_ROLLUPS}; on a devnet, gamma has one executor"),
+        ("(default list)", f"{BUILTIN_ROLLUPS_WITH_EXECUTOR} for devnet, and {DEFAULT_ROLLUPS} for init"),
     ]
 
 

@@ -1,14 +1,9 @@
-"""Build the program in `native/prover/` on first use, and request proofs from it."""
+"""Request proofs from the program in `native/prover/`, which `sequencer.node.cargo` compiles."""
 
 from __future__ import annotations
 
-import fcntl
-import hashlib
-import os
-import shutil
 import subprocess
-import sysconfig
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, Self
@@ -16,49 +11,6 @@ from typing import NamedTuple, Self
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.validity.proofs import fill_slots
-
-_PACKAGED = Path(__file__).parent / "crate"
-CRATE = _PACKAGED if _PACKAGED.is_dir() else Path(__file__).parents[3] / "native/prover"
-"""The program's sources, which a wheel holds as data."""
-_MAX_ERROR_LINES = 12
-
-
-def get_cache_directory() -> Path:
-    """Return the directory that caches the compiled prover and the compiled extension module."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "shared-sequencer-node")
-
-
-def build_prover(report: Callable[[str], None] = lambda _: None) -> Path:
-    """Return the program for the current sources. If the cache lacks it, tell `report` and compile it.
-
-    Raises:
-        LocalError: cargo is missing or has failed.
-    """
-    files = sorted([*CRATE.glob("Cargo.*"), *CRATE.glob("src/*.rs")])
-    version = hashlib.sha256(b"".join(hashlib.sha256(file.read_bytes()).digest() for file in files)).hexdigest()[:32]
-    cache = get_cache_directory()
-    program = cache / f"prover-{version}-{sysconfig.get_platform()}"
-    cache.mkdir(parents=True, exist_ok=True)
-    with (cache / "prover-lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # Clones share the target directory.
-        if not program.exists():
-            report("Compiling the prover. This happens once, and takes a few minutes.")
-            Path(shutil.copy(_compile(version, cache / "prover-target"), cache / "prover-partial")).replace(program)
-    return program
-
-
-def _compile(version: str, target: Path) -> Path:
-    if shutil.which("cargo") is None:
-        remedy = "install Rust 1.94.1 or later (https://rustup.rs)"
-        raise LocalError(f"the prover could not be built, because cargo is not on PATH; {remedy}", check="prover.build")
-    # Cargo compares file times, which mean nothing across clones. A new flag makes it compile this crate again.
-    command = ["cargo", "rustc", "--release", "--locked", "--quiet", "--", f"-Cmetadata={version}"]
-    environment = {**os.environ, "CARGO_TARGET_DIR": str(target)}
-    result = subprocess.run(command, cwd=CRATE, env=environment, capture_output=True, text=True, check=False)
-    if result.returncode:
-        output = "\n".join(result.stderr.strip().splitlines()[-_MAX_ERROR_LINES:])
-        raise LocalError(f"the prover could not be built, because cargo failed:\n{output}", check="prover.build")
-    return target / "release/sequencer-prover"
 
 
 class VerifierKeys(NamedTuple):

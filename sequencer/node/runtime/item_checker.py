@@ -33,7 +33,7 @@ CHECK_SLICE_SECONDS = 0.003
 """After this time, a slice decodes or finishes no further item."""
 MAX_INLINE_SIGNATURES = 24
 """The event loop verifies this many signatures itself, because a thread would save little and add latency."""
-CHUNK_SIGNATURES = MAX_INLINE_SIGNATURES // 2 if native.LOAD_ERROR else 256
+CHUNK_SIGNATURES = 256 if native.IS_LOADED else MAX_INLINE_SIGNATURES // 2
 """The size of a full chunk. Without the extension, a thread would wait for the GIL after each signature."""
 MAX_CHUNKS = 4
 """The limit on unfinished chunks, which bounds how long a new one waits."""

@@ -54,6 +54,7 @@ def begin_switch(home: Home, predecessor: Genesis, genesis: Genesis, settings: b
 
     Raises:
         LocalError: The node lacks a VM for that genesis, or is a validator that has already left it.
+        MissingEngineError: That genesis needs the EVM engine, which has not been compiled.
     """
     load_node_vms(genesis)
     staging = home.path / UPGRADE_DIRECTORY

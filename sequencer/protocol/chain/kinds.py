@@ -147,6 +147,11 @@ class Kind:
         return self.is_optimistic or self.has_validity_proofs
 
     @property
+    def needs_engine(self) -> bool:
+        """Whether a node that executes the rollup or checks its proofs needs the EVM engine, which is compiled."""
+        return self.has_evm_state or self.has_validity_proofs
+
+    @property
     def has_gas_rate(self) -> bool:
         """Whether the rollup sets the gas that it admits per second (A36, W4)."""
         return self.is_external_ethereum or self.is_secured

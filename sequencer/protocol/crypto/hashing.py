@@ -72,7 +72,5 @@ def hash_prefixed_portably(prefix: bytes, data: bytes) -> bytes:
     return sha256(prefix + data).digest()
 
 
-hash_prefixed: Callable[[bytes, bytes], bytes] = (
-    hash_prefixed_portably if native.LOAD_ERROR else native.extension.sha256
-)
+hash_prefixed: Callable[[bytes, bytes], bytes] = native.extension.sha256 if native.IS_LOADED else hash_prefixed_portably
 """Return SHA-256(prefix ‖ data). A transfer needs many short hashes, for which `hashlib` mostly does setup work."""

@@ -78,10 +78,10 @@ def verify_batch_with_libsodium(cases: Sequence[SignedMessage]) -> list[bool]:
     return [verify_with_libsodium(*case) for case in cases]
 
 
-verify_ed25519: Verifier = verify_with_libsodium if native.LOAD_ERROR else native.extension.verify_ed25519
+verify_ed25519: Verifier = native.extension.verify_ed25519 if native.IS_LOADED else verify_with_libsodium
 """Return whether an Ed25519 signature is valid. The result is the same with and without the native extension."""
 verify_ed25519_batch: BatchVerifier = (
-    verify_batch_with_libsodium if native.LOAD_ERROR else native.extension.verify_ed25519_batch
+    native.extension.verify_ed25519_batch if native.IS_LOADED else verify_batch_with_libsodium
 )
 """Verify each signature individually (G3). The native extension releases the GIL once for all of them."""
 

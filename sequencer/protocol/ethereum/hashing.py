@@ -14,5 +14,5 @@ def compute_portable_keccak(data: bytes) -> bytes:
     return Keccak_Hash(data, 32, False).digest()
 
 
-keccak: Callable[[bytes], bytes] = compute_portable_keccak if native.LOAD_ERROR else native.extension.keccak
+keccak: Callable[[bytes], bytes] = native.extension.keccak if native.IS_LOADED else compute_portable_keccak
 """Return the 32-byte Keccak-256 hash, which differs from SHA3-256 in its padding."""

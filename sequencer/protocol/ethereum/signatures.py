@@ -52,7 +52,7 @@ def recover_address(digest: bytes, signature: bytes) -> bytes | None:
 
 def recover_addresses(cases: Sequence[SignedDigest]) -> list[bytes | None]:
     """Return the signer's address, or None, for each signed digest. The native extension releases the GIL meanwhile."""
-    if native.LOAD_ERROR:
+    if not native.IS_LOADED:
         keys = [recover_public_key(*case) for case in cases]
         return [None if key is None else to_address(key) for key in keys]
     return native.extension.recover_addresses([(digest, *_split(signature)) for digest, signature in cases])

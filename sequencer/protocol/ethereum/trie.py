@@ -19,7 +19,7 @@ def compute_trie_root(entries: Iterable[tuple[bytes, bytes]]) -> bytes:
 
 def compute_list_root(values: Iterable[bytes]) -> bytes:
     """Return the root of encoded transactions or receipts, which are keyed by their index."""
-    if native.LOAD_ERROR is None:
+    if native.IS_LOADED:
         return native.extension.compute_list_root(list(values))
     return compute_trie_root((rlp.encode(index), value) for index, value in enumerate(values))
 

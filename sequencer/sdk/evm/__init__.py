@@ -19,7 +19,6 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.signatures import recover_address, sign_digest
 from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.bundle import BundleHeader
-from sequencer.protocol.native import explain_missing_rollups
 from sequencer.sdk.evm.client import EvmClient, SyncEvmClient
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign, verify_proof
 from sequencer.sdk.evm.types import BundleReport, Call, LegResult, Outcome, RevertedError, SignedItem
@@ -42,7 +41,6 @@ __all__ = [
     "bind_and_sign",
     "compute_create2_address",
     "derive_key",
-    "explain_missing_rollups",
     "get_address",
     "keccak",
     "load_contract",

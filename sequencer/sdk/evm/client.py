@@ -41,7 +41,6 @@ from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt, verify_receipt
-from sequencer.protocol.native import explain_missing_rollups
 from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy
@@ -138,7 +137,7 @@ class EvmClient(AsyncResource):
             if rollup in (candidate.name, candidate.chain_id):
                 return candidate
         known = ", ".join(f"{known.name} ({known.chain_id})" for known in rollups)
-        known = known or f"none; {explain_missing_rollups()}"
+        known = known or "none, whereas `sequencer devnet --evm` has two"
         raise LocalError(f"{rollup!r} is not an EVM rollup; this network has {known}")
 
     async def request(self, rollup: str | int, method: str, *parameters: object) -> Any:

@@ -20,12 +20,11 @@ import psutil
 import trio
 from prometheus_client.parser import text_string_to_metric_families
 
-from sequencer.api import methods
-from sequencer.node.health import Problem
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_with_libsodium
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.peer_messages import Stream
+from sequencer.protocol.native import require_engine
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.client import Client
 from sequencer.sdk.transport import Endpoint
@@ -35,10 +34,8 @@ from sequencer.testing.bench.external import SINK
 from sequencer.testing.bench.idle_rollups import add_idle_rollups
 from sequencer.testing.bench.workloads import WORKLOADS
 from sequencer.testing.devnet.directory import RunOptions, create
-from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.process import (
-    READY_TIMEOUT_SECONDS,
     NodeProcess,
     fork_node,
     require_running,
@@ -259,6 +256,8 @@ def bench_network(
     if idle_executors and not chosen.allows_idle_rollups:
         raise LocalError("--idle-executors: needs the workload transfer, bundle, data or encrypted")
     rollups = add_idle_rollups(chosen.rollups, idle_executors, "transfer:executors=1")
+    # Nodes check signatures faster with the engine, so figures with and without it could not be compared.
+    require_engine("a benchmark")
     config = DevnetConfig(validators, rollups, seed=None)
     keys = [secrets.token_bytes(32) for _ in range(accounts)]
     network, traffic = chosen.prepare(config, keys)
@@ -275,27 +274,11 @@ def bench_network(
         try:
             bare_vm = BareVm(genesis, traffic) if genesis.item_rules.evm_rollups else None
             trio.run(wait_until_ready, nodes, validators - 1)
-            trio.run(_wait_for_geth, nodes[validators:])
             generator = LoadGenerator(traffic, ACCEPT_SECONDS)
             busy_executors = nodes[validators:busy_count]
             yield BenchNetwork(genesis, nodes[:validators], generator, keys, bare_vm, busy_executors)
         finally:
             trio.run(stop_nodes, nodes)
-
-
-async def _wait_for_geth(executors: Sequence[NodeProcess]) -> None:
-    """Wait until every executor's geth is ready.
-
-    geth takes seconds to start, during which bundles would time out.
-    """
-    with trio.move_on_after(READY_TIMEOUT_SECONDS) as scope:
-        for executor in executors:
-            async with Endpoint(executor.rpc) as node:
-                while Problem.GETH_UNAVAILABLE in (await node.request(methods.STATUS, methods.NoParams())).problems:
-                    require_running(executors)
-                    await trio.sleep(SAMPLE_SECONDS)
-    if scope.cancelled_caught:
-        raise DevnetError(f"geth is not ready after {READY_TIMEOUT_SECONDS} s; try fewer --accounts", "timeout")
 
 
 def exec_node(home: Path) -> NoReturn:

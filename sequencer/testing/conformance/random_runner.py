@@ -50,8 +50,6 @@ class RandomRunner:
     directory: Path
     """Where a failing case is saved, in a subdirectory of its own."""
     report_progress: Callable[[str], None]
-    engine_error: str | None = None
-    """Why the implementation cannot run EVM and validity rollups, if it cannot."""
 
     def __post_init__(self) -> None:
         self._handlers = find_handlers()
@@ -68,12 +66,7 @@ class RandomRunner:
         """Run cases of the draws to which the checks belong. An unsupported draw has one skipped result."""
         selected = [self._draws[check] for check in checks]
         self.report_progress(f"drawing {self.case_count} cases with --seed {self.seed}")
-        skipped = [draw for draw in selected if draw.needs_engine and self.engine_error is not None]
-        if skipped:
-            self.report_progress(f"leaving out all inputs with EVM or validity rollups: {self.engine_error}")
-        for draw in skipped:
-            reason = f'the draw "{draw.name}" needs the Rust extension'
-            on_result(Result(draw.handler, draw.name, draw.rules, "skipped", 0, reason))
+        skipped: list[Draw] = []
         passed = 0
         reported_at = time.monotonic()
         for draw, number in _take_turns(selected):

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import cache
 from typing import Literal, TypeAlias
 
+from sequencer.protocol.errors import MissingEngineError
 from sequencer.testing.conformance.binding import select_binding
 from sequencer.testing.conformance.comparison import Difference, find_difference
 from sequencer.testing.conformance.handlers import find_handlers
@@ -137,6 +138,8 @@ def run_check(check: Check) -> Result:
     except CaseFailed as failure:
         message = str(failure)
         difference = failure.difference
+    except MissingEngineError:
+        raise  # The case says nothing about the implementation until the engine is there.
     except Exception as error:  # noqa: BLE001
         message = "".join(traceback.format_exception(error, limit=-2)).strip()
     return Result(

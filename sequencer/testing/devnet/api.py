@@ -22,6 +22,8 @@ from typing import TYPE_CHECKING, Any, Literal, Self
 import msgspec
 
 from sequencer.api.discovery import read_published
+from sequencer.node.cargo import NO_BUILD_VARIABLE, build_engine
+from sequencer.protocol.errors import MissingEngineError
 from sequencer.testing.devnet.comparison import find_disagreement
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.temporary import temporary_directory
@@ -69,6 +71,7 @@ class Devnet:
         options: Sequence[str] = (),
         profile: Literal["development", "public"] = "public",
         *,
+        evm: bool = False,
         mnemonic: str | None = None,
         accounts: int | None = None,
         balance: int | None = None,
@@ -77,12 +80,15 @@ class Devnet:
     ) -> None:
         """Describe the network. Entering the `with` block starts it, or raises `DevnetError`.
 
+        If the network needs the EVM engine, the first start compiles it, or raises `MissingEngineError`.
+
         Args:
             rollups: The value of `--rollups`, such as "alpha,evm-a:evm".
             byzantine: The behaviour of each Byzantine node, as for `--misbehave`. It may be a `module:Class`.
             options: Further arguments of `sequencer devnet`.
             profile: The value of `--profile`. The default differs from that of the command, because an experiment
                 with faults needs the limits and the genesis of a real network.
+            evm: Whether to add the EVM chains evm-a and evm-b, as `--evm` does.
             mnemonic: The mnemonic of the Ethereum accounts, which `ready["ethereum"]` lists.
             accounts: The number of those accounts.
             balance: The ether that each of them has on each chain.
@@ -102,6 +108,8 @@ class Devnet:
         for name, value in named.items():
             if value is not None:
                 self._arguments += [f"--{name}", str(value)]
+        if evm:
+            self._arguments.append("--evm")
         if profile == "development":
             self._arguments += ["--durability", "os"]  # The home is temporary, which the command cannot know.
         self.byzantine = dict(byzantine or {})
@@ -614,16 +622,25 @@ class Devnet:
 
     def _start(self) -> None:
         self.directory = self._resources.enter_context(temporary_directory())
+        try:
+            self._run_command()
+        except MissingEngineError as error:
+            if os.environ.get(NO_BUILD_VARIABLE):
+                raise
+            # This process compiles it, so that the user sees the progress and the time to start has not yet begun.
+            build_engine(error.user)
+            self._run_command()
+
+    def _run_command(self) -> None:
         ready_file = self.directory / "ready.json"
         command = [sys.executable, "-m", "sequencer", "devnet", "--port", "0"]
         command += ["--home", str(self.directory / "home"), "--ready-file", str(ready_file), *self._arguments]
         command.append("--stop-when-stdin-closes")  # The pipe closes when this process exits, even by SIGKILL.
-        environment = dict(os.environ)
-        if any(
-            ":" in behaviour for behaviour in self.byzantine.values()
-        ):  # The nodes must find the modules that we can import.
+        environment = {**os.environ, NO_BUILD_VARIABLE: "1"}
+        if any(":" in behaviour for behaviour in self.byzantine.values()):
+            # The nodes must find the modules that this process can import.
             environment["PYTHONPATH"] = os.pathsep.join(sys.path)
-        with (self.directory / "devnet.log").open("ab") as log:
+        with (self.directory / "devnet.log").open("wb") as log:
             process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=environment, start_new_session=True
             )
@@ -633,6 +650,8 @@ class Devnet:
         wait_until(lambda: ready_file.exists() or process.poll() is not None, MAX_READY_SECONDS, "the devnet to start")
         if not ready_file.exists():
             output = (self.directory / "devnet.log").read_text()[-2000:]
+            if f"{MissingEngineError.SUMMARY}, but it has not been compiled" in output:
+                raise MissingEngineError("this devnet")
             raise DevnetError(f"the devnet did not start:\n{output}", "failed")
         self._ready = json.loads(ready_file.read_text())
 

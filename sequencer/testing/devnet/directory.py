@@ -16,7 +16,7 @@ Each node has a home, the subdirectory that holds its keys, settings and data:
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
@@ -51,7 +51,7 @@ from sequencer.testing.devnet.accounts import FundedAccounts
 from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.forks import ForkOptions, check_resumed_forks, create_caches
-from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.network import DevnetConfig, add_evm_rollups, generate_network
 from sequencer.testing.devnet.ports import HOST, find_free_addresses, is_port_free
 from sequencer.testing.devnet.profile import Profile, make_development_settings
 from sequencer.testing.devnet.upgrades import write_joining_home
@@ -95,6 +95,8 @@ class RunOptions:
     forks: ForkOptions = field(default_factory=lambda: ForkOptions({}, {}))
     is_temporary: bool = False
     """Whether the directory is deleted on exit. The cache of a `--fork-block` is then kept outside it."""
+    warn: Callable[[str], None] = lambda message: None
+    """Tells the user why the nodes are not where they would expect them."""
 
     @property
     def is_pruned(self) -> bool:
@@ -155,6 +157,7 @@ def check_genesis_options(
     balance: int | None = None,
     base_fee: int | None = None,
     code_size_limit: int | None = None,
+    evm: bool = False,
 ) -> DevnetConfig:
     """Return the options that the devnet was created with. Raise `DevnetError` if a given one differs."""
     _read_homes(directory, "val")  # An incompatible home is the more useful error.
@@ -163,6 +166,7 @@ def check_genesis_options(
     for option, original, matches in (
         ("--profile", original_profile, profile in (None, original_profile)),
         ("--validators", config.validators, validators in (None, config.validators)),
+        ("--evm", None, not evm or add_evm_rollups(config.rollups) == config.rollups),
         ("--rollups", config.rollups, rollups is None or parse_rollups(rollups) == parse_rollups(config.rollups)),
         ("--alloc", " --alloc ".join(config.allocations) or None, allocations in ((), config.allocations)),
         ("--genesis-state", " ".join(config.state_files) or None, state_files in ((), config.state_files)),
@@ -253,7 +257,10 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
     ports = tuple(config.rpc.listen.port for config in configs)
     taken = _list_configured_ports(configs)
     if options.port is not None or not all(port and is_port_free(port) for port in ports):
+        previous = ports
         ports = choose_rpc_ports(len(configs), options.port, excluded=taken)
+        if options.port is None:
+            _explain_moved_ports(previous, ports, options.warn)
     evm_ports = _assign_evm_ports(configs, genesis, options.evm_port, ports)
     changed = []
     executors = _list_executors(configs, ports, options.host)
@@ -292,6 +299,14 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
     return changed
 
 
+def _explain_moved_ports(previous: Sequence[int], chosen: Sequence[int], warn: Callable[[str], None]) -> None:
+    """Say which busy port has kept the nodes from their previous RPC ports, or new nodes from the default ones."""
+    expected = previous if any(previous) else range(DEFAULT_RPC_PORT, DEFAULT_RPC_PORT + len(chosen))
+    busy = next((port for port in expected if port and not is_port_free(port)), None)
+    if busy is not None:
+        warn(f"port {busy} is in use{describe_owner(busy)}, so the nodes have other RPC ports; --port N chooses them")
+
+
 def _list_configured_ports(configs: Sequence[NodeConfig]) -> set[int]:
     """Return the ports that the nodes may bind when they start."""
     ports: set[int] = set()
@@ -309,7 +324,7 @@ def _assign_evm_ports(
     assigned = {config.name: config.rpc.evm_ports if base is None else {} for config in configs}
     if base is not None:
         if not (chains := [rollup.name for rollup in genesis.rollups if rollup.chain_id]):
-            raise DevnetError("--evm-port: this devnet has no EVM chain; add NAME:evm to --rollups", "usage")
+            raise DevnetError("--evm-port: this devnet has no EVM chain; add --evm", "usage")
         taken = {*_list_configured_ports(configs), *rpc_ports}
         chosen = choose_rpc_ports(len(chains), base, "--evm-port", excluded=taken)
         for name, port in zip(chains, chosen, strict=True):

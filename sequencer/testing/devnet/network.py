@@ -26,7 +26,6 @@ from sequencer.node.genesis.rollups import (
     RollupConfig,
     parse_rollups,
 )
-from sequencer.protocol import native
 from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, RegistrationRules
 from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
@@ -96,9 +95,15 @@ class DevnetConfig:
 
 
 def choose_default_rollups(*, is_gossip_enabled: bool) -> str:
-    """Return the default of `--rollups`. An executor passes bundles on by gossip, and EVM chains need the engine."""
-    builtin = BUILTIN_ROLLUPS_WITH_EXECUTOR if is_gossip_enabled else BUILTIN_ROLLUPS
-    return builtin if native.LOAD_ERROR else f"{builtin},{EVM_ROLLUPS}"
+    """Return the default of `--rollups`. It has an executor only if that can pass bundles on by gossip."""
+    return BUILTIN_ROLLUPS_WITH_EXECUTOR if is_gossip_enabled else BUILTIN_ROLLUPS
+
+
+def add_evm_rollups(rollups: str) -> str:
+    """Return a value of `--rollups` with the chains that `--evm` adds, unless it already has their names."""
+    names = {rollup.name for rollup in parse_rollups(rollups)}
+    missing = [entry for entry in EVM_ROLLUPS.split(",") if entry.partition(":")[0] not in names]
+    return ",".join([rollups, *missing])
 
 
 def generate_network(
@@ -132,11 +137,13 @@ def generate_network(
         services=[HOT_ACCOUNT, *(f"load{number}" for number in range(LOAD_ACCOUNTS))],
     )
     contracts = make_development_contracts() if config.is_development else {}
+    # Registered rollups get gas only if the nodes have the EVM engine anyway, so that a plain devnet compiles nothing.
+    has_engine = any(rollup.supports.needs_engine for rollup in rollups)
     genesis = replace(
         network.genesis,
         time_ms=network.genesis.time_ms if config.seed is None else DEVELOPMENT_TIME_MS,
         allowed_validators=None,
-        registration=RegistrationRules(None, (DEFAULT_CALL_GROUP,), gas_per_second=0 if native.LOAD_ERROR else U64_MAX),
+        registration=RegistrationRules(None, (DEFAULT_CALL_GROUP,), gas_per_second=U64_MAX if has_engine else 0),
         is_development=config.is_development,
         ethereum_state=tuple(sorted((*network.genesis.ethereum_state, *contracts.items()))),
     )

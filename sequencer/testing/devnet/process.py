@@ -24,6 +24,7 @@ import psutil
 import trio
 
 from sequencer.api import methods
+from sequencer.node.health import Problem, is_ready
 from sequencer.node.signals import STOP_SIGNALS
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint
@@ -32,7 +33,7 @@ from sequencer.testing.devnet.fault_types import NodeFaults
 
 LISTEN_TIMEOUT_SECONDS = 60
 READY_TIMEOUT_SECONDS = 60
-"""Time allowed for the first block once all nodes are listening."""
+"""The time that the nodes have to become ready once all of them are listening."""
 NODES_PER_TIMEOUT = 8
 """Both timeouts grow in proportion for more nodes than this, because the nodes share the processors."""
 STOP_TIMEOUT_SECONDS = 5
@@ -47,6 +48,10 @@ NODE_FILE = "user_node.json"
 """A home has this file while a user's program takes its seat."""
 LOG_TAIL_LINES = 10
 CRASH_EXIT_CODE = 2
+_PROBLEMS_OF_SEATS = frozenset(
+    {Problem.ALARM, Problem.FROZEN, Problem.JAILED, Problem.MISSING_KEY, Problem.NOT_SIGNING, Problem.WRONG_KEY}
+)
+"""The health problems that say only that one node does not sign. A resumed experiment can have them for good."""
 
 
 @dataclass(slots=True)
@@ -275,9 +280,10 @@ async def wait_until_listening(child: NodeProcess, max_seconds: float = LISTEN_T
 
 
 async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, byzantine: Collection[str] = ()) -> int:
-    """Wait until every node has executed a block and has `min_peers` validator connections. Return the greatest height.
+    """Wait until every node is ready by its own health and has `min_peers` validator connections.
 
-    The nodes named in `byzantine` need only listen, because their peers may ban them before the first block.
+    Return the greatest height. The nodes named in `byzantine` need only listen, because their peers may ban them before
+    the first block.
 
     Raises:
         DevnetError: A node failed to start, exited or took too long.
@@ -287,21 +293,28 @@ async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, 
         for child in children:
             nursery.start_soon(wait_until_listening, child, scale * LISTEN_TIMEOUT_SECONDS)
 
+    obstacle = ""
+
     async def wait_for(child: NodeProcess) -> int:
+        nonlocal obstacle
+        obstacle = f"{child.name} does not answer"
         async with Endpoint(child.rpc) as node:
             while True:
                 require_running(children)
                 with suppress(UnreachableError):
                     status = await node.request(methods.STATUS, methods.NoParams())
-                    if status.height > 0 and status.peers >= min_peers:
+                    problems = set(status.problems) - _PROBLEMS_OF_SEATS
+                    if is_ready(problems, status.height) and status.peers >= min_peers:
                         return status.height
+                    obstacle = f"{child.name} has {status.peers} peers and the problems {sorted(problems)}"
                 await trio.sleep(POLL_SECONDS)
 
     with trio.move_on_after(scale * READY_TIMEOUT_SECONDS):
         awaited = [child for child in children if child.name not in byzantine and not child.is_user_node]
         return max([await wait_for(child) for child in awaited], default=0)
     logs = children[0].home.parent / "*" / LOG_FILE
-    raise DevnetError(f"the network is not ready after {scale * READY_TIMEOUT_SECONDS:.0f} s; see {logs}", "timeout")
+    seconds = scale * READY_TIMEOUT_SECONDS
+    raise DevnetError(f"the network is not ready after {seconds:.0f} s, because {obstacle}; see {logs}", "timeout")
 
 
 def require_running(children: Sequence[NodeProcess]) -> None:

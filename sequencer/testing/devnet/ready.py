@@ -1,7 +1,7 @@
 """Write and find the ready file, a JSON description of a running devnet.
 
-The supervisor writes the file once every node has executed a block. It also publishes a copy at a per-user discovery
-path, where CLI commands look for their default RPC URL.
+The supervisor writes the file once the health of every node says that it is ready. It also publishes a copy at a
+per-user discovery path, where CLI commands look for their default RPC URL.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ class Feature(NamedTuple):
     requires: str | None = None
     """A feature that comes with this one."""
     is_native: bool = False
-    """Whether it needs the native extension."""
+    """Whether it needs the EVM engine."""
 
 
 FEATURES = {
@@ -50,4 +50,14 @@ def draw_features(seed: int, selections: Mapping[str, Selection]) -> set[str]:
         may_draw = selections[name] == "mixed" and selections[requires or name] != "never"
         if selections[name] == "always" or (may_draw and random.Random(f"{seed}/has {name}").random() < probability):
             names |= {name, requires or name}
+    return names
+
+
+def list_native_features(selections: Mapping[str, Selection]) -> list[str]:
+    """Return the features that need the EVM engine, and that some seed can have."""
+    names = []
+    for name, feature in FEATURES.items():
+        may_draw = selections[name] == "mixed" and selections[feature.requires or name] != "never"
+        if feature.is_native and (selections[name] == "always" or may_draw):
+            names.append(name)
     return names

@@ -16,7 +16,13 @@ from sequencer.testing.simulation.allocation import CANDIDATE_COUNT
 from sequencer.testing.simulation.byzantine.registry import get_behaviour
 from sequencer.testing.simulation.faults.fault import Fault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
-from sequencer.testing.simulation.features import FEATURES, WITH_EXECUTORS, Selection, draw_features
+from sequencer.testing.simulation.features import (
+    FEATURES,
+    WITH_EXECUTORS,
+    Selection,
+    draw_features,
+    list_native_features,
+)
 
 SIMULATION_PARAMETERS = Parameters(
     view_timeout_base_ms=400,
@@ -222,7 +228,10 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         return sum(powers[: self.byzantine + 1]) <= (sum(powers) - 1) // 3
 
     def verify(self) -> None:
-        """Raise `LocalError`, naming the option, if an option is invalid."""
+        """Raise `LocalError`, naming the option, if an option is invalid.
+
+        Raise `MissingEngineError` if a seed can draw a feature that needs the engine, and it has not been compiled.
+        """
         if not 2 <= self.validators <= MAX_COMMITTEE_SIZE:
             raise LocalError(f"validators: must be 2..{MAX_COMMITTEE_SIZE}, got {self.validators}")
         if self.powers and len(self.powers) != self.validators:
@@ -232,9 +241,6 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
         for name in (*self.faults, *(fault.kind for fault in self.plan or ())):
             if name not in CATALOGUE:
                 raise LocalError(f"faults: {name!r} is not one of {', '.join(CATALOGUE)}")
-        for name, selection in self.get_selections().items():
-            if selection != "never" and FEATURES[name].is_native and native.LOAD_ERROR is not None:
-                raise LocalError(f"{name}: must be never, since {native.LOAD_ERROR}", check="vm.missing")
         if not 0 <= self.byzantine <= self.validators:
             raise LocalError(f"byzantine: must be 0..{self.validators}, got {self.byzantine}")
         for name in self.behaviours:
@@ -244,6 +250,9 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
                 raise LocalError(f"behaviours: {error}") from error
         for fault in self.plan or ():
             CATALOGUE[fault.kind].verify(fault)
+        if names := list_native_features(self.get_selections()):
+            flags = " ".join(f"--{name.replace('_', '-')} never" for name in names)
+            native.require_engine(f"a simulation without `{flags}`")
 
     def verify_targets(self, validators: int, executors: int) -> None:
         """Raise `LocalError` if a planned fault names a node that a network of this size lacks."""

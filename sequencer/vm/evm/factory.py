@@ -22,7 +22,7 @@ def make_evm_factory(
 
     `Engine` explains the wait. A forked rollup without its `upstream` misses every value.
     """
-    require_engine(rollup.name)
+    require_engine(f"the rollup {rollup.name}")
     engine = Engine(
         wait_seconds=wait_seconds, shares_code=not rollup.is_secured, records_console=genesis.is_development
     )

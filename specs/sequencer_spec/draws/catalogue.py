@@ -28,8 +28,6 @@ class Draw:
     make_input: Callable[[Sampler], Json]
     weight: int = 8
     """The relative number of cases, which is higher for cheap ones."""
-    needs_engine: bool = False
-    """Whether an implementation needs an EVM or the hash of validity proofs."""
 
     @property
     def rules(self) -> tuple[str, ...]:
@@ -43,7 +41,6 @@ def _log(handler: str, name: str, rules: str, features: Feature, optional: Featu
         sections=rules,
         make_input=lambda rng: draw_log(rng, features, optional).to_input(),
         weight=weight,
-        needs_engine=bool((features | optional) & (Feature.EVM | Feature.VALIDITY)),
     )
 
 
@@ -159,7 +156,7 @@ DRAWS = [
     Draw("inbox_ranges", "entries", "B3 B4", functions.draw_inbox_ranges),
     Draw("share_allocation", "weighted shares", "H3", functions.draw_share_allocation),
     Draw("pvss_decryption", "shares", "H2", functions.draw_pvss_decryption, weight=4),
-    Draw("validity_statement", "payments", "Z2 Z4", functions.draw_validity_statement, weight=1, needs_engine=True),
+    Draw("validity_statement", "payments", "Z2 Z4", functions.draw_validity_statement, weight=1),
     Draw("vote_certificate", "weighted signers", "C2 G1", proofs.draw_vote_certificate),
     Draw("commitment_certificate", "weighted signers", "E2 G1", proofs.draw_commitment_certificate),
     Draw("epoch_change", "changing committees", "E5", proofs.draw_epoch_change),

@@ -1,4 +1,4 @@
-"""The default devnet with one validator, shared by the tests of this package."""
+"""A devnet with EVM chains and one validator, shared by the tests of this package."""
 
 from __future__ import annotations
 
@@ -11,5 +11,5 @@ from tests.support.devnet import DevnetProcess, start_devnet
 
 @pytest.fixture(scope="package")
 def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:
-    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1") as process:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--evm", "--validators", "1") as process:
         yield process

@@ -1,4 +1,4 @@
-"""`sequencer example arbitrage` on the default devnet."""
+"""`sequencer example arbitrage` on a devnet with EVM chains."""
 
 from __future__ import annotations
 

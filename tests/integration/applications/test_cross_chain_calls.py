@@ -1,4 +1,4 @@
-"""`sequencer example flashswap` and the example page for wallets, on the default devnet."""
+"""`sequencer example flashswap` and the example page for wallets, on a devnet with EVM chains."""
 
 from __future__ import annotations
 

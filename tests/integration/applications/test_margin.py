@@ -1,4 +1,4 @@
-"""`sequencer example margin` and the margin guide on the default devnet."""
+"""`sequencer example margin` and the margin guide on a devnet with EVM chains."""
 
 from __future__ import annotations
 
@@ -44,6 +44,6 @@ async def test_price_update_without_gas_for_ten_accounts_is_followed_by_another(
 
 
 def test_example_verifies_its_proof_after_the_epochs_of_the_genesis(tmp_path: Path) -> None:
-    with start_devnet(tmp_path, "--validators", "1", "--epoch-seconds", "2") as devnet:
+    with start_devnet(tmp_path, "--evm", "--validators", "1", "--epoch-seconds", "2") as devnet:
         wait_until(lambda: devnet.call(devnet.ready["rpc"], "seq_status")["epoch"] >= 2, 120, "epoch 2")
         assert devnet.run_json("example", "margin")["passed"]

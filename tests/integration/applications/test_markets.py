@@ -1,4 +1,4 @@
-"""The router, the solver and the rebalancing agent on the default devnet."""
+"""The router, the solver and the rebalancing agent on a devnet with EVM chains."""
 
 from __future__ import annotations
 

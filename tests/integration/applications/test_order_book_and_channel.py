@@ -1,4 +1,4 @@
-"""`sequencer example orderbook` and `channel`, and their guides, on the default devnet."""
+"""`sequencer example orderbook` and `channel`, and their guides, on a devnet with EVM chains."""
 
 from __future__ import annotations
 

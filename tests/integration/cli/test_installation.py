@@ -1,6 +1,6 @@
 """The commands of docs/installation.md, run in an empty directory. They need the registry.
 
-There is no compiler, so the EVM engine comes from the cache that the checkout's own installation has filled.
+There is no compiler, so the EVM engine comes from the cache that this test run has filled.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from sequencer.protocol.native import LOAD_ERROR
+from sequencer.protocol import native
 from sequencer.testing.devnet.api import Devnet
 from tests.support.repository import ROOT
 
@@ -38,8 +38,9 @@ def run(directory: Path, script: str) -> None:
 def test_installed_tool_runs_an_example_and_the_vectors(tmp_path: Path) -> None:
     run(tmp_path, AS_TOOL + "bin/sequencer conformance --rule L9")
     run(tmp_path, "bin/sequencer conformance --random 2 --seed 1")
-    assert LOAD_ERROR or list(tmp_path.glob("tools/*/lib/*/site-packages/_sequencer_evm.abi3.so"))
-    assert list(tmp_path.glob("tools/*/lib/*/site-packages/sequencer/node/prover/crate/src/main.rs"))
+    (crates,) = tmp_path.glob("tools/*/lib/*/site-packages/sequencer/crates")
+    assert native.identify_build(crates) == native.identify_build(native.SOURCES)
+    assert native.identify_build(crates / "prover") == native.identify_build(native.SOURCES / "prover")
     with Devnet(validators=1) as devnet:
         run(tmp_path, f"bin/sequencer example swap --rpc {devnet.ready['validators'][0]['rpc']}")
 

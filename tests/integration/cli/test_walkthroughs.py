@@ -31,7 +31,7 @@ def test_quick_start_prints_what_the_readme_shows(terminal: Terminal) -> None:
 @pytest.mark.guide("README", "Cross-chain calls")
 def test_cross_chain_calls_print_what_the_readme_shows_without_foundry(terminal: Terminal) -> None:
     terminal.enter(f"PATH='{Path(sys.executable).parent}{os.pathsep}{os.defpath}'")
-    terminal.enter("sequencer devnet --validators 1")
+    terminal.run("sequencer devnet", "--validators 1")
     terminal.follow()
 
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from sequencer.protocol.native import LOAD_ERROR
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.rpc import call_batch
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS as SECONDS
+from tests.support.tools import needs_engine
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(LOAD_ERROR is not None, reason=str(LOAD_ERROR))]
+pytestmark = [pytest.mark.slow, needs_engine]
 
 
 @pytest.mark.parametrize(

@@ -45,7 +45,7 @@ HOSTILE_TEXT = '<img id="injected" src=x onerror=alert(1)>'
 
 @pytest.fixture(scope="module")
 def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:
-    with start_devnet(tmp_path_factory.mktemp("dashboard"), "--validators", "2") as devnet:
+    with start_devnet(tmp_path_factory.mktemp("dashboard"), "--evm", "--validators", "2") as devnet:
         yield devnet
 
 

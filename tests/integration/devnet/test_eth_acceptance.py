@@ -29,7 +29,7 @@ async def test_script_passes_on_both_chains(tmp_path: Path, name: str, arguments
         result = await trio.run_process(["node", script, url, *arguments], capture_stdout=True, check=False)
         outputs.append(result.stdout.decode())
 
-    with start_devnet(tmp_path, "--validators", "4") as devnet:
+    with start_devnet(tmp_path, "--evm", "--validators", "4") as devnet:
         async with trio.open_nursery() as nursery:
             for validator, rollup in zip(devnet.ready["validators"], ("evm-a", "evm-b"), strict=False):
                 nursery.start_soon(run_script, f"{validator['rpc']}/evm/{rollup}")

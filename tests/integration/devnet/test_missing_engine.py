@@ -1,75 +1,189 @@
-"""An installation whose EVM engine could not be built."""
+"""A machine on which the EVM engine has not been compiled yet.
+
+Most tests replace cargo with a script that copies the real library, because a real build takes minutes.
+"""
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 import subprocess
 import sys
-import zipfile
 from pathlib import Path
 
 import pytest
 
+from sequencer.node.cargo import NO_BUILD_VARIABLE
 from sequencer.node.genesis.files import write_homes
-from sequencer.protocol.native import REMEDY
+from sequencer.protocol import native
 from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.devnet import start_devnet
 from tests.support.repository import ROOT
+from tests.support.tools import needs_engine
 
 pytestmark = pytest.mark.slow
 
-EXPLANATION = f"is not on PATH; {REMEDY}"
+COMPILED_ENGINE = native.locate_engine()
+WORKING_CARGO = f"""
+echo '   Compiling revm v1' >&2
+mkdir -p "$CARGO_TARGET_DIR/release"
+cp '{COMPILED_ENGINE}' "$CARGO_TARGET_DIR/release/libsequencer_evm.so"
+"""
+FAILING_CARGO = "echo 'error: the linker is broken' >&2; exit 1"
 
 
-@pytest.fixture(scope="module")
-def substitute(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A directory with the module that the build hook ships when it finds neither a compiler nor a cached library."""
-    directory = tmp_path_factory.mktemp("wheel")
-    environment = {**os.environ, "CC": "no-such-compiler", "XDG_CACHE_HOME": str(directory / "cache")}
-    environment["UV_CACHE_DIR"] = subprocess.check_output(["uv", "cache", "dir"], text=True).strip()
-    subprocess.run(["uv", "build", "--quiet", "--wheel", "-o", directory], cwd=ROOT, env=environment, check=True)
-    (wheel,) = directory.glob("*-py3-none-any.whl")
-    with zipfile.ZipFile(wheel) as archive:
-        return Path(archive.extract("_sequencer_evm.py", directory / "module")).parent
+class Cargo:
+    """A script in place of cargo, which counts its runs."""
+
+    def __init__(self, directory: Path) -> None:
+        self._program = directory / "cargo"
+        self._log = directory / "runs"
+        self._log.touch()
+
+    def install(self, script: str) -> None:
+        self._program.write_text(f"#!/bin/sh\necho run >> '{self._log}'\n{script}")
+        self._program.chmod(0o755)
+
+    def count_runs(self) -> int:
+        return len(self._log.read_text().splitlines())
 
 
 @pytest.fixture(autouse=True)
-def _hide_engine(substitute: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("PYTHONPATH", str(substitute))
+def cargo(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Cargo:
+    """Give the commands an empty cache, and hide the real cargo from them."""
+    directory = tmp_path_factory.mktemp("machine")
+    folders = [folder for folder in os.get_exec_path() if shutil.which("cargo", path=folder) is None]
+    monkeypatch.setenv("PATH", os.pathsep.join([str(directory), *folders]))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(directory / "cache"))
+    monkeypatch.delenv(NO_BUILD_VARIABLE)
+    return Cargo(directory)
 
 
 def run_python(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run([sys.executable, *arguments], cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-def test_default_devnet_runs_the_other_rollups_and_commands_explain_what_is_missing(tmp_path: Path) -> None:
+def run_command(*arguments: str) -> subprocess.CompletedProcess[str]:
+    return run_python("-m", "sequencer", *arguments)
+
+
+def test_plain_devnet_compiles_nothing_and_commands_that_need_evm_chains_name_the_option(
+    tmp_path: Path, cargo: Cargo
+) -> None:
+    cargo.install(FAILING_CARGO)
     with start_devnet(tmp_path, "--validators", "1") as devnet:
         assert [rollup["name"] for rollup in devnet.ready["rollups"]] == ["alpha", "beta", "gamma"]
-        assert EXPLANATION in devnet.read_errors()
         assert devnet.run("example", "swap").returncode == 0
-        committed, _ = devnet.run_json("example", "external_swap")["ids"]
-        assert "published by gamma-0" in devnet.run("bundle", "trace", committed).stdout
         leg = ("--private-key", "0x" + "11" * 32, "--leg", "evm-a", "0x" + "22" * 20)
-        for command in (("example", "arbitrage"), ("bundle", "send", *leg)):
-            assert EXPLANATION in devnet.run(*command).stderr
+        registration = ("rollup", "register", "mine", "--vm", "evm", "--key", "alice")
+        for command in (("example", "arbitrage"), ("bundle", "send", *leg), registration):
+            assert "--evm" in devnet.run(*command).stderr
+    assert cargo.count_runs() == 0
 
 
-def test_requested_evm_rollup_is_refused_by_the_devnet_and_by_a_node(tmp_path: Path) -> None:
-    network = generate_network(DevnetConfig(1, "alpha,mine:evm", None))
+def test_seed_gives_the_same_genesis_with_and_without_the_engine() -> None:
+    program = (
+        "from sequencer.testing.devnet.network import DevnetConfig, generate_network\n"
+        "print(generate_network(DevnetConfig(1, 'alpha,beta', seed=1)).genesis.hash.hex())"
+    )
+    expected = generate_network(DevnetConfig(1, "alpha,beta", seed=1)).genesis.hash.hex()
+    assert run_python("-c", program).stdout.strip() == expected
+
+
+@needs_engine
+def test_devnet_with_evm_chains_compiles_the_engine_once_and_says_why(tmp_path: Path, cargo: Cargo) -> None:
+    cargo.install(WORKING_CARGO)
+    home = ("--home", str(tmp_path / "net"))
+    with start_devnet(tmp_path, "--validators", "1", "--evm", *home) as devnet:
+        assert [rollup["name"] for rollup in devnet.ready["rollups"]][-2:] == ["evm-a", "evm-b"]
+        assert "evm-a" in devnet.read_errors()
+        assert "revm" in devnet.read_errors()
+    with start_devnet(tmp_path, *home):
+        assert cargo.count_runs() == 1
+
+
+@needs_engine
+def test_script_compiles_the_engine_before_its_devnet_starts(cargo: Cargo) -> None:
+    cargo.install(WORKING_CARGO)
+    program = "from sequencer.testing import Devnet\nwith Devnet(1, 'a:evm'):\n    pass"
+    result = run_python("-c", program)
+    assert result.returncode == 0, result.stderr
+    assert "revm" in result.stderr
+    assert cargo.count_runs() == 1
+
+
+@needs_engine
+def test_conformance_run_compiles_the_engine_when_a_case_needs_it(cargo: Cargo) -> None:
+    cargo.install(WORKING_CARGO)
+    assert run_command("conformance", "--handler", "thresholds").returncode == 0
+    assert cargo.count_runs() == 0
+    result = run_command("conformance", "--random", "1", "--seed", "1", "--handler", "execution_wrappers", "--json")
+    assert json.loads(result.stdout)["passed"] == 1
+    assert cargo.count_runs() == 1
+
+
+def test_without_rust_each_command_that_needs_the_engine_fails_with_the_remedy(tmp_path: Path) -> None:
+    network = generate_network(DevnetConfig(1, "alpha,mine:evm", seed=None))
     write_homes(network, tmp_path, make_configs(network))
-    for command in (("devnet", "--port", "0", "--rollups", "mine:evm"), ("node", "--home", str(tmp_path / "val0"))):
-        result = run_python("-m", "sequencer", *command)
+    commands = [
+        ("devnet", "--port", "0", "--accounts", "3"),
+        ("node", "--home", str(tmp_path / "val0")),
+        ("simulate", "--seeds", "0:1"),
+        ("conformance", "--handler", "execution_wrappers"),
+        ("bench",),
+        ("chaos",),
+        ("example", "mixed"),
+    ]
+    for command in commands:
+        result = run_command(*command, "--json")
+        assert result.returncode == 2, command
+        assert json.loads(result.stdout.splitlines()[-1])["error"] == "missing_engine", command
+        assert "https://rustup.rs" in result.stderr, command
+
+
+def test_simulation_without_native_features_needs_no_engine() -> None:
+    features = ("--evm", "never", "--validity", "never", "--hostile-registrant", "never")
+    assert " ".join(features) in run_command("simulate").stderr.replace("--geth never ", "")
+    assert run_command("simulate", "--seeds", "0:1", "--faults", "none", *features).returncode == 0
+
+
+def test_failed_build_shows_the_output_of_cargo_and_is_tried_again(cargo: Cargo) -> None:
+    cargo.install(FAILING_CARGO)
+    for attempt in (1, 2):
+        result = run_command("build")
         assert result.returncode == 2
-        assert "error: rollup mine: the EVM engine could not be built" in result.stderr
-        assert EXPLANATION in result.stderr
+        assert "the linker is broken" in result.stderr
+        assert cargo.count_runs() == attempt
 
 
-@pytest.mark.parametrize(("is_ci", "summary"), [("false", "1 skipped"), ("true", "1 failed")])
-def test_evm_test_is_skipped_with_the_reason_except_in_ci(
-    monkeypatch: pytest.MonkeyPatch, is_ci: str, summary: str
+def test_command_that_may_not_compile_names_the_build_command(cargo: Cargo, monkeypatch: pytest.MonkeyPatch) -> None:
+    cargo.install(FAILING_CARGO)
+    monkeypatch.setenv(NO_BUILD_VARIABLE, "1")
+    assert "sequencer build" in run_command("devnet", "--evm").stderr
+    assert cargo.count_runs() == 0
+
+
+def test_prover_cannot_be_compiled_without_rust() -> None:
+    result = run_python("-c", "from sequencer.node.cargo import build_prover; build_prover()")
+    assert "BuildError" in result.stderr
+    assert "https://rustup.rs" in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("script", "is_ci", "summary"),
+    [
+        pytest.param(WORKING_CARGO, "false", "1 passed", marks=needs_engine, id="compiled"),
+        pytest.param(None, "false", "1 skipped", id="skipped"),
+        pytest.param(None, "true", "1 failed", id="mandatory in CI"),
+    ],
+)
+def test_evm_test_runs_after_a_build_and_is_otherwise_skipped_except_in_ci(
+    cargo: Cargo, monkeypatch: pytest.MonkeyPatch, script: str | None, is_ci: str, summary: str
 ) -> None:
+    if script is not None:
+        cargo.install(script)
     monkeypatch.setenv("CI", is_ci)
     result = run_python("-m", "pytest", "-n0", "tests/unit/replica/test_execution_lag.py", "-k", "dead_executors")
     assert summary in result.stdout
-    assert EXPLANATION in result.stdout

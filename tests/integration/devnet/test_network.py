@@ -28,7 +28,7 @@ from tests.support.devnet import DevnetProcess, start_devnet
 @pytest.fixture(scope="module")
 def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:
     """Share one network between the tests, and check that it shuts down cleanly."""
-    with start_devnet(tmp_path_factory.mktemp("devnet"), "--seed", "7", "--full-nodes", "1") as running:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--evm", "--seed", "7", "--full-nodes", "1") as running:
         yield running
         assert running.stop(signal.SIGINT) == 0
         assert running.wait_for_orphans() == []

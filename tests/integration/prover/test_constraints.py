@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterator, Sequence
 
 import pytest
 
-from sequencer.node.prover.program import ProverProgram, build_prover
+from sequencer.node.cargo import build_prover
+from sequencer.node.prover.program import ProverProgram
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.payments import AMOUNT_LIMIT

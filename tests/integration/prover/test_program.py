@@ -2,22 +2,14 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
-from sequencer.node.prover.program import ProverProgram, build_prover
+from sequencer.node.cargo import build_prover
+from sequencer.node.prover.program import ProverProgram
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.validity.keys import AGGREGATE_KEY, FOLD_KEY, FOLD_KEY_DIGEST
 from tests.support.errors import raises
 from tests.support.tools import needs_prover
-
-
-def test_missing_cargo_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    monkeypatch.setenv("PATH", str(tmp_path))
-    with raises(LocalError, "prover.build"):
-        build_prover()
 
 
 @pytest.mark.slow

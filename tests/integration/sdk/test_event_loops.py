@@ -49,7 +49,7 @@ GUIDE_URL = "http://127.0.0.1:8600"
 
 @pytest.fixture(scope="module")
 def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1") as devnet:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--evm", "--validators", "1") as devnet:
         yield devnet.ready["rpc"]
 
 

@@ -32,7 +32,7 @@ INITCODE = load_contract("Token").bytecode + encode_call("(string,string,address
 
 @pytest.fixture(scope="module")
 def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:
-    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1") as devnet:
+    with start_devnet(tmp_path_factory.mktemp("devnet"), "--evm", "--validators", "1") as devnet:
         yield devnet
 
 

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 
 import pytest
 
-from sequencer.cli.common import ExitCode
-from sequencer.cli.main import main
-from sequencer.protocol import native
 from sequencer.protocol.items.courier import make_advance
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
@@ -47,21 +43,6 @@ def test_A32_I27_every_kind_of_traffic_occurs_with_faults_epochs_encryption_and_
 def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
     options = SimulationOptions(evm="always")
     assert run_seed(1, options).trace_hash == run_seed(1, options).trace_hash
-
-
-@pytest.mark.slow
-def test_command_without_the_engine_says_so_and_refuses_only_an_explicit_request(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(native, "LOAD_ERROR", "cargo is missing")
-    seed = next(each for each in range(100) if SimulationOptions(evm="mixed").has("evm", each))
-    command = ["simulate", "--seeds", f"{seed}:{seed + 1}", "--faults", "none", "--json"]
-    assert main(command) == ExitCode.OK
-    captured = capsys.readouterr()
-    assert json.loads(captured.out)["evm"] == {}
-    assert "without EVM rollups: cargo is missing" in captured.err
-    assert main([*command, "--evm", "always"]) == ExitCode.ERROR
-    assert "cargo is missing" in "".join(capsys.readouterr())
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ export const SEQUENCER_RPC = process.env.SEQUENCER_RPC ?? "http://127.0.0.1:8600
 export const account = PRIVATE_KEY ? privateKeyToAccount(PRIVATE_KEY) : mnemonicToAccount(DEVNET_MNEMONIC);
 export const [a, b] = ["evm-a", "evm-b"].map((name) => createPublicClient({ transport: http(`${SEQUENCER_RPC}/evm/${name}`) }));
 export const [chainA, chainB] = await Promise.all([a.getChainId(), b.getChainId()]).catch((error) => {
-  console.error(`${SEQUENCER_RPC}: ${error.shortMessage} Start \`sequencer devnet --validators 1\`, or set SEQUENCER_RPC.`);
+  console.error(`${SEQUENCER_RPC}: ${error.shortMessage} Start \`sequencer devnet --evm --validators 1\`, or set SEQUENCER_RPC.`);
   process.exit(1);
 });
 

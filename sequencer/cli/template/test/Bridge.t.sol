@@ -6,7 +6,7 @@ import {CrossChainTest} from "sequencer/CrossChainTest.sol";
 import {BridgedToken} from "../src/BridgedToken.sol";
 import {CALLS} from "../src/ICalls.sol";
 
-/// @dev The test forks the chains of a running `sequencer devnet`.
+/// @dev The test forks the chains of a running `sequencer devnet --evm`.
 contract BridgeTest is CrossChainTest {
     address constant ALICE = address(0xa11ce);
     address constant BOB = address(0xb0b);

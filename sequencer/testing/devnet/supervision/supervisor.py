@@ -1,14 +1,14 @@
 """Monitor the node processes of a devnet from startup to shutdown.
 
-The supervisor waits for the first block, writes the ready file that describes the network, and passes blocks and node
-exits to a `Reporter` supplied by the CLI. It restarts a node only when its control server is asked to, so that users
-can observe failures.
+The supervisor waits until every node is ready, writes the ready file that describes the network, and passes blocks and
+node exits to a `Reporter` supplied by the CLI. It restarts a node only when its control server is asked to, so that
+users can observe failures.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -17,6 +17,7 @@ from typing import Any, Protocol
 
 import trio
 
+from p2p.sockets import describe_owner
 from sequencer.api.discovery import make_discovery_path
 from sequencer.api.genesis_file import read_genesis
 from sequencer.node.home.home import GENESIS_FILE, Home, compute_peer_ids, read_home
@@ -39,6 +40,7 @@ from sequencer.testing.devnet.faults.methods import invoke
 from sequencer.testing.devnet.l1.bridge import L1Access, describe_l1, relay, wait_for_funds
 from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
 from sequencer.testing.devnet.l1.proxy import serve_proxy
+from sequencer.testing.devnet.ports import HOST
 from sequencer.testing.devnet.process import (
     LISTEN_TIMEOUT_SECONDS,
     NodeProcess,
@@ -116,6 +118,8 @@ class Supervisor:
     l1: L1Access | None = None
     controls: Mapping[str, float] = field(default_factory=dict)
     """The test controls to call before the devnet is ready, with the argument of each."""
+    warn: Callable[[str], None] = lambda message: None
+    """Adds a warning to those that the reporter prints once the devnet is ready."""
     _control_url: str = ""
     _anvil_url: str | None = None
     _added: int = 0
@@ -166,9 +170,7 @@ class Supervisor:
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
                 if self.l1 is not None and self.l1.pid is not None:
-                    is_taken = any(self.l1.port in home.config.rpc.evm_ports.values() for home in self.homes)
-                    port = 0 if is_taken else self.l1.port
-                    self._anvil_url = await nursery.start(serve_proxy, self.l1.url, port, self.homes[0].config.rpc)
+                    await self._serve_anvil(nursery, self.l1)
                 self._write_ready()
                 self.reporter.on_ready(self._ready, time.monotonic() - self.started_at)
                 for home, child in zip(self.homes, self.children, strict=True):
@@ -180,6 +182,13 @@ class Supervisor:
         finally:
             with trio.CancelScope(shield=True):
                 await self._stop()
+
+    async def _serve_anvil(self, nursery: trio.Nursery, l1: L1Access) -> None:
+        """Let users reach the devnet's anvil, on its usual port if that is free."""
+        is_taken = any(l1.port in home.config.rpc.evm_ports.values() for home in self.homes)
+        self._anvil_url = await nursery.start(serve_proxy, l1.url, 0 if is_taken else l1.port, self.homes[0].config.rpc)
+        if l1.port and self._anvil_url != f"http://{HOST}:{l1.port}":
+            self.warn(f"port {l1.port} is in use{describe_owner(l1.port)}, so the L1 is at {self._anvil_url}")
 
     async def _call_controls(self) -> None:
         for method, argument in self.controls.items():

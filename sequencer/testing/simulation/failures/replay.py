@@ -11,7 +11,7 @@ from typing import Literal
 import msgspec
 from msgspec.structs import replace
 
-from sequencer.protocol.errors import LocalError, SequencerError
+from sequencer.protocol.errors import LocalError, MissingEngineError, SequencerError
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.simulator import SeedResult, Simulation
 
@@ -54,6 +54,8 @@ def read_replay(path: Path) -> Replay:
     try:
         replay = msgspec.json.decode(path.read_bytes(), type=Replay)
         Simulation(replay.seed, replay.options)  # Only the seed's network shows which nodes a fault may name.
+    except MissingEngineError:
+        raise
     except (msgspec.DecodeError, UnicodeDecodeError, SequencerError) as error:
         raise LocalError(f"{path}: {error}") from error
     return replay

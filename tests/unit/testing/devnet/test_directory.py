@@ -21,7 +21,7 @@ from sequencer.node.http.limits import RpcLimits
 from sequencer.testing.devnet.accounts import FundedAccounts
 from sequencer.testing.devnet.directory import RunOptions, create, resume
 from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.network import DevnetConfig
+from sequencer.testing.devnet.network import DevnetConfig, add_evm_rollups
 from sequencer.testing.devnet.ports import PortAllocator, find_free_addresses
 from sequencer.testing.devnet.profile import DEVELOPMENT_LIMITS
 
@@ -309,3 +309,22 @@ def test_chains_get_consecutive_ports_and_keep_them_unless_they_are_taken(tmp_pa
         resume(tmp_path, replace(OPTIONS, port=port))
     with socket.create_server(("127.0.0.1", port + 1)), pytest.raises(DevnetError, match="--evm-port"):
         resume(tmp_path, OPTIONS)
+
+
+def test_devnet_that_moves_to_other_ports_names_the_busy_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    default_port = find_free_addresses(1, 2)[0].port
+    monkeypatch.setattr("sequencer.testing.devnet.directory.DEFAULT_RPC_PORT", default_port)
+    warnings: list[str] = []
+    options = replace(OPTIONS, port=None, warn=warnings.append)
+    with socket.create_server(("127.0.0.1", default_port + 1)):
+        port = create(tmp_path, CONFIG, options)[0].config.rpc.listen.port
+    resume(tmp_path, options)
+    with socket.create_server(("127.0.0.1", port)):
+        resume(tmp_path, options)
+    assert [warning.split()[1] for warning in warnings] == [str(default_port + 1), str(port)]
+
+
+def test_evm_option_adds_only_the_missing_chains_and_cannot_change_a_resumed_devnet(tmp_path: Path) -> None:
+    assert add_evm_rollups("alpha,evm-a:evm:chain_id=5") == "alpha,evm-a:evm:chain_id=5,evm-b:evm"
+    create(tmp_path, CONFIG, OPTIONS)
+    assert main(["devnet", "--home", str(tmp_path), "--evm"]) == 2

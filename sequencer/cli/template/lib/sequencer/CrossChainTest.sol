@@ -54,7 +54,7 @@ abstract contract CrossChainTest {
         uint256 timestamp = CHEATS.getBlockTimestamp();
         try CHEATS.createSelectFork(url) {}
         catch {
-            string memory remedy = "; start `sequencer devnet --validators 1`, or check SEQUENCER_RPC and the rollup's name";
+            string memory remedy = "; start `sequencer devnet --evm --validators 1`, or check SEQUENCER_RPC and the rollup's name";
             failTest(string.concat("cannot fork ", url, remedy));
         }
         if (timestamp > CHEATS.getBlockTimestamp()) CHEATS.warp(timestamp);

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 from sequencer.api.encoding import read_hex, state_value_to_json, to_hex
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol import native
 from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, compute_flags
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
@@ -124,9 +123,7 @@ def run_genesis(given: Json) -> Json:
     """Return the system state, the roots and the commitment of height 0."""
     try:
         chain = Chain(given)
-    except (DecodeError, LocalError) as error:
-        if isinstance(error, LocalError) and error.check == "vm.missing" and native.LOAD_ERROR:
-            raise  # An installation without the native engine cannot judge this genesis.
+    except (DecodeError, LocalError):
         return {"valid": False}
     system = chain.render_states()[SYSTEM_NAME]
     return {"valid": True, "system": system, "roots": chain.render_roots(), "commitment": chain.render_commitment()}
