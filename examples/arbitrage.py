@@ -10,7 +10,7 @@ Run: `sequencer example arbitrage`, or `python -m examples.arbitrage http://127.
 from __future__ import annotations
 
 import sys
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -181,7 +181,7 @@ async def run(session: ExampleSession) -> dict[str, object]:
     rollups = [rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm]
     if len(rollups) < 2:
         raise LocalError("this example needs two embedded EVM rollups; start a network with `sequencer devnet --evm`")
-    async with EvmClient(session.client.endpoint.url, genesis) as evm:
+    async with session.make_evm_client() as evm:
         log(f"Deploying pools in which gold costs {LOW_PRICE} on {rollups[0]} and {HIGH_PRICE} on {rollups[1]}.")
         cheap = await deploy_market(evm, rollups[0], LOW_PRICE)
         arbitrage = Arbitrage(session, evm, cheap, await deploy_market(evm, rollups[1], HIGH_PRICE))
@@ -199,9 +199,9 @@ async def run(session: ExampleSession) -> dict[str, object]:
     return {"passed": passed} | {name: attempt.to_json() for name, attempt in attempts.items()}
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

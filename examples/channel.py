@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import secrets
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -57,7 +57,7 @@ def make_payments(channel: Channel) -> list[SignedState]:
 async def run(session: ExampleSession) -> dict[str, object]:
     """Open the channel, pay, defeat a stale close, and check the balances on both chains."""
     log = session.log
-    async with EvmClient(session.client.endpoint.url, session.client.genesis) as evm:
+    async with session.make_evm_client() as evm:
         (home, home_name), (remote, remote_name) = get_two_chains(evm)
         log(f"Alice deposits {DEPOSITS[0]:,} and Bob {DEPOSITS[1]:,} on {home_name}, in one bundle.")
         channel = await deploy_channel(evm, home, remote)
@@ -96,9 +96,9 @@ async def run(session: ExampleSession) -> dict[str, object]:
     return {"passed": passed, "payments": PAYMENTS, "payouts": {home_name: str(alice), remote_name: str(bob)}}
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

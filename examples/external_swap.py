@@ -11,7 +11,7 @@ Start `sequencer devnet`, then run `sequencer example external_swap`.
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from examples.session import BundleResult, ExampleSession, run_as_script, run_example
@@ -102,9 +102,9 @@ def describe(route: Route, before: SwapBalances, after: SwapBalances) -> str:
     return "\n".join(f"  {name:<24}{old:>12,} → {new:,}" for name, old, new in known)
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import secrets
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -134,7 +134,7 @@ def find_chains(evm: EvmClient) -> tuple[int, int]:
 async def run(session: ExampleSession) -> dict[str, object]:
     """Trade twice, and check the balances and supplies on both chains after each attempt."""
     log = session.log
-    async with EvmClient(session.client.endpoint.url, session.client.genesis) as evm:
+    async with session.make_evm_client() as evm:
         first, second = chains = find_chains(evm)
         log(f"Deploying two tokens and a pool to the chains {first} and {second}.")
         market = await deploy_market(evm, chains)
@@ -160,9 +160,9 @@ async def run(session: ExampleSession) -> dict[str, object]:
     return {"passed": passed, "profit": str(profit), "transactions": hashes}
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

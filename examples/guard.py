@@ -10,7 +10,7 @@ Run: `sequencer example guard`, or `python -m examples.guard http://127.0.0.1:86
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from examples.session import BundleResult, ExampleSession, run_as_script, run_example
 from sequencer.sdk import OutputReference, Status, find_standard_operations, operation
@@ -60,9 +60,9 @@ async def pay(session: ExampleSession, pair: tuple[str, str], minimum: int) -> B
     return await session.send(builder, url=session.executors.get(capable[-1].name))
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

@@ -98,7 +98,7 @@ def main(is_json: bool = False) -> int:
     log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
     with (
         Devnet(1, f"alpha,{ROLLUP}:data") as devnet,
-        SyncClient(devnet.get_url("val0")) as client,
+        devnet.client() as client,
         tempfile.TemporaryDirectory() as directory,
     ):
         checks = run(client, Path(directory), log)

@@ -6,7 +6,7 @@ Run: `sequencer example margin`, or `python -m examples.margin http://127.0.0.1:
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from examples.margin_market import MarginClient, Market, Position
 from examples.session import ExampleSession, find_error, get_two_chains, run_as_script, run_example
@@ -46,7 +46,7 @@ async def deploy_market(evm: EvmClient, home: int, remote: int) -> Market:
 async def run(session: ExampleSession) -> dict[str, object]:
     """Open a loan, try to reuse its collateral, lower the price twice, and check the balances on both chains."""
     log = session.log
-    async with EvmClient(session.client.endpoint.url, session.client.genesis) as evm:
+    async with session.make_evm_client() as evm:
         (home, home_name), (remote, remote_name) = get_two_chains(evm)
         log(f"Deploying a market that lends dollars on {home_name} against gold on {home_name} and {remote_name}.")
         market = await deploy_market(evm, home, remote)
@@ -112,9 +112,9 @@ async def run(session: ExampleSession) -> dict[str, object]:
     }
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

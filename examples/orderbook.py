@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import secrets
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 import trio
 
@@ -46,7 +46,7 @@ async def deploy_asset(evm: EvmClient, exchange: Exchange, chain: int, name: str
 async def run(session: ExampleSession) -> dict[str, object]:
     """Submit four orders, of which one loses its funds, match them, and check everyone's balances on both chains."""
     log, matcher_key = session.log, KEYS["The matcher"]
-    async with EvmClient(session.client.endpoint.url, session.client.genesis) as evm:
+    async with session.make_evm_client() as evm:
         (first, first_name), (second, second_name) = get_two_chains(evm)
         log(f"Deploying an exchange, gold on {first_name} and dollars on {second_name}.")
         exchange = Exchange(secrets.token_bytes(32))
@@ -97,9 +97,9 @@ async def run(session: ExampleSession) -> dict[str, object]:
     return {"passed": passed, "matches": transactions, "error": error}
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import secrets
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -87,9 +87,9 @@ async def run(session: ExampleSession) -> dict[str, object]:
     return {"passed": passed, "bundles": bundles, "balances": {str(each): value for each, value in balances.items()}}
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

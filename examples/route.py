@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from fractions import Fraction
 
 import trio
@@ -91,9 +91,9 @@ async def sell(session: ExampleSession, order: Order, solver: Solver, bob: Solve
     return {"passed": passed, "hops": len(hops), "routed": routed, "stale": stale, "solved": solved}
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

@@ -101,6 +101,10 @@ class ExampleSession:
     def make_builder(self) -> BundleBuilder:
         return BundleBuilder(self.client.genesis)
 
+    def make_evm_client(self) -> EvmClient:
+        """Return a client for the EVM rollups on the same nodes. Use it with `async with`."""
+        return EvmClient([endpoint.url for endpoint in self.client.endpoints], self.client.genesis)
+
     def find_rollup(self, operation: str, kind: RollupKind | None = None, exclude: Collection[str] = ()) -> str:
         """Return a rollup that supports the operation, preferring embedded ones, or raise `LocalError`."""
         for rollup in sorted(self.client.genesis.rollups, key=lambda rollup: rollup.is_external):
@@ -183,21 +187,25 @@ class ExampleSession:
 Example: TypeAlias = Callable[[ExampleSession], Awaitable[Mapping[str, object]]]
 
 
-def run_example(example: Example, url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def run_example(
+    example: Example, urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None
+) -> int:
     """Run an example and return its exit status. With `is_json`, print only the result object."""
-    result = trio.run(_run, example, url, is_json, executors or {})
+    result = trio.run(_run, example, urls, is_json, executors or {})
     if is_json:
         print(json.dumps(result))
     return 0 if result["passed"] else 1
 
 
 def run_as_script(example: Example) -> int:
-    """Run an example against the URL in the first command-line argument."""
-    return run_example(example, sys.argv[1] if len(sys.argv) > 1 else DEFAULT_URL)
+    """Run an example against the URLs in the command-line arguments."""
+    return run_example(example, sys.argv[1:] or [DEFAULT_URL])
 
 
-async def _run(example: Example, url: str, is_json: bool, executors: Mapping[str, str]) -> Mapping[str, object]:
-    async with Client(url) as client:
+async def _run(
+    example: Example, urls: Sequence[str], is_json: bool, executors: Mapping[str, str]
+) -> Mapping[str, object]:
+    async with Client(urls) as client:
         await client.fetch_genesis()
         accounts = {entry.name: Account(entry.seed, entry.name) for entry in await client.get_dev_accounts()}
         if not set(ACCOUNT_NAMES) <= accounts.keys():

@@ -10,7 +10,7 @@ Run: `sequencer example swap`, or `python -m examples.swap http://127.0.0.1:8600
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, astuple, dataclass
 
 from examples.session import ExampleSession, describe_outcome, run_as_script, run_example
@@ -126,9 +126,9 @@ def is_untouched(result: Attempt) -> bool:
     return result.receipt.status is Status.ABORT and result.after == result.before and result.sequences_used == 1
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 async def run(session: ExampleSession) -> dict[str, object]:

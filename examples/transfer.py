@@ -9,7 +9,7 @@ Run: `sequencer example transfer`, or `python -m examples.transfer http://127.0.
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from examples.session import ExampleSession, run_as_script, run_example
 from sequencer.sdk import Height, Status, Transfer, operation
@@ -49,9 +49,9 @@ async def wait_for_height(session: ExampleSession, height: Height) -> None:
     await session.wait_until(is_executed)
 
 
-def main(url: str, is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
+def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:
     """Run the example and return its exit status."""
-    return run_example(run, url, is_json, executors)
+    return run_example(run, urls, is_json, executors)
 
 
 if __name__ == "__main__":

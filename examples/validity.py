@@ -158,7 +158,7 @@ def main(is_json: bool = False) -> int:
     log(f"Starting a validator and the executors of {NORTH} and {SOUTH}. Two of {NORTH}'s three are dishonest.")
 
     async def run(devnet: Devnet) -> dict[str, bool]:
-        async with Client(devnet.get_url("val0")) as client:
+        async with Client(devnet.list_urls()) as client:
             await (story := Story(devnet, client, log)).run()
         return story.checks
 

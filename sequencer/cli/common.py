@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from typer import Option
@@ -18,6 +18,9 @@ from sequencer.cli.output import print_diagnostic, print_json
 from sequencer.node.genesis import rollups
 from sequencer.protocol.errors import InvariantViolation, LocalError, SequencerError, VerificationError
 
+if TYPE_CHECKING:
+    from sequencer.sdk.blocking import SyncClient
+
 DEFAULT_RPC_URL = "http://127.0.0.1:8600"
 
 JsonFlag = Annotated[bool, Option("--json", help="Print JSON lines. The last line is the result.")]
@@ -25,8 +28,9 @@ RpcUrl = Annotated[
     str | None,
     Option(
         "--rpc",
-        metavar="URL",
-        help=f"Node to use. Defaults to $SEQUENCER_RPC, the latest devnet, or {DEFAULT_RPC_URL}.",
+        metavar="NODE",
+        help="The only node to ask, as a URL or the name of a devnet's node. "
+        f"Defaults to $SEQUENCER_RPC, all nodes of the latest devnet, or {DEFAULT_RPC_URL}.",
     ),
 ]
 PassphraseFile = Annotated[
@@ -227,39 +231,54 @@ def find_devnet(url: str | None = None, *, network_id: str | None = None) -> dic
     from sequencer.api.discovery import list_published
 
     for devnet in list_published():
-        urls = [node["rpc"] for role in ("validators", "executors", "full_nodes") for node in devnet.get(role, ())]
+        urls = get_node_urls(devnet).values()
         if (url is None or url in urls) and (network_id is None or network_id == devnet.get("network_id")):
             return devnet
     return {}
 
 
+def get_node_urls(devnet: Mapping[str, Any]) -> dict[str, str]:
+    """Return the URLs of a devnet's nodes by name, with the validators first."""
+    roles = ("validators", "full_nodes", "executors")
+    return {node["name"]: node["rpc"] for role in roles for node in devnet.get(role, ())}
+
+
+def resolve_node(node: str) -> str:
+    """Return the URL of a node that is given by its URL or by its name in the latest devnet."""
+    if "://" in node:
+        return node
+    urls = get_node_urls(find_devnet())
+    if node in urls:
+        return urls[node]
+    names = f"one of {', '.join(urls)}" if urls else "the name of a devnet's node, but no devnet is running"
+    shown = node.rpartition("@")[2].partition("?")[0]  # A mistyped URL may hold a secret.
+    raise CommandError(f"--rpc: {shown!r} is unknown; expected a URL such as {DEFAULT_RPC_URL} or {names}")
+
+
 def get_chosen_url(url: str | None) -> str | None:
-    """Return the `--rpc` value or $SEQUENCER_RPC, or None if the user named no node."""
-    return url or os.environ.get("SEQUENCER_RPC") or None
+    """Return the URL of the node that `--rpc` or $SEQUENCER_RPC names, or None if the user named no node."""
+    node = url or os.environ.get("SEQUENCER_RPC")
+    return resolve_node(node) if node else None
 
 
-def resolve_url(url: str | None) -> str:
-    """Return the `--rpc` value, falling back to $SEQUENCER_RPC, the user's latest devnet and the default URL."""
-    return str(get_chosen_url(url) or find_devnet().get("rpc") or DEFAULT_RPC_URL)
+def list_urls(url: str | None) -> list[str]:
+    """Return the URLs for a command's client: the chosen node, the latest devnet's nodes, or the default URL."""
+    if chosen := get_chosen_url(url):
+        return [chosen]
+    return list(get_node_urls(find_devnet()).values()) or [DEFAULT_RPC_URL]
 
 
-def call_node(url: str | None, method: str, parameters: Mapping[str, object]) -> Any:
-    """Make one blocking JSON-RPC call and return its result. SDK errors propagate."""
-    import trio
+def connect(url: str | None) -> SyncClient:
+    """Return a blocking client for the nodes of `list_urls`. Use it with `with`."""
+    from sequencer.sdk.blocking import SyncClient
 
-    from sequencer.sdk.transport import Endpoint
-
-    async def call() -> Any:
-        async with Endpoint(resolve_url(url)) as node:
-            return await node.call(method, parameters)
-
-    return trio.run(call)
+    return SyncClient(list_urls(url))
 
 
-def require_known(url: str | None, item_id: str, status: str) -> None:
+def require_known(client: SyncClient, item_id: str, status: str) -> None:
     """Raise `CommandError` if a receipt has the status `unknown`, and say whether pruning can be the cause."""
     from sequencer.api.errors import explain_unknown_id
 
     if status == "unknown":
-        oldest_height = call_node(url, "seq_status", {})["oldest_height"]
+        oldest_height = client.get_status().oldest_height
         raise CommandError(f"{item_id} is unknown: {explain_unknown_id(oldest_height)}", "unknown")

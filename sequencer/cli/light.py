@@ -17,13 +17,14 @@ from typing import TYPE_CHECKING, Annotated
 
 from typer import Option
 
-from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node, resolve_url
+from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, connect, list_urls
 from sequencer.cli.output import print_diagnostic, print_result
 
 if TYPE_CHECKING:
     from sequencer.node.store.epoch_changes import EpochChangeStore
     from sequencer.protocol.chain.genesis import Genesis
     from sequencer.protocol.light import ForkError, LightClient
+    from sequencer.sdk.blocking import SyncClient
     from sequencer.sdk.client import Client
 
 DIRECTORY_FILE = "rollups"
@@ -79,7 +80,7 @@ def make_client(url: str | None, genesis_file: Path | None, trust: str | None) -
     with follow_node(url, genesis_file, trust) as followed:
         newest = followed.archive.get(followed.archive.end - 1)
     start = None if newest is None else TrustedEpoch(newest.epoch, newest.commitment.digest)
-    return Client(resolve_url(url), followed.genesis, trust=start)
+    return Client(list_urls(url), followed.genesis, trust=start)
 
 
 def get_state_directory(genesis: Genesis) -> Path:
@@ -120,13 +121,22 @@ def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -
     from sequencer.api.encoding import read_hex
     from sequencer.api.genesis_file import read_genesis
     from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, Genesis
+
+    with connect(url) as nodes:
+        if genesis_file is None:
+            data = read_hex(nodes.call("seq_genesis", {})["genesis"], "genesis", MAX_GENESIS_BYTES)
+            genesis = Genesis.from_bytes(data)
+        else:
+            genesis = read_genesis(genesis_file)
+        with _follow(nodes, genesis, trust, is_node_trusted=genesis_file is None and trust is None) as light:
+            yield light
+
+
+@contextmanager
+def _follow(nodes: SyncClient, genesis: Genesis, trust: str | None, *, is_node_trusted: bool) -> Iterator[LightClient]:
+    """Lock the saved state of a network, and update it. The evidence of a fork is saved."""
     from sequencer.protocol.light import ForkError
 
-    if genesis_file is None:
-        data = read_hex(call_node(url, "seq_genesis", {})["genesis"], "genesis", MAX_GENESIS_BYTES)
-        genesis = Genesis.from_bytes(data)
-    else:
-        genesis = read_genesis(genesis_file)
     directory = get_state_directory(genesis)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -135,7 +145,7 @@ def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -
     with (directory.parent / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
-            yield _update(url, genesis, directory, trust, is_node_trusted=genesis_file is None and trust is None)
+            yield _update(nodes, genesis, directory, trust, is_node_trusted=is_node_trusted)
         except ForkError as error:
             if error.evidence:
                 path = directory.parent / f"fork-{error.evidence[0].number}.json"
@@ -145,10 +155,8 @@ def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -
 
 
 def _update(
-    url: str | None, genesis: Genesis, directory: Path, trust: str | None, *, is_node_trusted: bool
+    nodes: SyncClient, genesis: Genesis, directory: Path, trust: str | None, *, is_node_trusted: bool
 ) -> LightClient:
-    import trio
-
     from sequencer.node.store.disk import Disk, Durability
     from sequencer.protocol.chain.directory import list_entries
     from sequencer.protocol.codec import encode
@@ -158,12 +166,11 @@ def _update(
     from sequencer.sdk.directory import sync_directory
     from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs
     from sequencer.sdk.genesis_check import check_genesis
-    from sequencer.sdk.transport import Endpoint
 
     archive = open_archive(directory)
     if is_seeded(genesis) and (newest := archive.get(archive.end - 1)) is not None:
         # Every devnet with the same seed has this genesis hash, but its own history.
-        page = call_node(url, "seq_getEpochChanges", {"from": newest.epoch, "limit": 1})
+        page = nodes.call("seq_getEpochChanges", {"from": newest.epoch, "limit": 1})
         if [change["digest"] for change in page] != ["0x" + newest.commitment.digest.hex()]:
             shutil.rmtree(directory)
             archive = open_archive(directory)
@@ -173,13 +180,12 @@ def _update(
             genesis, verify_ed25519, is_expiring=False
         )  # The node's word must not be saved as trusted.
 
-    async def follow() -> None:
-        async with Endpoint(resolve_url(url)) as node:
-            await check_genesis(genesis, [node])
-            await sync_epochs(client, node)
-            await sync_directory(client, node)
+    async def follow(node: Client) -> None:
+        await check_genesis(genesis, node.endpoints)
+        await sync_epochs(client, node)
+        await sync_directory(client, node)
 
-    trio.run(follow)
+    nodes.run(follow)
     if client.archive is archive:
         saved = encode(list_entries(client.genesis)) if client.genesis.directory_digest else b""
         if saved or is_seeded(genesis):

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from sequencer.api.health import Problem
 from sequencer.execution.staking import ledger
 from sequencer.execution.staking.service import read_service
-from sequencer.node.health import Problem
 from sequencer.node.home.home import KEY_DIRECTORY, Home, compute_peer_ids
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.replica.replica import Replica

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator
 from itertools import cycle
 
 import anyio
@@ -13,6 +13,7 @@ from sequencer.sdk.epoch_sync import sync_epochs
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.genesis_check import check_genesis
+from sequencer.sdk.routing import Router
 from sequencer.sdk.transport import Backoff, Connection, Endpoint
 
 MAX_STALL_SECONDS = 30.0
@@ -35,13 +36,13 @@ class _Lag:
 
 
 async def follow_blocks(
-    endpoints: Sequence[Endpoint], verifier: FinalityVerifier, failover_seconds: float
+    router: Router, verifier: FinalityVerifier, failover_seconds: float
 ) -> AsyncGenerator[FinalBlock, None]:
     """Yield every block from the verifier's next height exactly once. `Client.follow_final` lists the errors."""
     backoff = Backoff()
     stall_seconds = failover_seconds
     faulty: set[Endpoint] = set()  # The nodes that cannot serve the next height.
-    for endpoint in cycle(endpoints):
+    for endpoint in cycle(await router.rank()):
         verifier.reset()
         target = f"{BLOCKS_PATH}?from={verifier.next_height}&namespace={verifier.namespace}"
         try:
@@ -65,7 +66,7 @@ async def follow_blocks(
             if isinstance(error, ResponseError) and error.is_retryable:
                 faulty.clear()  # This node is only busy.
             elif endpoint in faulty:  # Every other node has had its turn since this one first failed.
-                await check_genesis(verifier.light.genesis, endpoints)
+                await check_genesis(verifier.light.genesis, router.endpoints)
                 raise
             else:
                 faulty.add(endpoint)

@@ -9,7 +9,7 @@ node's report unverified.
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
@@ -19,7 +19,7 @@ from msgspec import structs
 
 from sequencer.api import methods
 from sequencer.api.claims import ClaimsParams
-from sequencer.api.encoding import to_json
+from sequencer.api.encoding import from_json, to_json
 from sequencer.api.results.blocks import BlocksResponse
 from sequencer.api.results.bridge import BridgeStatusResponse
 from sequencer.api.results.rollups import DirectoryResponse
@@ -32,6 +32,7 @@ from sequencer.api.results.submissions import (
     SubmissionResponse,
     TransactionStatus,
 )
+from sequencer.api.results.traces import BundleReceiptResponse
 from sequencer.api.results.validators import SlashingInfo, StakesResponse
 from sequencer.api.security import SecurityInfo
 from sequencer.api.transactions import RawTransaction, make_transaction_object
@@ -94,8 +95,9 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.sdk.genesis_check import SUBMITTING_METHODS, check_genesis, detect_upgrade
+from sequencer.sdk.genesis_check import check_genesis, detect_upgrade
 from sequencer.sdk.proof_requests import check_matches_request
+from sequencer.sdk.routing import SUBMITTING_METHODS, Router
 from sequencer.sdk.submission import POLL_SECONDS, Submission, follow_plaintext, make_timeout
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller
 
@@ -104,6 +106,7 @@ MAX_FETCHED_CLAIMS = 65_536
 ANCHOR_POLL_SECONDS = 1.0
 DEFAULT_WAIT_SECONDS = 30.0
 _Verified = TypeVar("_Verified", bound=VerifiedFile)
+_Result = TypeVar("_Result")
 
 
 def _check_signed(transaction: object) -> None:
@@ -112,7 +115,10 @@ def _check_signed(transaction: object) -> None:
 
 
 class Client(RpcCaller):
-    """A client for one or more nodes of a network. It uses one node at a time and fails over to the next.
+    """A client for one or more nodes of a network. It sends each call to a node that can answer it.
+
+    The client stays with one node until that node is dead, paused, cut off or behind the others. It reads the state of
+    an external rollup from one of its executors, and asks a second node before it believes a rejection.
 
     Any call raises `UnreachableError` if no node answers, and `ResponseError` if a node returns an error. A result
     whose type starts with `Verified` is proven against the genesis, so its method can also raise `TrustExpiredError`,
@@ -149,16 +155,14 @@ class Client(RpcCaller):
             max_response_bytes: A node that sends a larger response is treated as unreachable.
         """
         self.failover_seconds = failover_seconds
-        if isinstance(urls, str):
-            urls = [urls]
-        self.endpoints = [Endpoint(url, max_response_bytes) for url in urls]
-        if not self.endpoints:
-            raise LocalError("a client needs at least one URL")
-        self._current = 0
+        self.router = Router(urls, max_response_bytes)
+        self.endpoints = self.router.endpoints
         self.max_age_seconds = max_age_seconds
         self._trust = trust
         self._light = None if genesis is None else LightClient(genesis, verify_ed25519, trust)
         self._nonce_key_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
+        self._open_sequences: set[tuple[Address, int, int]] = set()
+        """The payer, nonce key and sequence number of each call of `transact_with` that awaits its receipt."""
         self._committees: VerifiedCommittees | None = None
         self._is_genesis_verified = genesis is not None
         self._is_genesis_compared = genesis is None
@@ -166,13 +170,12 @@ class Client(RpcCaller):
 
     async def aclose(self) -> None:
         """Close all connections."""
-        for endpoint in self.endpoints:
-            await endpoint.aclose()
+        await self.router.aclose()
 
     @property
     def endpoint(self) -> Endpoint:
         """The node that is currently in use."""
-        return self.endpoints[self._current]
+        return self.router.list_nodes()[0]
 
     @property
     def genesis(self) -> Genesis:
@@ -255,22 +258,18 @@ class Client(RpcCaller):
                 self.light, self, lambda: verify_trusted(verify, data, self.light, get_time_ms())
             )
 
-    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
-        """Call a JSON-RPC method on one node after another until one answers, and return its result."""
+    async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
+        """Call a JSON-RPC method on a node that can answer it, and return its result.
+
+        Pass `rollup` if every node answers the call, but only the executors of that external rollup answer it fully.
+        """
         if method.startswith(SUBMITTING_METHODS):
             await self.check_genesis()
-        failure = UnreachableError("no endpoint")
-        for _ in self.endpoints:
-            try:
-                return await self.endpoint.call(method, parameters, path)
-            except UnreachableError as error:
-                failure = error
-                self.switch_endpoint()
-        raise failure
+        return await self.router.call(method, parameters, path, rollup=rollup)
 
     def switch_endpoint(self) -> None:
-        """Use the next node from now on."""
-        self._current = (self._current + 1) % len(self.endpoints)
+        """Use the next suitable node from now on."""
+        self.router.switch()
 
     async def get_status(self) -> StatusResponse:
         """Return the status of the current node."""
@@ -285,15 +284,55 @@ class Client(RpcCaller):
         return await self.request(methods.DEV_ACCOUNTS, methods.NoParams())
 
     async def simulate(self, bundle: Bundle) -> SimulationResponse:
-        """Dry-run an unsigned bundle on the node's latest state without submitting it."""
-        draft = make_transaction_object(bundle, self.genesis)
-        return await self.request(methods.SIMULATE_BUNDLE, methods.SimulateParams(draft))
+        """Dry-run an unsigned bundle on the latest state without submitting it. See `simulate_transaction`."""
+        return await self.simulate_transaction(to_json(make_transaction_object(bundle, self.genesis)))
+
+    async def simulate_transaction(self, transaction: Mapping[str, Any]) -> SimulationResponse:
+        """Dry-run a signed or unsigned transaction in the RPC's JSON format.
+
+        If the outcome depends on an external rollup, the result comes from an executor, if the client has one.
+        """
+        parameters = {"transaction": transaction}
+        simulation = from_json(await self.call(methods.SIMULATE_BUNDLE.name, parameters), SimulationResponse)
+        for rollup in simulation.unevaluated_rollups:
+            if simulation.predicted_status == "abort":
+                break
+            simulation = await self._ask_executor(rollup, methods.SIMULATE_BUNDLE, parameters) or simulation
+        return simulation
+
+    async def get_trace(self, bundle_id: Digest) -> BundleReceiptResponse:
+        """Return how a bundle was ordered and decided, unverified.
+
+        Only the executors of an external rollup know why a leg has failed there, so the client adds their report.
+        """
+        parameters = methods.IdParams(bundle_id)
+        trace = await self.request(methods.GET_BUNDLE_RECEIPT, parameters)
+        if trace.status == "unknown" and await self._switch_to_holder(bundle_id):
+            trace = await self.request(methods.GET_BUNDLE_RECEIPT, parameters)
+        refusing = {leg.rollup for leg in trace.legs or () if leg.verdict == "no"}
+        for rollup in sorted(refusing - {failure.rollup for failure in trace.failures}):
+            report = await self._ask_executor(rollup, methods.GET_BUNDLE_RECEIPT, parameters)
+            if report is not None and trace.legs and report.legs and len(report.legs) == len(trace.legs):
+                pairs = zip(trace.legs, report.legs, strict=True)
+                legs = tuple(reported if leg.rollup == rollup and reported.verdict else leg for leg, reported in pairs)
+                failures = [failure for failure in report.failures if failure.rollup == rollup]
+                trace = structs.replace(trace, legs=legs, failures=(*trace.failures, *failures))
+        return trace
+
+    async def _ask_executor(
+        self, rollup: str, method: methods.Method[Any, _Result], parameters: Params
+    ) -> _Result | None:
+        """Return an executor's answer to a call that another node has answered in part, or None if there is none."""
+        if await self.router.has_executor(rollup):
+            with suppress(UnreachableError, ResponseError, DecodeError):
+                return from_json(await self.call(method.name, parameters, rollup=rollup), method.result)
+        return None
 
     async def send(self, signed: SignedBundle) -> TransactionStatus:
         """Submit a transaction without waiting for finality.
 
         Raises:
-            RejectedError: The node refused the transaction.
+            RejectedError: Two nodes refused the transaction, or the only one that responds did.
             UnreachableError: No node answered, although one may have received the transaction.
         """
         _check_signed(signed)
@@ -576,12 +615,21 @@ class Client(RpcCaller):
             raise LocalError(f"nonce_key: must be in 0..{MAX_NONCE_KEY}, not {nonce_key}")
         async with self._nonce_key_locks.setdefault((payer, nonce_key), anyio.Lock()):
             account = await self.get_account(payer)
-            item = await sign(account)
+            sequences = list(account.pending_sequences)
+            # The node does not know the transactions that concurrent calls have given to another node.
+            while (payer, nonce_key, sequences[nonce_key]) in self._open_sequences:
+                sequences[nonce_key] += 1
+            item = await sign(structs.replace(account, pending_sequences=tuple(sequences)))
             if isinstance(item, EncryptedItem):
                 item.check_funds(account)
             submission = Submission(self, item, seconds)
             await submission.start()
-        return await submission.finish()
+            taken = (payer, nonce_key, sequences[nonce_key])
+            self._open_sequences.add(taken)
+        try:
+            return await submission.finish()
+        finally:
+            self._open_sequences.remove(taken)
 
     async def get_committees(self) -> VerifiedCommittees:
         """Return the verified committees to encrypt for. They are cached until their epoch can have ended (H11).
@@ -595,13 +643,13 @@ class Client(RpcCaller):
             raise LocalError(f"encrypt: a remote node must not choose the keys; {remedy}", check="encrypt.genesis")
         if self._committees is not None and self._committees.is_current(self.light, get_time_ms()):
             return self._committees
-        for _ in self.endpoints[1:]:
+        *others, last = await self.router.rank()
+        for endpoint in others:
             with suppress(VerificationError, DecodeError, UnreachableError, ResponseError):
-                self._committees = await fetch_committees(self.light, self.endpoint, self.max_age_seconds)
+                self._committees = await fetch_committees(self.light, endpoint, self.max_age_seconds)
                 return self._committees
-            self.switch_endpoint()
         async with detect_upgrade(self.genesis, self.endpoints):
-            self._committees = await fetch_committees(self.light, self.endpoint, self.max_age_seconds)
+            self._committees = await fetch_committees(self.light, last, self.max_age_seconds)
         return self._committees
 
     async def encrypt(self, signed: SignedBundle, payer: Account) -> EncryptedItem:
@@ -650,6 +698,14 @@ class Client(RpcCaller):
             item.check_funds(await self.get_account(payer.address))
         submission = Submission(self, item, seconds)
         await submission.start()
+        return await submission.finish()
+
+    async def wait_and_resend(
+        self, item: SignedBundle | EncryptedItem, seconds: float = DEFAULT_WAIT_SECONDS
+    ) -> VerifiedReceipt:
+        """Wait for a transaction that a node has taken, and resend it if it is lost, as `send_and_wait` does."""
+        submission = Submission(self, item, seconds)
+        submission.is_exposed = True
         return await submission.finish()
 
     async def wait_for_final(self, bundle_id: Digest, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
@@ -721,11 +777,11 @@ class Client(RpcCaller):
 
     async def _switch_to_holder(self, bundle_id: Digest) -> bool:
         """Switch to a node on which the transaction is pending or decided, and return whether there is one."""
-        for index, endpoint in enumerate(self.endpoints):
-            with suppress(UnreachableError):
+        for endpoint in await self.router.list_responding():
+            with suppress(UnreachableError, ResponseError):
                 receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
                 if receipt.status not in (*DROPPED_STATUSES, "unknown"):
-                    self._current = index
+                    self.router.use(endpoint)
                     return True
         return False
 
@@ -744,8 +800,7 @@ class Client(RpcCaller):
             VerificationError, DecodeError: The reachable nodes sent invalid data.
         """
         verifier = FinalityVerifier(self.light, max(start, 1), namespace or SYSTEM_NAMESPACE)
-        endpoints = self.endpoints[self._current :] + self.endpoints[: self._current]
-        return follow_blocks(endpoints, verifier, self.failover_seconds)
+        return follow_blocks(self.router, verifier, self.failover_seconds)
 
     def follow_data(self, rollup: str, start: Height) -> AsyncGenerator[FinalBlock, None]:
         """Like `follow_final`, with a data rollup's committed entries in each block's `publications` (A23).

@@ -14,8 +14,6 @@ from sequencer.sdk.errors import OutdatedGenesisError, ResponseError, Unreachabl
 from sequencer.sdk.transport import Endpoint
 
 STATUS_SECONDS = 3.0
-SUBMITTING_METHODS = ("seq_send", "eth_send")
-"""The prefixes of their names."""
 
 
 async def check_genesis(genesis: Genesis, endpoints: Sequence[Endpoint]) -> None:

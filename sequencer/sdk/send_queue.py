@@ -28,6 +28,7 @@ from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.errors import DEADLINE
 from sequencer.sdk.finality import FinalBlock
+from sequencer.sdk.routing import REJECTIONS_TO_BELIEVE
 from sequencer.sdk.transport import Backoff
 
 PREDECESSOR = "PREDECESSOR"
@@ -93,7 +94,7 @@ class _Transaction:
     is_in_flight: bool = False
     is_ordered: bool = False
     rejected_by: frozenset[int] = frozenset()
-    """The indices of the nodes that rejected it when it was resent."""
+    """The indices of the nodes that have rejected it."""
     rejection: str = ""
 
 
@@ -261,11 +262,17 @@ class SendQueue:
             self._on_overloaded(node, taken_bytes, response.retry_after_ms, now)
         else:
             node.target_bytes = min(2 * node.target_bytes, MAX_TARGET_BYTES)
+        doubted: dict[_NonceKey, None] = {}
         for transaction, reason in rejected:
-            if reason == Reason.SEQUENCE_USED:  # The same transaction may have used it before this sender started.
+            transaction.rejected_by |= {node.index}
+            if len(transaction.rejected_by) < REJECTIONS_TO_BELIEVE and self._choose_next(node, now) is not node:
+                doubted[transaction.nonce_key] = None
+            elif reason == Reason.SEQUENCE_USED:  # The same transaction may have used it before this sender started.
                 self._end(transaction, Fate.UNKNOWN, reason)
             else:
                 self._reject(transaction, reason)
+        for nonce_key in doubted:
+            self._fail_over(nonce_key, now)
         for transaction in retried:
             self._check_deadlines(transaction, now)
 
@@ -367,11 +374,14 @@ class SendQueue:
             return node
         return min(self.nodes[first:] + self.nodes[:first], key=lambda n: (not n.is_reachable, now < n.avoid_until))
 
+    def _choose_next(self, node: NodeQueue, now: float) -> NodeQueue:
+        return self._choose_node((node.index + 1) % len(self.nodes), now)
+
     def _fail_over(self, nonce_key: _NonceKey, now: float) -> None:
         nonce_key.node.ready.pop(nonce_key, None)
         for transaction in nonce_key.transactions:
             nonce_key.node.sent.pop(transaction, None)
-        nonce_key.node = self._choose_node((nonce_key.node.index + 1) % len(self.nodes), now)
+        nonce_key.node = self._choose_next(nonce_key.node, now)
         self._schedule(nonce_key)
 
     def _schedule(self, nonce_key: _NonceKey) -> None:

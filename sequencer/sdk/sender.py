@@ -21,7 +21,7 @@ from sequencer.sdk.client import DEFAULT_WAIT_SECONDS, Client
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.errors import ClientError, UnreachableError
 from sequencer.sdk.finality import FinalBlock
-from sequencer.sdk.send_queue import Completion, NodeQueue, SendQueue
+from sequencer.sdk.send_queue import AVOID_SECONDS, Completion, NodeQueue, SendQueue
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Backoff, Connection, Endpoint
 
 KEEP_ALIVE_SECONDS = 5.0
@@ -56,6 +56,7 @@ async def open_sender(
         ExceptionGroup: The body, a callback or `Client.follow_final` raised an exception.
     """
     start = await _find_start_height(client)
+    await client.router.rank()
     sender = Sender(client, on_done, accept_seconds, final_seconds, max_transactions, max_bytes)
     async with anyio.create_task_group() as tasks:
         tasks.start_soon(sender.run, start, on_block)
@@ -137,6 +138,7 @@ class Sender:
             final_seconds=final_seconds,
             failover_seconds=client.failover_seconds,
         )
+        self._avoid_unhealthy()
         self._writers = {node: _Notifier() for node in self._queue.nodes}
         self._connections: dict[NodeQueue, anyio.CancelScope] = {}
         self._completed = _Notifier()
@@ -234,6 +236,12 @@ class Sender:
 
     def _wake_writer(self, node: NodeQueue) -> None:
         self._writers[node].notify_all()
+
+    def _avoid_unhealthy(self) -> None:
+        """Give no new transactions to the nodes that the client's router has found silent or not ready."""
+        for endpoint in self._client.router.list_unhealthy():
+            node = self._queue.nodes[self._client.endpoints.index(endpoint)]
+            node.avoid_until = anyio.current_time() + AVOID_SECONDS
 
     async def _run_timer(self) -> None:
         while True:

@@ -31,6 +31,7 @@ from sequencer.sdk.errors import (
     ResponseError,
     UnreachableError,
 )
+from sequencer.sdk.routing import REJECTIONS_TO_BELIEVE, Router
 from sequencer.sdk.transport import Backoff, Endpoint
 
 POLL_SECONDS = 0.05
@@ -46,16 +47,11 @@ _PRUNED = (
 class FailoverClient(Protocol):
     """The part of `Client` that a submission uses. `Client` documents the members."""
 
-    endpoints: list[Endpoint]
+    router: Router
     failover_seconds: float
 
     @property
-    def endpoint(self) -> Endpoint: ...
-
-    @property
     def light(self) -> LightClient: ...
-
-    def switch_endpoint(self) -> None: ...
 
     async def check_genesis(self) -> None: ...
 
@@ -95,7 +91,10 @@ class Submission:
         self._signed = item.signed if isinstance(item, EncryptedItem) else item
         self._seconds = seconds
         self._deadline = anyio.current_time() + seconds
-        self._endpoint = client.endpoint
+        self._router = client.router
+        self._endpoint = self._first = self._router.list_nodes()[0]
+        self._tried: set[Endpoint] = set()
+        """The nodes that have had their turn in the current round."""
         self._backoff = Backoff()
         self._has_given_up: dict[Endpoint, bool] = {}
         """True for a node that has dropped the transaction or was never reached, and False if it may have it."""
@@ -107,6 +106,7 @@ class Submission:
         self._client.light.check_trust(get_time_ms())  # Otherwise the outcome could not be verified.
         with anyio.CancelScope(deadline=self._deadline):
             await self._client.check_genesis()
+            self._endpoint = self._first = (await self._router.rank())[0]
             await self.submit()
         if not self.is_exposed:
             message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
@@ -127,27 +127,43 @@ class Submission:
             await anyio.lowlevel.checkpoint()
             while (receipt := await self.wait_unless_lost()) is None:
                 await self.submit()
+            if self._endpoint is not self._first:
+                self._router.use(self._endpoint)
             return receipt
         raise make_timeout(self._signed.id, self._seconds)
 
     def _on_dropped(self, status: str, detail: str | None) -> None:
         """Try the next node, so that one node cannot censor the transaction. Raise `DroppedError` after the last."""
         self._has_given_up[self._endpoint] = True
-        if all(map(self._has_given_up.get, self._client.endpoints)):
+        if all(map(self._has_given_up.get, self._router.endpoints)):
             if self._may_be_pruned:
                 raise NotFinalError(self._signed.id, _PRUNED)
             raise DroppedError(self._signed.id, status, detail)
         self._fail_over()
 
     def _fail_over(self) -> None:
-        if self._client.endpoint is self._endpoint:  # A concurrent call may have switched already.
-            self._client.switch_endpoint()
-        self._endpoint = self._client.endpoint
+        """Continue with the most suitable node that has not had its turn."""
+        if self._router.list_nodes()[0] is self._endpoint:  # A concurrent call may have switched already.
+            self._router.switch()
+        self._tried.add(self._endpoint)
+        if len(self._tried) == len(self._router.endpoints):
+            self._tried.clear()
+        self._endpoint = next(endpoint for endpoint in self._router.list_nodes() if endpoint not in self._tried)
+
+    async def _get_second_opinion(self, rejections: dict[Endpoint, RejectedError], failed: set[Endpoint]) -> None:
+        """Continue with a node that can confirm a rejection. Raise the rejection if it needs or can get no more."""
+        other = None
+        if len(rejections) < REJECTIONS_TO_BELIEVE:
+            other = await self._router.find_second_opinion({*rejections, *failed})
+        if other is None:
+            raise [*rejections.values()][-1]
+        self._endpoint = other
 
     async def submit(self) -> None:
         """Send the transaction until a node has it or may have it."""
         parameters = methods.SendParams(RawTransaction(self._signed.item_bytes))
         unreachable: set[Endpoint] = set()
+        rejections: dict[Endpoint, RejectedError] = {}
         failover_at = anyio.current_time() + self._client.failover_seconds
         while True:
             hint_ms = 0
@@ -162,7 +178,11 @@ class Submission:
                 if error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data):
                     return
                 if not was_exposed:
-                    raise
+                    self.is_exposed = False
+                    self._has_given_up[self._endpoint] = True
+                    rejections[self._endpoint] = error
+                    await self._get_second_opinion(rejections, unreachable)
+                    continue
                 if error.reason not in _STATUS_BY_REJECTION:
                     return
                 oldest_height = error.data.get("oldest_height")
@@ -172,7 +192,7 @@ class Submission:
                 self.is_exposed = was_exposed or error.check != "connect"
                 self._has_given_up.setdefault(self._endpoint, error.check == "connect")
                 unreachable.add(self._endpoint)
-                if not self.is_exposed and len(unreachable) == len(self._client.endpoints):
+                if not self.is_exposed and len(unreachable) == len(self._router.endpoints):
                     raise
                 self._fail_over()
             except DecodeError:

@@ -20,11 +20,11 @@ from sequencer.cli.common import (
     JsonFlag,
     PassphraseFile,
     RpcUrl,
-    call_node,
+    connect,
     find_devnet,
     get_chosen_url,
+    list_urls,
     read_file,
-    resolve_url,
 )
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.light import Trust, get_state_directory
@@ -463,8 +463,8 @@ def _choose_devnet(url: str | None) -> dict[str, Any]:
 
     devnet = find_devnet(url)
     if not devnet and len(list_published()) > 1:
-        with suppress(SequencerError):
-            devnet = find_devnet(network_id=call_node(url, "seq_status", {})["network_id"])
+        with suppress(SequencerError), connect(url) as client:
+            devnet = find_devnet(network_id=client.call("seq_status", {})["network_id"])
     return devnet or find_devnet()
 
 
@@ -493,8 +493,7 @@ def _run(
     from sequencer.sdk.errors import ClientError
 
     ready = _choose_devnet(get_chosen_url(url))
-    nodes = [node["rpc"] for group in ("validators", "full_nodes") for node in ready.get(group, ())]
-    is_devnet = bool(nodes) and get_chosen_url(url) is None
+    is_devnet = bool(ready) and get_chosen_url(url) is None
     genesis_file = genesis_file or (Path(ready["genesis"]) if is_devnet else None)
     l1_url = l1_url or (ready.get("l1") or {}).get("rpc")
     if l1_url is None:
@@ -504,7 +503,7 @@ def _run(
         l1_urls = resolve_urls(l1_url)
     except LocalError as error:
         raise CommandError(f"--l1: {error}") from None
-    urls = nodes if is_devnet else resolve_url(url)
+    urls = list_urls(url)
     start = TrustedEpoch.parse(trust) if trust else None
     genesis = read_genesis(genesis_file) if genesis_file else None
 

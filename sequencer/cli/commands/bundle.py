@@ -22,12 +22,12 @@ from sequencer.cli.common import (
     JsonFlag,
     PassphraseFile,
     RpcUrl,
-    call_node,
+    connect,
     find_devnet,
+    list_urls,
     read_file,
     reject_options,
     require_known,
-    resolve_url,
 )
 from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
@@ -37,6 +37,7 @@ from sequencer.protocol.errors import SequencerError
 
 if TYPE_CHECKING:
     from sequencer.cli.sending.wallet import Wallet
+    from sequencer.sdk.blocking import SyncClient
     from sequencer.sdk.client import Client
 
 MAX_DRAFT_BYTES = 1 << 20
@@ -207,18 +208,21 @@ def simulate(
 
     The bundle is written as for `bundle send`. The exit code is 1 if it would abort or not be admitted.
     """
+    from sequencer.api.encoding import to_json
     from sequencer.api.errors import describe_rejection
     from sequencer.cli.sending.wallet import is_signed, run_with_wallet
 
-    transaction = draft = _read_draft(source)
+    draft = _read_draft(source)
     if draft is None:
         reject_options("requires a FILE", key=keys)
         evm.simulate_legs(url, evm.parse_legs(source, evm.require_key(private_key), gas_limit), as_json)
         return
     reject_options("requires --leg", gas_limit=gas_limit)
+    transaction = draft
     if not is_signed(draft):
         transaction = run_with_wallet(url, keys, passphrase_file, lambda wallet: wallet.complete(draft))
-    response = call_node(url, "seq_simulateBundle", {"transaction": transaction})
+    with connect(url) as client:
+        response = to_json(client.simulate_transaction(transaction))
     if not as_json:
         response["failures"] = list(map(format_failure, response["failures"]))
         if rejection := response.pop("rejection"):
@@ -241,10 +245,13 @@ def trace(
 
     For Ethereum transactions, also show the calls, events, messages and errors on all chains as one tree.
     """
-    receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
-    require_known(url, bundle_id, receipt["status"])
+    with connect(url) as client:
+        receipt = _fetch_trace(client, bundle_id)
+        require_known(client, bundle_id, receipt["status"])
+        tree, failures = (
+            _trace_calls(client, receipt, abi or ()) if list_ethereum_legs(receipt) else ([], receipt["failures"])
+        )
     receipt["gossip"] = _fetch_devnet_gossip(url, receipt["id"]) or receipt["gossip"]
-    tree, failures = _trace_calls(url, receipt, abi or ()) if list_ethereum_legs(receipt) else ([], receipt["failures"])
     steps = format_steps({**receipt, "failures": failures})
     if as_json:
         print_json({**receipt, "explanation": explain(receipt), "steps": steps, "call_tree": tree})
@@ -259,37 +266,39 @@ def trace(
         print_line("\n".join(("", *tree)))
 
 
+def _fetch_trace(client: SyncClient, bundle_id: str) -> dict[str, Any]:
+    """Return the trace of a bundle in the JSON form of `seq_getBundleReceipt`."""
+    from sequencer.api import methods
+    from sequencer.api.encoding import to_json
+
+    parameters = methods.GET_BUNDLE_RECEIPT.read_params({"id": bundle_id})
+    return dict(to_json(client.get_trace(parameters.id)))
+
+
 def _fetch_devnet_gossip(url: str | None, bundle_id: str) -> list[Mapping[str, Any]]:
     """Return what all nodes have observed of a bundle's gossip, or nothing unless the user's devnet has this node."""
-    if devnet := find_devnet(resolve_url(url)):
-        with suppress(SequencerError):
-            return list(call_node(devnet["control"], "cluster_gossip", {"id": bundle_id}))
+    if devnet := find_devnet(list_urls(url)[0]):
+        with suppress(SequencerError), connect(devnet["control"]) as control:
+            return list(control.call("cluster_gossip", {"id": bundle_id}))
     return []
 
 
 def _trace_calls(
-    url: str | None, receipt: Mapping[str, Any], abi_paths: Sequence[Path]
+    client: SyncClient, receipt: Mapping[str, Any], abi_paths: Sequence[Path]
 ) -> tuple[list[str], list[Mapping[str, Any]]]:
     """Return the lines of the call tree, and the receipt's failures with their errors decoded."""
-    import trio
-
     from sequencer.cli.tracing import call_tree
     from sequencer.cli.tracing.abi_decoder import load_decoder
-    from sequencer.sdk.transport import Endpoint
-
-    async def fetch() -> list[call_tree.TracedLeg]:
-        async with Endpoint(resolve_url(url)) as node:
-            return await call_tree.fetch_legs(node, receipt)
 
     decoder = load_decoder(abi_paths)
-    legs = trio.run(fetch)
+    legs = client.run(call_tree.fetch_legs, receipt)
     tree = call_tree.format_tree(legs, receipt["status"] == "committed", decoder)
     return tree, call_tree.name_custom_errors(receipt, legs, decoder)
 
 
 @app.command()
 def cancel(
-    bundle_id: Annotated[str | None, Argument(metavar="ID", help="Id of a bundle in this node's mempool.")] = None,
+    bundle_id: Annotated[str | None, Argument(metavar="ID", help="Id of a bundle in a node's mempool.")] = None,
     payer: Annotated[str | None, Option(metavar="ACCOUNT", help="The bundle's payer, if ID is omitted.")] = None,
     sequence: Annotated[int | None, Option(metavar="N", help="Its sequence number, if ID is omitted.")] = None,
     nonce_key: Annotated[int, Option(metavar="N", help="Its nonce key, if ID is omitted.")] = 0,
@@ -305,7 +314,8 @@ def cancel(
     takes effect.
     """
     if bundle_id is not None:
-        receipt = call_node(url, "seq_getBundleReceipt", {"id": bundle_id})
+        with connect(url) as client:
+            receipt = _fetch_trace(client, bundle_id)
         if receipt["status"] != "pending" or receipt["ordered_at"] is not None:
             message = f"cannot cancel {bundle_id}: it is not waiting to be ordered (status: {receipt['status']})"
             raise CommandError(message, "not_cancellable")
@@ -319,8 +329,10 @@ def cancel(
         sequence = receipt["sequence"]
     if payer is None or sequence is None:
         raise CommandError("pass a bundle ID, or both --payer and --sequence")
+    with connect(url) as client:
+        rollups = client.call("seq_rollups", {})
     # An empty leg on an embedded rollup is decided immediately, without waiting for executors (A18).
-    rollup = min(call_node(url, "seq_rollups", {}), key=lambda entry: (entry["kind"] != "embedded", entry["id"]))
+    rollup = min(rollups, key=lambda entry: (entry["kind"] != "embedded", entry["id"]))
     leg = {"rollup": rollup["name"], "signer": payer, "operations": [], "access": []}
     draft = {"payer": payer, "nonce_key": nonce_key, "sequence": sequence, "legs": [leg]}
     print_outcome(submit_draft(url, draft, keys, passphrase_file, wait), as_json)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from typer import Argument, Option
 
-from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, read_file, resolve_url
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, list_urls, read_file
 from sequencer.cli.light import Trust
 from sequencer.cli.output import print_result
 
@@ -82,7 +82,7 @@ def follow(
 
     async def run() -> None:
         async with Client(
-            resolve_url(url), trusted, trust=None if trust is None else TrustedEpoch.parse(trust)
+            list_urls(url), trusted, trust=None if trust is None else TrustedEpoch.parse(trust)
         ) as client:
             # This also reports an unreachable node, for which the stream would wait indefinitely.
             await client.fetch_genesis(None if trusted is None else trusted.hash)

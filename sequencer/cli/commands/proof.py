@@ -15,7 +15,7 @@ from sequencer.cli.common import (
     ExitCode,
     JsonFlag,
     RpcUrl,
-    call_node,
+    connect,
     require_known,
 )
 from sequencer.cli.light import Trust, TrustedGenesis, follow_node, sync
@@ -54,8 +54,9 @@ def receipt(
     as_json: JsonFlag = False,
 ) -> None:
     """Verify and save a proof that a transaction committed or aborted."""
-    response = call_node(url, "seq_getTransactionReceipt", {"id": bundle_id})
-    require_known(url, bundle_id, response["status"])
+    with connect(url) as client:
+        response = client.call("seq_getTransactionReceipt", {"id": bundle_id})
+        require_known(client, bundle_id, response["status"])
     if response["proof"] is None:
         message = f"no receipt is available for {bundle_id} (status: {response['status']})"
         if response["status"] in ("committed", "aborted"):
@@ -85,16 +86,17 @@ def _wait_for_anchored(height: int, genesis_file: Path | None, trust: str | None
     from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY
 
     request = {"kind": "state", "rollup": "system", "key": ANCHORED_HEIGHT_KEY}
-    while True:
-        bridge = call_node(url, "seq_bridgeStatus", {})
-        if int(bridge["anchored_height"]) >= height:
-            data = read_hex(call_node(url, "seq_getProof", request)["proof"], "proof", MAX_FILE_BYTES)
-            with follow_node(url, genesis_file, trust) as light:
-                if int(str(verify_response(data, request, light)["value"] or 0)) >= height:
-                    return
-        elif bridge["is_frozen"]:
-            raise CommandError(f"the L1 contract was frozen before it covered height {height}", "frozen")
-        time.sleep(1)
+    with connect(url) as client:
+        while True:
+            bridge = client.call("seq_bridgeStatus", {})
+            if int(bridge["anchored_height"]) >= height:
+                data = read_hex(client.call("seq_getProof", request)["proof"], "proof", MAX_FILE_BYTES)
+                with follow_node(url, genesis_file, trust) as light:
+                    if int(str(verify_response(data, request, light)["value"] or 0)) >= height:
+                        return
+            elif bridge["is_frozen"]:
+                raise CommandError(f"the L1 contract was frozen before it covered height {height}", "frozen")
+            time.sleep(1)
 
 
 @app.command()
@@ -138,7 +140,8 @@ def get(
         if value is not None and name not in required + optional:
             raise CommandError(f"`proof get {kind}` does not accept --{name}")
     request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
-    response = call_node(url, "seq_getProof", request)
+    with connect(url) as client:
+        response = client.call("seq_getProof", request)
     proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url)
     shown = (*response, *{"solvency": ("epoch", "balances", "total"), "effects": ("effects",)}.get(kind, ()))
     result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}
@@ -170,7 +173,9 @@ def _verify_and_save(
 
 def _require_item_id(url: str | None, digest: object) -> None:
     """Raise `CommandError` if the node finds an item under this hash, although that item has another id."""
-    if (item_id := call_node(url, "seq_getTransactionReceipt", {"id": digest})["id"]) != digest:
+    with connect(url) as client:
+        item_id = client.call("seq_getTransactionReceipt", {"id": digest})["id"]
+    if item_id != digest:
         raise CommandError(
             f"the node reports {digest} as a leg or a system transaction of {item_id}; pass that id instead, "
             f"or prove this transaction with `sequencer proof get effects --id {digest}`"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from typer import Argument, Option
 
-from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, find_devnet, resolve_url
+from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, find_devnet, list_urls
 from sequencer.cli.output import print_diagnostic, print_json, print_line
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def prove(
             raise CommandError(f"--key {key}: {need}; fund it with `sequencer account pay`", "unfunded")
         root = directory or Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state", "sequencer/prover")
         saved_folds = root / genesis.network_id.hex()
-        urls = executors or _list_default_executors(resolve_url(url))
+        urls = executors or _list_default_executors(list_urls(url)[0])
         with ProverProgram(await run_in_thread(partial(build_prover, print_diagnostic))) as program:
             service = ProverService(
                 client=wallet.client,

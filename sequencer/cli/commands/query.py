@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from typer import Argument, Option, Typer
 
-from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, call_node
+from sequencer.cli.common import CommandError, JsonFlag, RpcUrl, connect
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.protocol.primitives import SYSTEM_NAME
 
@@ -21,15 +21,16 @@ def status(
     as_json: JsonFlag = False,
 ) -> None:
     """Show a node's health, height, peers and rollups."""
-    if height is None:
-        response = call_node(url, "seq_status", {})
+    with connect(url) as client:
+        if height is not None:
+            block = client.call("seq_getBlock", {"height": height})
+            print_result({"height": block["height"], "commitment": block["commitment"]["digest"]}, as_json)
+            return
+        response = client.call("seq_status", {})
         if any(rollup["security"] == "optimistic" for rollup in response["rollups"]):
-            clock = call_node(url, "seq_getSecurity", {})[0]["window_clock"]
+            clock = client.call("seq_getSecurity", {})[0]["window_clock"]
             response["window_clock"] = clock if as_json else describe_window_clock(clock)
-        print_result(response if as_json else describe_status(response), as_json)
-    else:
-        block = call_node(url, "seq_getBlock", {"height": height})
-        print_result({"height": block["height"], "commitment": block["commitment"]["digest"]}, as_json)
+    print_result(response if as_json else describe_status(response), as_json)
 
 
 def describe_status(response: Mapping[str, Any]) -> dict[str, object]:
@@ -74,7 +75,8 @@ def validators(
     as_json: JsonFlag = False,
 ) -> None:
     """List the validators with their voting power and addresses."""
-    committee = call_node(url, "seq_validators", {"epoch": epoch})
+    with connect(url) as client:
+        committee = client.call("seq_validators", {"epoch": epoch})
     if as_json:
         print_json(committee)
         return
@@ -101,12 +103,13 @@ def reserves(
     """
     from sequencer.execution.transfers.reserves import make_in_transit_key, make_reserve_key
 
-    in_transit = call_node(url, "seq_getState", {"rollup": SYSTEM_NAME, "key": make_in_transit_key(asset)})
-    height = in_transit["height"]
     held = {}
-    for rollup in call_node(url, "seq_rollups", {}):
-        query = {"rollup": SYSTEM_NAME, "key": make_reserve_key(rollup["id"], asset), "height": height}
-        held[rollup["name"]] = call_node(url, "seq_getState", query)["value"] or "0"
+    with connect(url) as client:
+        in_transit = client.call("seq_getState", {"rollup": SYSTEM_NAME, "key": make_in_transit_key(asset)})
+        height = in_transit["height"]
+        for rollup in client.call("seq_rollups", {}):
+            query = {"rollup": SYSTEM_NAME, "key": make_reserve_key(rollup["id"], asset), "height": height}
+            held[rollup["name"]] = client.call("seq_getState", query)["value"] or "0"
     rollups: dict[str, object]
     if as_json:
         rollups = {"rollups": held}
@@ -132,7 +135,8 @@ def rpc(
         raise CommandError(f"PARAMS: invalid JSON: {error}", "invalid_json") from None
     if type(parameters) not in (dict, list):
         raise CommandError("PARAMS: expected a JSON object or array")
-    result = call_node(url, method, parameters)
+    with connect(url) as client:
+        result = client.call(method, parameters)
     if as_json:
         print_json(result)
     else:

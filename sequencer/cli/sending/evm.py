@@ -15,8 +15,8 @@ from typer import Option
 from sequencer.cli.common import (
     CommandError,
     ExitCode,
+    list_urls,
     read_file,
-    resolve_url,
 )
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_json, print_result
@@ -451,7 +451,7 @@ def _run_with_client(
     from sequencer.sdk.evm import EvmClient
 
     async def run() -> _T:
-        async with EvmClient(trusted or resolve_url(url)) as client:
+        async with EvmClient(trusted or list_urls(url)) as client:
             return await action(client)
 
     return trio.run(run)

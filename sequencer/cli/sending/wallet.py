@@ -17,7 +17,7 @@ from __future__ import annotations
 import fcntl
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -25,14 +25,14 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.discovery import get_runtime_directory
-from sequencer.api.encoding import Amount, to_hex, to_json
+from sequencer.api.encoding import Amount, from_json, to_hex, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.keys import read_passphrase
 from sequencer.api.results.state import DevAccount
 from sequencer.api.results.submissions import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
 from sequencer.cli import keyring
-from sequencer.cli.common import CommandError, find_devnet, resolve_url
+from sequencer.cli.common import CommandError, find_devnet, get_node_urls, list_urls
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
@@ -71,6 +71,8 @@ class Wallet:
     client: Client
     accounts: dict[str, Account]
     passphrase: bytes | None
+    _sent: dict[Digest, SignedBundle] = field(default_factory=dict)
+    """The submitted bundles, which `wait` resends if a node loses them."""
 
     async def submit(self, draft: Mapping[str, Any], preflight: bool = False) -> TransactionStatus:
         """Sign a draft unless it is signed, and send it. Raise `CommandError` if the node already has it."""
@@ -106,13 +108,22 @@ class Wallet:
             return await self._send(item.signed.item_bytes, preflight=False), item
 
     async def _send(self, item: bytes, preflight: bool) -> TransactionStatus:
+        checked = check_item(item, self.client.genesis.item_rules, verify_ed25519)
+        rollup = None
+        if preflight and isinstance(checked, SignedBundle):  # Only an executor can try a leg on an external rollup.
+            touched = map(self.client.genesis.get_rollup, checked.bundle.rollups)
+            rollup = next((each.name for each in touched if each.is_external), None)
         try:
-            submitted = await self._send_with_backoff(methods.SendParams(RawTransaction(item), preflight=preflight))
+            parameters = methods.SendParams(RawTransaction(item), preflight=preflight)
+            submitted = await self._send_with_backoff(parameters, rollup)
         except (UnreachableError, ResponseError) as error:
             if isinstance(error, ResponseError) and error.code not in (ErrorCode.UNAVAILABLE, ErrorCode.INTERNAL_ERROR):
                 raise
-            item_id = compute_item_id(item, check_item(item, self.client.genesis.item_rules, verify_ed25519))
-            raise NotFinalError(item_id, f"may or may not have been submitted: {error}") from None
+            raise NotFinalError(
+                compute_item_id(item, checked), f"may or may not have been submitted: {error}"
+            ) from None
+        if isinstance(checked, SignedBundle):
+            self._sent[submitted.id] = checked
         if submitted.already_known is True:
             remedy = f"follow it with `sequencer bundle trace {to_hex(submitted.id)}`"
             raise CommandError(
@@ -120,12 +131,13 @@ class Wallet:
             )
         return submitted
 
-    async def _send_with_backoff(self, parameters: methods.SendParams) -> TransactionStatus:
+    async def _send_with_backoff(self, parameters: methods.SendParams, rollup: str | None) -> TransactionStatus:
         backoff = Backoff()
         deadline = trio.current_time() + OVERLOAD_SECONDS
         while True:
             try:
-                return await self.client.request(methods.SEND_TRANSACTION, parameters)
+                result = await self.client.call(methods.SEND_TRANSACTION.name, parameters, rollup=rollup)
+                return from_json(result, methods.SEND_TRANSACTION.result)
             except ResponseError as error:
                 if error.code != ErrorCode.LIMIT_EXCEEDED or trio.current_time() >= deadline:
                     raise
@@ -134,11 +146,14 @@ class Wallet:
     async def wait(self, sent: Digest | EncryptedItem, seconds: float) -> TransactionInfo:
         """Return the verified outcome of a submitted transaction, with its total fee if the node reports it."""
         if isinstance(sent, EncryptedItem):
-            receipt = await self.client.wait_for_plaintext(sent, seconds)
+            receipt = await self.client.wait_and_resend(sent, seconds)
             bundle_id = sent.plaintext.id
             paying = [bundle_id, sent.signed.id]
         else:
-            receipt = await self.client.wait_for_final(sent, seconds)
+            if sent in self._sent:
+                receipt = await self.client.wait_and_resend(self._sent[sent], seconds)
+            else:
+                receipt = await self.client.wait_for_final(sent, seconds)
             bundle_id = sent
             paying = [sent]
         fee = None
@@ -314,7 +329,7 @@ def run_with_wallet(
     """
 
     async def run() -> _T:
-        async with trusted or Client(resolve_url(url)) as client:
+        async with trusted or Client(list_urls(url)) as client:
             if trusted is None:
                 await client.fetch_genesis()
             return await action(await open_wallet(client, keys or (), read_passphrase(passphrase_file)))
@@ -334,7 +349,7 @@ async def _fetch_dev_accounts(client: Client) -> Sequence[DevAccount]:
             raise
     if devnet := find_devnet(network_id=f"0x{client.genesis.network_id.hex()}"):
         with suppress(ClientError):
-            async with Client(devnet["rpc"], client.genesis) as devnet_client:
+            async with Client([*get_node_urls(devnet).values()], client.genesis) as devnet_client:
                 return await devnet_client.get_dev_accounts()
     return []
 

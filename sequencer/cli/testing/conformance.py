@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, BinaryIO
 
 from typer import Exit, Option
 
-from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
+from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options, resolve_node
 from sequencer.cli.output import print_diagnostic, print_json, print_line
 from sequencer.protocol.errors import MissingEngineError
 
@@ -133,7 +133,7 @@ def conformance(
             from sequencer.testing.conformance.rpc.client import Client
 
             reject_options("cannot be used with --rpc", command=command, vectors=vectors)
-            checks = bind_checks(Client(rpc, timeout or DEFAULT_TIMEOUT_SECONDS))
+            checks = bind_checks(Client(resolve_node(rpc), timeout or DEFAULT_TIMEOUT_SECONDS))
         else:
             implementation: results.Implementation = results.call_node_handler
             if command is None:

@@ -17,8 +17,9 @@ from sequencer.cli.common import (
     JsonFlag,
     RpcUrl,
     find_devnet,
+    list_urls,
     reject_options,
-    resolve_url,
+    resolve_node,
 )
 from sequencer.cli.output import print_diagnostic, print_result
 
@@ -98,9 +99,9 @@ def example(
         else:
             options = {"swaps": swaps}
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))
-    url = resolve_url(url)
+    urls = list_urls(url)
     module = import_module(f"examples.{name}")
-    raise Exit(module.main(url, as_json, find_executors(find_devnet(url), url)))
+    raise Exit(module.main(urls, as_json, find_executors(find_devnet(urls[0]), urls[0])))
 
 
 def find_executors(ready: Mapping[str, Any], url: str) -> dict[str, str]:
@@ -115,7 +116,11 @@ def find_executors(ready: Mapping[str, Any], url: str) -> dict[str, str]:
 def load(
     urls: Annotated[
         list[str] | None,
-        Option("--rpc", metavar="URL", help="Node to send to. Repeatable. Defaults to the latest devnet's validators."),
+        Option(
+            "--rpc",
+            metavar="NODE",
+            help="URL or name of a node to send to. Repeatable. Defaults to the latest devnet's validators.",
+        ),
     ] = None,
     rate: Annotated[float, Option(metavar="N", help="Total transactions per second.")] = 100,
     seconds: Annotated[float, Option(metavar="N", help="Duration of the run.")] = 10,
@@ -132,6 +137,7 @@ def load(
     from sequencer.testing.load.generator import Phase
     from sequencer.testing.load.mixed import run_mixed_load
 
+    urls = [resolve_node(node) for node in urls or ()]
     if not urls:
         validators = find_devnet().get("validators")
         if isinstance(validators, list):

@@ -12,7 +12,7 @@ from sequencer.cli.tracing.bundle_trace import escape, list_ethereum_legs
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
 from sequencer.sdk.errors import ResponseError
-from sequencer.sdk.transport import Endpoint
+from sequencer.sdk.transport import RpcCaller
 
 TRACER = {"tracer": "callTracer", "tracerConfig": {"withLog": True, "allChains": True}}
 _NAMES = {to_hex(MAILBOX_ADDRESS): "Mailbox", to_hex(CALLS_ADDRESS): "Calls"}
@@ -32,7 +32,7 @@ class TracedLeg(NamedTuple):
     """Why the node could not trace a leg that ran."""
 
 
-async def fetch_legs(node: Endpoint, receipt: Mapping[str, Any]) -> list[TracedLeg]:
+async def fetch_legs(node: RpcCaller, receipt: Mapping[str, Any]) -> list[TracedLeg]:
     """Trace the legs in a `seq_getBundleReceipt` response. There are none unless they ran on embedded EVM rollups."""
     legs = list_ethereum_legs(receipt)
     if not legs or receipt["status"] not in ("committed", "aborted"):

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 import trio
 
+from sequencer.api.health import Problem
 from sequencer.node.bridge.reader import L1Reader
-from sequencer.node.health import Problem
 from sequencer.node.home.config import L1Settings
 from sequencer.replica.relays.inbox_relay import InboxRelay
 from sequencer.sdk.bridge.relayer import Relayer

@@ -8,11 +8,11 @@ import trio
 from prometheus_client import CollectorRegistry
 from structlog.typing import FilteringBoundLogger
 
+from sequencer.api.health import Problem
 from sequencer.api.keys import read_hex_key
 from sequencer.api.l1_urls import resolve_urls
 from sequencer.node.bridge.monitor import Anchoring, BridgeMonitor
 from sequencer.node.bridge.reader import Deliver, L1Reader
-from sequencer.node.health import Problem
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
 from sequencer.node.store.node_store import NodeStore

@@ -9,10 +9,10 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from sequencer.api.health import Problem
 from sequencer.api.l1_urls import resolve_urls
 from sequencer.node.fork.cache import UpstreamCache
 from sequencer.node.fork.provider import Provider, ProviderError
-from sequencer.node.health import Problem
 from sequencer.node.home.home import Home
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.pin import Pin

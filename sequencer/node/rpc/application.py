@@ -23,10 +23,10 @@ from wsproto.utilities import RemoteProtocolError
 
 from p2p.rate_limit import RateLimiter
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.health import is_ready
 from sequencer.api.results.status import StatusResponse
 from sequencer.api.stream import BLOCKS_PATH, MAX_REQUEST_BYTES, SUBMIT_PATH, ErrorMessage
 from sequencer.api.websocket import DisconnectedError, WebSocket
-from sequencer.node.health import is_ready
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import HttpConnection
 from sequencer.node.http.guard import EVM_PATH_PREFIX, HttpError, RequestGuard, check_json_content

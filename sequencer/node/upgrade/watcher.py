@@ -13,8 +13,8 @@ from collections.abc import Awaitable, Callable, Iterator
 import trio
 from structlog.typing import FilteringBoundLogger
 
+from sequencer.api.health import Problem
 from sequencer.api.results.status import UpgradeStatus
-from sequencer.node.health import Problem
 from sequencer.node.home.home import Home, HomeError
 from sequencer.node.home.upgrades import PLAN_FILE, has_export
 from sequencer.node.store.node_store import NodeStore

@@ -379,10 +379,6 @@ class Bridge:
     async def _fetch_claims(self, epoch: Epoch, payee: bytes) -> list[ClaimProof]:
         """Return the proofs of a payee's claims from the first node that has the epoch."""
         read_claims = partial(self.client.get_claims, payee, epoch)
-        for _ in self.client.endpoints[1:]:
-            with suppress(ResponseError):
-                return await self._read_with_retries(read_claims)
-            self.client.switch_endpoint()
         try:
             return await self._read_with_retries(read_claims)
         except ResponseError as error:

@@ -73,7 +73,7 @@ from sequencer.sdk.evm.types import (
     SignedItem,
 )
 from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages, open_wrapper
-from sequencer.sdk.transport import Backoff, Endpoint
+from sequencer.sdk.transport import Backoff
 
 DEFAULT_VALID_SECONDS = 120
 ENCRYPTED_VALID_UNTIL = 2**53 - 1
@@ -111,7 +111,6 @@ class EvmClient(AsyncResource):
         self._has_genesis = genesis is not None or isinstance(urls, Client)
         self._sender_locks: WeakValueDictionary[bytes, anyio.Lock] = WeakValueDictionary()
         self._newest_outcome_height = 0
-        self._executors: dict[str, Endpoint] = {}
 
     async def __aenter__(self) -> Self:
         try:
@@ -144,36 +143,12 @@ class EvmClient(AsyncResource):
         """Call a JSON-RPC method on a rollup's endpoint. Bytes are sent as hex. A revert raises `RevertedError`."""
         try:
             found = self.get_rollup(rollup)
-            call = self._call_executor if found.executors else self.client.call
-            return await call(method, list(parameters), f"evm/{found.name}")
+            external = found.name if found.is_external else None
+            return await self.client.call(method, list(parameters), f"evm/{found.name}", rollup=external)
         except ResponseError as error:
             if error.code != ErrorCode.EXECUTION_REVERTED:
                 raise
             raise RevertedError(error.message, read_data(error.data.get("data", "0x"), "$.data")) from None
-
-    async def _call_executor(self, method: str, parameters: list[Any], path: str) -> Any:
-        """Return the answer of the first reachable executor."""
-        failures: list[ClientError] = []
-        for endpoint in self._list_endpoints(path):
-            try:
-                result = await endpoint.call(method, parameters, path)
-            except UnreachableError as error:
-                failures.insert(0, error)
-            except ResponseError as error:
-                if error.code != ErrorCode.NOT_EXECUTED:
-                    raise
-                failures.append(error)
-            else:
-                self._executors[path] = endpoint
-                return result
-        raise failures[0]
-
-    def _list_endpoints(self, path: str) -> list[Endpoint]:
-        """Return the nodes to ask about a rollup, starting with the executor that answered last.
-
-        Only that executor knows the submissions that are in flight.
-        """
-        return sorted(self.client.endpoints, key=lambda endpoint: endpoint is not self._executors.get(path))
 
     async def get_balance(self, rollup: str | int, address: bytes) -> int:
         """Return an account's latest balance."""
@@ -413,10 +388,12 @@ class EvmClient(AsyncResource):
 
         A report of a failed wrapper counts only if no executor knows a pending or committed one.
         """
-        path = f"evm/{self.get_rollup(item.transactions[0].chain_id or 0).name}"
+        rollup = self.get_rollup(item.transactions[0].chain_id or 0).name
+        path = f"evm/{rollup}"
+        endpoints = await self.client.router.list_responding(rollup)
         reports: list[BundleReport] = []
         failures: list[ClientError] = []
-        for endpoint in self._list_endpoints(path):
+        for endpoint in endpoints:
             try:
                 found = await endpoint.call("seq_getRawBundle", [item.id], path)
             except UnreachableError as error:
@@ -433,7 +410,7 @@ class EvmClient(AsyncResource):
                     reports.append(report := from_json(found, BundleReport))
                     if report.status in ("pending", "committed"):
                         return report
-        if len(failures) == len(self.client.endpoints):
+        if len(failures) == len(endpoints):
             raise failures[0]
         return next(iter(reports), None)
 

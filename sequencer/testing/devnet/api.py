@@ -33,6 +33,7 @@ from sequencer.testing.reports.storage import make_failure_directory, write_repo
 from sequencer.testing.rpc import CallError, call, call_batch, send
 
 if TYPE_CHECKING:
+    from sequencer.sdk.blocking import SyncClient
     from sequencer.testing.devnet.upgrades import ScheduledUpgrade
 
 MAX_READY_SECONDS = 60.0
@@ -366,6 +367,18 @@ class Devnet:
     def get_url(self, name: str) -> str:
         """Return the RPC URL of a node."""
         return str(self.get_node(name)["rpc"])
+
+    def list_urls(self) -> list[str]:
+        """Return the RPC URLs of all nodes except the Byzantine ones, for a `Client` or an `EvmClient`."""
+        nodes = self.control("fault_list")["nodes"]
+        honest = [node for node in nodes if node["name"] not in self.byzantine]
+        return [node["rpc"] for node in honest or nodes]
+
+    def client(self) -> SyncClient:
+        """Return an SDK client that sends each call to a node of `list_urls` that can answer. Use it with `with`."""
+        from sequencer.sdk.blocking import SyncClient
+
+        return SyncClient(self.list_urls())
 
     def get_home(self, name: str) -> Path:
         return Path(self.get_node(name)["home"])

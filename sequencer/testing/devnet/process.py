@@ -24,7 +24,7 @@ import psutil
 import trio
 
 from sequencer.api import methods
-from sequencer.node.health import Problem, is_ready
+from sequencer.api.health import Problem, is_ready
 from sequencer.node.signals import STOP_SIGNALS
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint

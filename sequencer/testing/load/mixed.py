@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 import trio
 
+from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
@@ -210,7 +211,7 @@ async def run_mixed_load(
     The URLs in `executors` only supply the nonces on external Ethereum rollups.
     """
     async with Client(urls) as client:
-        await require_one_network(urls, await client.fetch_genesis())
+        await require_one_network(client, await client.fetch_genesis())
         traffic = await make_traffic(client, bundle_share, [*urls, *executors])
         generator = LoadGenerator(traffic, ACCEPT_SECONDS)
         (load,) = await generator.run(client, [phase], on_second)
@@ -234,16 +235,15 @@ async def run_mixed_load(
     return report
 
 
-async def require_one_network(urls: Sequence[str], genesis: Genesis) -> None:
-    """Raise `LocalError` if a reachable endpoint has a different network id."""
-    for url in urls:
+async def require_one_network(client: Client, genesis: Genesis) -> None:
+    """Raise `LocalError` if a responding node has a different network id."""
+    for endpoint in await client.router.list_responding():
         try:
-            async with Client((url,)) as client:
-                status = await client.get_status()
+            status = await endpoint.request(methods.STATUS, methods.NoParams())
         except UnreachableError:
             continue
         if status.network_id != genesis.network_id:
-            raise LocalError(f"{url} belongs to a different network (network id 0x{status.network_id.hex()})")
+            raise LocalError(f"{endpoint.url} belongs to a different network (network id 0x{status.network_id.hex()})")
 
 
 async def make_traffic(client: Client, bundle_share: float, urls: Sequence[str]) -> MixedTraffic:

@@ -2,29 +2,50 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
 import sys
+from itertools import product
 from pathlib import Path
 
 import pytest
 
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.rpc import call
+from tests.support.guides import list_steps
 from tests.support.repository import ROOT
 from tests.support.terminal import WAIT_SECONDS, Terminal
 from tests.support.tools import SOLC, needs_engine, needs_foundry, needs_node
+
+SWAP = "docs/examples/bundles/swap.json"
 
 
 @pytest.mark.guide("README", "Quick start")
 def test_quick_start_prints_what_the_readme_shows(terminal: Terminal) -> None:
     terminal.run("sequencer devnet")
-    # The nodes of a devnet take consecutive ports from 8600, and the executor follows the validators.
-    executor = {f"http://127.0.0.1:{8600 + len(terminal.devnet['validators'])}": terminal.devnet["executors"][0]["rpc"]}
-    terminal.run("swap.json", replace=executor)
-    terminal.run("swap.json", replace=executor)
     terminal.follow()
+
+
+@pytest.mark.slow
+@pytest.mark.guide("README", "Quick start")
+def test_quick_start_works_while_any_one_validator_is_dead_or_paused(terminal: Terminal) -> None:
+    terminal.run("sequencer devnet")
+    devnet = Devnet.attach()
+    sale = json.loads(Path(SWAP).read_text())
+    for validator, fault in product(devnet.validators, ("kill", "pause")):
+        # Bob sells once per key, so each round needs a key of its own.
+        Path("sale.json").write_text(json.dumps(sale).replace("kv/sold", f"kv/{validator}-{fault}"))
+        terminal.enter(f"sequencer fault {fault} {validator}")
+        terminal.pending = list_steps("README", "Quick start")[1:]
+        terminal.run("swap.json", replace={SWAP: "sale.json"})
+        terminal.run("swap.json", replace={SWAP: "sale.json"})
+        terminal.follow()
+        assert terminal.enter("sequencer bundle send sale.json", code=1)["status"] == "aborted"
+        assert terminal.enter("sequencer status")["name"] != validator
+        devnet.heal()
+        devnet.wait_until_synced(validator, devnet.validators, WAIT_SECONDS)
 
 
 @needs_engine

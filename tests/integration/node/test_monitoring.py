@@ -12,7 +12,7 @@ import httpx
 import pytest
 import trio
 
-from sequencer.node.health import Problem
+from sequencer.api.health import Problem
 from sequencer.node.state_usage import FULL_PERCENT, WARNING_PERCENT
 from tests.support.node_cluster import NodeCluster
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import math
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
 from hashlib import sha256
@@ -62,6 +63,12 @@ async def producing_blocks(node: InMemoryBackend) -> AsyncIterator[None]:
         nursery.cancel_scope.cancel()
 
 
+async def survey_once(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the client keep its present view of the nodes, so that a bad one looks healthy although it falls behind."""
+    monkeypatch.setattr("sequencer.sdk.routing.SURVEY_INTERVAL_SECONDS", math.inf)
+    await client.router.rank()
+
+
 def build_swap(node: InMemoryBackend, price: int) -> SignedBundle:
     """Return a swap of Alice's gold for Bob's silver that requires Bob to hold at least `price` silver."""
     alice, bob = Account(sha256(b"alice").digest()), Account(sha256(b"bob").digest())
@@ -108,12 +115,16 @@ async def test_call_fails_if_all_nodes_are_unreachable() -> None:
 
 
 @pytest.mark.parametrize("kind", ["censors", "hangs"])
-async def test_transaction_is_resent_if_the_first_node_censors_or_hangs(nursery: trio.Nursery, kind: str) -> None:
+async def test_transaction_is_resent_if_the_first_node_censors_or_hangs(
+    nursery: trio.Nursery, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     bad, good = InMemoryBackend(), InMemoryBackend()
     bad.is_stuck = kind == "hangs"
     urls = [(await serve(nursery, node)).url for node in (bad, good)]
-    async with Client(urls, good.genesis, failover_seconds=1) as client, producing_blocks(good):
-        outcome = await client.send_and_wait(make_transfer(good.genesis, 0))
+    async with Client(urls, good.genesis, failover_seconds=1) as client:
+        await survey_once(client, monkeypatch)
+        async with producing_blocks(good):
+            outcome = await client.send_and_wait(make_transfer(good.genesis, 0))
     assert (outcome.status, bad.submissions, good.submissions) == (Status.COMMIT, 1, 1)
 
 

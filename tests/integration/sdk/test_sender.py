@@ -16,7 +16,7 @@ from sequencer.protocol.host.effects import SubmissionResult
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Client, Completion, Fate, open_sender
 from tests.integration.rpc.conftest import serve
-from tests.integration.sdk.test_client import DEAD_URL, producing_blocks
+from tests.integration.sdk.test_client import DEAD_URL, producing_blocks, survey_once
 from tests.support.rpc_backend import InMemoryBackend, make_transfer
 
 
@@ -46,7 +46,9 @@ async def test_every_transaction_is_submitted_once_despite_overload_and_a_dead_n
 
 
 @pytest.mark.parametrize("kind", ["censors", "hangs", "dies"])
-async def test_transaction_moves_to_the_next_node_if_the_first_fails(nursery: trio.Nursery, kind: str) -> None:
+async def test_transaction_moves_to_the_next_node_if_the_first_fails(
+    nursery: trio.Nursery, kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     bad, good = InMemoryBackend(), InMemoryBackend()
     bad.is_stuck = kind == "hangs"
     done: list[Completion] = []
@@ -62,6 +64,7 @@ async def test_transaction_moves_to_the_next_node_if_the_first_fails(nursery: tr
         await trio.lowlevel.checkpoint()
     urls.append((await serve(nursery, good)).url)
     client = Client(urls, good.genesis, failover_seconds=600 if kind == "dies" else 1)
+    await survey_once(client, monkeypatch)
     async with client, producing_blocks(good), open_sender(client, done.append) as sender:
         sender.send_nowait(make_transfer(good.genesis, 0))
         if kind == "dies":

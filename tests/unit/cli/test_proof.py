@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -22,7 +23,8 @@ ID = "0x" + Receipt.from_bytes(RECEIPT).outcome.bundle_id.hex()
 
 def serve(monkeypatch: pytest.MonkeyPatch, proof: bytes) -> None:
     response = {"proof": "0x" + proof.hex(), "status": "committed", "finality": "certified"}
-    monkeypatch.setattr(commands, "call_node", lambda url, method, params: response | {"id": params.get("id")})
+    client = SimpleNamespace(call=lambda method, params: response | {"id": params.get("id")})
+    monkeypatch.setattr(commands, "connect", lambda url: nullcontext(client))
     monkeypatch.setattr(commands, "follow_node", lambda *_: nullcontext(LightClient(GENESIS, verify_ed25519)))
 
 

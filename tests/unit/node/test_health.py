@@ -11,8 +11,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
+from sequencer.api.health import is_ready
 from sequencer.api.results.status import StateUsage
-from sequencer.node.health import HealthMonitor, is_ready
+from sequencer.node.health import HealthMonitor
 from sequencer.node.state_usage import find_state_warnings
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.replica.attestation.attester import ExecutorStatus

@@ -143,11 +143,20 @@ def test_rejection_after_a_lost_response_ends_as_unknown() -> None:
 
 
 @pytest.mark.parametrize(("reason", "fate"), [("UNFUNDED", Fate.REJECTED), ("SEQUENCE_USED", Fate.UNKNOWN)])
-def test_first_rejection_ends_the_transaction(reason: str, fate: Fate) -> None:
+def test_rejection_by_a_second_node_ends_the_transaction(reason: str, fate: Fate) -> None:
     harness = Harness(1)
     harness.send()
     harness.respond(REJECTED, reason=reason)
+    assert (harness.ends, harness.send(1)) == ([], [0])
+    harness.respond(REJECTED, node=1, reason=reason)
     assert harness.ends == [(fate, reason)]
+
+
+def test_rejection_by_the_only_reachable_node_ends_the_transaction() -> None:
+    harness = Harness(1)
+    harness.queue.on_disconnected(harness.nodes[1], harness.now)
+    harness.exchange(REJECTED)
+    assert harness.ends == [(Fate.REJECTED, "UNFUNDED")]
 
 
 def test_node_that_lags_behind_valid_from_is_retried_and_then_replaced() -> None:

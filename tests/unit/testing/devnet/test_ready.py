@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 import subprocess
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from sequencer.api.discovery import make_discovery_path, read_published
 from sequencer.cli.commands import bridge
-from sequencer.cli.common import find_devnet
+from sequencer.cli.common import CommandError, find_devnet, list_urls
 from sequencer.cli.testing.reporters import TextReporter, suggest_commands
 from sequencer.cli.testing.workloads import find_executors
 from sequencer.testing.devnet import ready
@@ -103,9 +105,26 @@ def test_older_devnet_is_found_by_its_own_node_and_by_one_that_has_joined(monkey
     ready.publish(make_discovery_path(), SECOND)
     assert find_devnet(READY["executors"][0]["rpc"]) == READY
     assert find_devnet("http://joined") == {}
-    monkeypatch.setattr(bridge, "call_node", lambda *_: {"network_id": READY["network_id"]})
+    client = SimpleNamespace(call=lambda *_: {"network_id": READY["network_id"]})
+    monkeypatch.setattr(bridge, "connect", lambda url: nullcontext(client))
     assert bridge._choose_devnet("http://joined") == READY
     assert bridge._choose_devnet(None) == SECOND
+
+
+def test_command_uses_all_nodes_of_the_devnet_unless_one_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("SEQUENCER_RPC", raising=False)
+    with pytest.raises(CommandError, match="no devnet is running"):
+        list_urls("val0")
+    ready.publish(make_discovery_path(), READY)
+    validators = [node["rpc"] for node in READY["validators"]]
+    executor = READY["executors"][0]
+    assert list_urls(None)[: len(validators)] == validators
+    assert executor["rpc"] in list_urls(None)
+    assert list_urls(executor["name"]) == [executor["rpc"]]
+    monkeypatch.setenv("SEQUENCER_RPC", "val1")
+    assert list_urls(None) == [validators[1]]
+    with pytest.raises(CommandError, match=r"'val99' is unknown; expected a URL .* or one of val0, val1"):
+        list_urls("val99")
 
 
 def test_executors_are_found_only_for_a_node_of_the_same_devnet() -> None:
