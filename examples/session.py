@@ -175,7 +175,7 @@ class ExampleSession:
     def report(self, sent: BundleResult) -> None:
         """Log a bundle's outcome and the certificate that proves it."""
         receipt = sent.receipt
-        self.log(f"  {receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}")
+        self.log(f"  0x{receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}")
         signers = len(receipt.signers)
         self.log(
             f"  receipt verified against {signers} signatures on the commitment of height {receipt.certified_height}"

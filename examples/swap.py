@@ -164,7 +164,7 @@ def describe(result: Attempt) -> str:
                 "  " + "".join(f"{cell:>14}" if column else f"{cell:<8}" for column, cell in enumerate(row))
                 for row in rows
             ),
-            f"  {receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}",
+            f"  0x{receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}",
             f"  receipt verified against {signers} signatures on the commitment of height {receipt.certified_height}",
             *(f"  {failure}" for failure in result.failures),
         ]

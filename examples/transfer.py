@@ -32,7 +32,7 @@ async def run(session: ExampleSession) -> dict[str, object]:
     position = (sent.receipt.bundle_id, 0, 0)  # The bundle id, leg index and operation index.
     transfer_id = Transfer(origin, target, "gold", session.alice.address, session.bob.address, GOLD, *position).id
     arrived = (await session.client.wait_for_final(transfer_id)).decided_height
-    session.log(f"  transfer {transfer_id.hex()[:16]}… arrived at height {arrived}, sent at {sent.receipt.height}")
+    session.log(f"  transfer 0x{transfer_id.hex()[:16]}… arrived at height {arrived}, sent at {sent.receipt.height}")
     await wait_for_height(session, arrived + HEIGHTS_AFTER)
     is_credited_once = await session.get_balance(destination, "gold", session.bob) == bob_before + GOLD
     passed = sent.receipt.status is Status.COMMIT and is_credited_once

@@ -21,6 +21,7 @@ from sequencer.api.results.bridge import BridgeStatusResponse
 from sequencer.api.results.rollups import DirectoryResponse, GenesisResponse, RollupInfo
 from sequencer.api.results.state import (
     AccountResponse,
+    BalancesResponse,
     DevAccount,
     EntriesResponse,
     GethBlocksResponse,
@@ -55,6 +56,7 @@ MAX_ITEMS_PER_CALL = 1_000
 MAX_EVIDENCE_PER_QUERY = 100
 MAX_EPOCH_CHANGES_PER_QUERY = 100
 MAX_SLASHINGS_PER_QUERY = 100
+MAX_FOUND_IDS = 4
 MAX_WAIT_MS = 9_000
 """The longest wait for finality. It is below the server's request deadline of 10 s."""
 
@@ -132,6 +134,13 @@ class IdParams(StrictStruct, frozen=True):
     id: Hex32
 
 
+class PrefixParams(StrictStruct, frozen=True):
+    """Selects the ids that start with `prefix`."""
+
+    prefix: Annotated[str, Meta(pattern=r"^0x[0-9a-f]{4,64}(?![\s\S])")]
+    """`0x` and at least four lower-case hex digits."""
+
+
 class BlockParams(StrictStruct, frozen=True):
     """Selects a block, by default the latest, and optionally the bytes of its items."""
 
@@ -191,6 +200,13 @@ class GethBlocksParams(StrictStruct, frozen=True):
 class AccountParams(StrictStruct, frozen=True):
     """Selects a payer."""
 
+    address: Hex32
+
+
+class BalancesParams(StrictStruct, frozen=True):
+    """Selects an account on a rollup."""
+
+    rollup: Text
     address: Hex32
 
 
@@ -335,6 +351,8 @@ GET_TRANSACTION_RECEIPT = Method("seq_getTransactionReceipt", IdParams, ReceiptR
 """Returns the status of a transaction and, once it is final, a proof of its outcome."""
 GET_BUNDLE_RECEIPT = Method("seq_getBundleReceipt", IdParams, BundleReceiptResponse)
 """Returns the full trace of a bundle, with the verdict of each rollup."""
+FIND_IDS = Method("seq_findIds", PrefixParams, list[Hex32])
+"""Completes a shortened id of a stored item, Ethereum transaction or EVM block. It returns up to four matches."""
 GET_BLOCK = Method("seq_getBlock", BlockParams, BlockResponse, (ErrorCode.NOT_FOUND,))
 """Returns one executed block, by default the latest."""
 GET_BLOCKS = Method("seq_getBlocks", BlocksParams, BlocksResponse, (ErrorCode.NOT_FOUND,))
@@ -347,6 +365,8 @@ GET_GETH_BLOCKS = Method("seq_getGethBlocks", GethBlocksParams, GethBlocksRespon
 """Returns blocks of the node's execution client from the newest to the oldest, so that another executor can recover."""
 GET_ACCOUNT = Method("seq_getAccount", AccountParams, AccountResponse)
 """Returns a payer's fee balance and sequence numbers."""
+GET_BALANCES = Method("seq_getBalances", BalancesParams, BalancesResponse, _STATE_ERRORS)
+"""Returns an account's balances on one rollup, without a proof."""
 GET_PROOF: Method[ProofParams, ProofResponse] = Method(
     "seq_getProof", cast(Any, ProofParams), ProofResponse, _STATE_ERRORS
 )

@@ -121,7 +121,7 @@ EncryptFlag = Annotated[
     bool, Option("--encrypt", help="Hide the bundle from all nodes until its position is final, for a second fee.")
 ]
 StopWhenStdinCloses = Annotated[bool, Option("--stop-when-stdin-closes", help="Exit when standard input closes.")]
-BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...).")]
+BundleId = Annotated[str, typer.Argument(metavar="ID", help="Transaction or bundle id (0x...), or its first digits.")]
 
 
 class ExitCode(enum.IntEnum):

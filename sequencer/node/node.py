@@ -289,6 +289,7 @@ async def _run_services(
         registry=registry,
         on_block=on_block,
         retain_heights=config.storage.retain_heights,
+        get_failures=lambda item_id: replica.engine.get_failures(item_id),
     )
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
     driver = Driver(

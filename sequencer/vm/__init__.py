@@ -20,8 +20,8 @@ Add `TRANSFER_OPERATIONS` to the table to give the rollup balances, which a devn
 
 An operation must be deterministic, so it must not use a clock, randomness, files or variables that outlive the call.
 It must also leave the total of each asset unchanged. An unexpected exception fails the leg with `VM_ERROR`, and
-`sequencer bundle trace ID` shows the exception. If a leg without an access set fails with `ACCESS`, the operation
-probably belongs in `VMDefinition.dynamic_operations`.
+`sequencer bundle trace ID` shows the exception with its file and line. If a leg without an access set fails with
+`ACCESS`, the operation probably belongs in `VMDefinition.dynamic_operations`.
 """
 
 from sequencer.protocol.items.assets import make_balance_key

@@ -296,6 +296,10 @@ class InMemoryBackend:
             return TransactionRecord(item_id, None, None)
         return first
 
+    async def find_ids(self, digits: str, limit: int) -> list[bytes]:
+        ids = {result.item_id for record in self.records for result in record.block.results}
+        return sorted(item_id for item_id in ids if item_id.hex().startswith(digits))[:limit]
+
     async def get_bundle_trace(self, bundle_id: bytes) -> BundleTrace:
         record = await self.get_transaction(bundle_id)
         held = [checked for _, checked in self.pending if isinstance(checked, SignedBundle)]

@@ -70,6 +70,14 @@ class AccountResponse(Struct, frozen=True):
     """The raised prices by namespace and resource, from which a client chooses `max_price` (A54)."""
 
 
+class BalancesResponse(Struct, frozen=True):
+    """An account's assets on one rollup, reflecting the items that were resolved by the end of `height` (A11)."""
+
+    height: U64
+    balances: dict[str, Amount]
+    """The amounts by asset. Those of zero are omitted."""
+
+
 class ProofResponse(Struct, frozen=True):
     """A proof file. Outcome and verdict proofs omit the heights, and only proofs of a value have `key` and `value`."""
 

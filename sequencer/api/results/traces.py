@@ -39,6 +39,15 @@ class RootsInfo(Struct, frozen=True):
     receipt_root: Hex32
 
 
+class LegLine(Struct, frozen=True):
+    """A condition, an operation or an entry of a leg in words, or the failure of what precedes it."""
+
+    label: str
+    """Such as `condition 0`."""
+    text: str
+    is_failure: bool = False
+
+
 class LegTrace(Struct, frozen=True):
     """One leg of a bundle, with the verdict of its rollup."""
 
@@ -46,6 +55,10 @@ class LegTrace(Struct, frozen=True):
     rollup: str
     signer: Hex
     """An Ed25519 key, or the 20-byte sender of an Ethereum transaction."""
+    signer_name: str | None
+    """Set if the signer is one of a devnet's accounts."""
+    lines: tuple[LegLine, ...]
+    """The leg's contents for display. The wording can change in any release."""
     leg_hash: Hex32
     position: int | None
     """The index among the rollup's legs in the block, once the bundle is final."""

@@ -48,7 +48,7 @@ app = Typer(
 def balance(
     account: AccountName,
     asset: Annotated[str | None, Option(metavar="NAME", help="Asset, or the address of an ERC-20 token.")] = None,
-    rollup: Annotated[str | None, Option(metavar="NAME", help="Defaults to alpha, or to every EVM rollup.")] = None,
+    rollup: Annotated[str | None, Option(metavar="NAME", help="Defaults to all rollups.")] = None,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
@@ -56,6 +56,7 @@ def balance(
     """Show an account's balances.
 
     An Ethereum address has wei, or the token that --asset names. Any other account has a fee balance and assets.
+    Balances of zero are omitted, unless --asset names them.
     """
     if is_ethereum_address(account):
         print_result(
@@ -64,17 +65,25 @@ def balance(
         return
     from sequencer.api import methods
     from sequencer.cli.sending.wallet import run_with_wallet
-    from sequencer.protocol.items.assets import make_balance_key
-
-    rollup = rollup or "alpha"
+    from sequencer.sdk.errors import ResponseError, UnreachableError
 
     async def query(wallet: Wallet) -> dict[str, object]:
+        client = wallet.client
         address = wallet.get_address(account)
-        fee_balance = (await wallet.client.get_account(address)).fee_balance
+        fee_balance = (await client.get_account(address)).fee_balance
         result: dict[str, object] = {"address": "0x" + address.hex(), "fee_balance": str(fee_balance)}
-        if asset is not None:
-            key = methods.StateParams(rollup, make_balance_key(asset, address))
-            result[f"{rollup}/{asset}"] = (await wallet.client.request(methods.GET_STATE, key)).value or "0"
+        names = [rollup] if rollup else [each.name for each in client.genesis.rollups if each.has_operations]
+        for name in names:
+            try:
+                balances = (await client.request(methods.GET_BALANCES, methods.BalancesParams(name, address))).balances
+            except (ResponseError, UnreachableError) as error:
+                if rollup:
+                    raise
+                # One rollup's executors may be down, which must not hide the balances on the others.
+                print_diagnostic(f"warning: the balances on {name} are missing: {error}", "yellow")
+                continue
+            for shown in balances if asset is None else [asset]:
+                result[f"{name}/{shown}"] = str(balances.get(shown, 0))
         return result
 
     print_result(run_with_wallet(url, (), passphrase_file, query), as_json)

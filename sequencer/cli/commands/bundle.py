@@ -32,7 +32,15 @@ from sequencer.cli.common import (
 from sequencer.cli.light import Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.sending import evm
-from sequencer.cli.tracing.bundle_trace import explain, format_failure, format_steps, list_ethereum_legs, print_outcome
+from sequencer.cli.tracing.bundle_trace import (
+    explain,
+    format_failure,
+    format_legs,
+    format_steps,
+    list_ethereum_legs,
+    print_outcome,
+)
+from sequencer.cli.tracing.ids import complete_id, make_account_error
 from sequencer.protocol.errors import SequencerError
 
 if TYPE_CHECKING:
@@ -241,13 +249,12 @@ def trace(
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
-    """Show how a bundle was gossiped, ordered and decided.
+    """Show the legs of a bundle, and how it was gossiped, ordered and decided.
 
     For Ethereum transactions, also show the calls, events, messages and errors on all chains as one tree.
     """
     with connect(url) as client:
-        receipt = _fetch_trace(client, bundle_id)
-        require_known(client, bundle_id, receipt["status"])
+        receipt = _find_trace(client, complete_id(client, bundle_id))
         tree, failures = (
             _trace_calls(client, receipt, abi or ()) if list_ethereum_legs(receipt) else ([], receipt["failures"])
         )
@@ -260,10 +267,25 @@ def trace(
     if list_ethereum_legs(receipt):
         del fields["fee"]  # These legs pay for gas instead.
     print_result(fields)
-    for step in steps:
-        print_line(f"  {step}")
+    for line in (*format_legs(receipt), *steps):
+        print_line(f"  {line}")
     if tree:
         print_line("\n".join(("", *tree)))
+
+
+def _find_trace(client: SyncClient, item_id: str) -> dict[str, Any]:
+    """Return the trace of a bundle, or that of the wrapper which carries an Ethereum transaction or bundle."""
+    receipt = _fetch_trace(client, item_id)
+    if receipt["status"] != "unknown":
+        return receipt
+    with suppress(SequencerError):  # A network without an Ethereum rollup lacks the method.
+        report = client.call("seq_getRawBundle", {"hash": item_id}) or {}
+        if report.get("wrapperId"):
+            receipt = _fetch_trace(client, report["wrapperId"])
+    if client.call("seq_getAccount", {"address": item_id})["fee_balance"] != "0":
+        raise make_account_error(item_id)
+    require_known(client, item_id, receipt["status"])
+    return receipt
 
 
 def _fetch_trace(client: SyncClient, bundle_id: str) -> dict[str, Any]:

@@ -121,4 +121,4 @@ def _format_entries(block: FinalBlock, as_json: bool) -> Iterator[str]:
         else:
             # Entries are untrusted, so control characters must not reach the terminal.
             is_text = entry.isascii() and entry.decode().isprintable()
-            yield f"{block.height}.{index}  {signer[:10]}  {json.dumps(entry.decode()) if is_text else data}"
+            yield f"{block.height}.{index}  {signer}  {json.dumps(entry.decode()) if is_text else data}"

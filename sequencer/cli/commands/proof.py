@@ -21,6 +21,7 @@ from sequencer.cli.common import (
 from sequencer.cli.light import Trust, TrustedGenesis, follow_node, sync
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.tracing.bundle_trace import explain_reason
+from sequencer.cli.tracing.ids import complete_id
 from sequencer.protocol.errors import DecodeError, VerificationError
 
 PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
@@ -55,6 +56,7 @@ def receipt(
 ) -> None:
     """Verify and save a proof that a transaction committed or aborted."""
     with connect(url) as client:
+        bundle_id = complete_id(client, bundle_id)
         response = client.call("seq_getTransactionReceipt", {"id": bundle_id})
         require_known(client, bundle_id, response["status"])
     if response["proof"] is None:

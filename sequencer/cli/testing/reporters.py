@@ -155,7 +155,7 @@ def _make_banner_sections(ready: Mapping[str, Any]) -> Iterator[tuple[str, Mappi
 def _describe_chain(rollup: Mapping[str, Any]) -> str:
     client = "" if rollup["kind"] == "embedded" else f", executed by {rollup['vm']}"
     if pin := rollup.get("pin"):
-        client = f", fork of chain {pin['chain_id']} at block {pin['number']} ({pin['hash'][:10]})"
+        client = f", fork of chain {pin['chain_id']} at block {pin['number']} ({pin['hash']})"
     return f"chain id {rollup['chain_id']}, {rollup['eth_rpc']}{client}"
 
 

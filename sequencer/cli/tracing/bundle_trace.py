@@ -22,6 +22,23 @@ def list_ethereum_legs(receipt: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     return [leg for leg in receipt.get("legs") or () if len(leg["signer"]) == _ETHEREUM_ADDRESS_LENGTH]
 
 
+def format_legs(receipt: Mapping[str, Any]) -> list[str]:
+    """Return a heading for each leg, followed by the indented lines in which the node has described the leg."""
+    lines = []
+    for leg in receipt["legs"] or ():
+        place = f"leg {leg['index']} on {leg['rollup']}"
+        if leg in list_ethereum_legs(receipt):
+            lines.append(f"{place}: transaction {leg['leg_hash']} from {leg['signer']}")
+        elif leg["signer_name"]:
+            lines.append(f"{place}, signed by {leg['signer_name']} ({leg['signer']})")
+        else:
+            lines.append(f"{place}, signed by {leg['signer']}")
+        for line in leg["lines"]:
+            indent = "    " if line["is_failure"] else "  "
+            lines.append(f"{indent}{line['label']}: {line['text']}")
+    return [escape(line) for line in lines]
+
+
 def format_steps(receipt: Mapping[str, Any]) -> list[str]:
     """Return one line for each step: gossip, ordering, dependencies, verdicts and the decision."""
     from sequencer.api.errors import describe_code
@@ -34,8 +51,6 @@ def format_steps(receipt: Mapping[str, Any]) -> list[str]:
         steps.append("decrypted after its block was finalized")
     if receipt["plaintext_id"]:
         steps.append(f"decrypted to {receipt['plaintext_id']}")
-    template = "leg {index} on {rollup}: transaction {leg_hash} from {signer}"
-    steps += map(template.format_map, list_ethereum_legs(receipt))
     steps += [f"depends on bundle {dependency}" for dependency in receipt["deps"] or ()]
     steps += [f"{wait['rollup']} waited for the earlier bundle {wait['id']}" for wait in receipt["waited_for"]]
     embedded = {leg["rollup"]: leg for leg in receipt["legs"] or () if leg["source"] == "embedded"}
@@ -70,13 +85,10 @@ def _format_gossip(observations: Sequence[Mapping[str, Any]]) -> list[str]:
 
 def format_failure(failure: Mapping[str, Any]) -> str:
     """Describe a failed condition or operation with its expected and actual values."""
-    from sequencer.api.errors import describe_code, describe_path
+    from sequencer.api.errors import describe_failure_values, describe_path
 
-    place = f"{describe_path(failure['path'])} on {failure['rollup']}"
-    text = f"{place}: {describe_code(failure['code'])}"
-    if failure["code"] != "UNTAKEN_MESSAGE":  # Its values only repeat the description.
-        text += f"; expected {failure['expected']}, got {failure['actual']}"
-    return escape(text)
+    text = describe_failure_values(failure["code"], failure["expected"], failure["actual"])
+    return escape(f"{describe_path(failure['path'])} on {failure['rollup']}: {text}")
 
 
 def escape(text: str) -> str:
@@ -156,9 +168,11 @@ def _format_verdict(entry: Mapping[str, Any], receipt: Mapping[str, Any]) -> str
 
 
 def _format_failures(receipt: Mapping[str, Any]) -> list[str]:
-    """Return a line for each failure. The one that aborted the bundle shows only its values."""
+    """Return a line for each failure, unless the legs show them. The one that aborted the bundle has only values."""
     from sequencer.api.errors import describe_path
 
+    if any(line["is_failure"] for leg in receipt["legs"] or () for line in leg["lines"]):
+        return []
     lines = []
     for failure in receipt["failures"]:
         reason = f"{failure['code']}@{failure['path'].removeprefix('$.')}"

@@ -10,6 +10,7 @@ import logging
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from itertools import islice
 
 import trio
 from prometheus_client import CollectorRegistry, Histogram
@@ -29,6 +30,11 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.sync.recent_chain import RecentChain
+from sequencer.vm.interface import LegFailure
+from sequencer.vm.plugin import VM_ERROR
+
+MAX_VM_ERRORS_LOGGED = 8
+"""The limit for each block, because any client can repeat a bundle that makes a plug-in raise an exception."""
 
 
 class Publisher:
@@ -44,6 +50,7 @@ class Publisher:
         registry: CollectorRegistry,
         on_block: Callable[[ExecutedBlock], None],
         retain_heights: int,
+        get_failures: Callable[[Digest], Sequence[LegFailure]],
     ) -> None:
         self.height: Height = newest.height
         """The highest height that is executed and stored."""
@@ -58,6 +65,7 @@ class Publisher:
         self._verdicts = verdicts
         self._log = log
         self._on_block = on_block
+        self._get_failures = get_failures
         self._block_latency = Histogram(
             "sequencer_block_latency_seconds",
             "Time from a block's timestamp until it is executed and stored.",
@@ -107,6 +115,7 @@ class Publisher:
         self._block_latency.observe(max(0.0, time.time() - block.header.time_ms / 1000))
         self._block_items.observe(len(block.results))
         self._log_block(block)
+        self._log_vm_errors(block)
         self._on_block(block)
         self._measure_epoch_pause(block.header)
 
@@ -155,6 +164,23 @@ class Publisher:
         while self.update_count <= seen:
             await self._changed.park()
         return self.update_count
+
+    def _log_vm_errors(self, block: ExecutedBlock) -> None:
+        errors = (
+            (decision.item_id, failure)
+            for decision in block.decisions
+            for failure in self._get_failures(decision.item_id)
+            if failure.code == VM_ERROR
+        )
+        for item_id, failure in islice(errors, MAX_VM_ERRORS_LOGGED):
+            self._log.warning(
+                "vm_error",
+                height=block.header.height,
+                id=item_id.hex(),
+                rollup=failure.rollup,
+                path=failure.path,
+                error=failure.actual,
+            )
 
     def _log_block(self, block: ExecutedBlock) -> None:
         counts = Counter(result.status for result in block.results)

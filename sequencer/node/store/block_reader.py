@@ -34,7 +34,7 @@ from sequencer.node.store.files import FileReader, FrameLocation, list_files
 from sequencer.node.store.index import wrap_sqlite_errors
 from sequencer.node.store.interface import list_header_only_heights
 from sequencer.node.store.lineage import GenesisStart
-from sequencer.node.store.transaction_index import FIND_TRANSACTION, STAGES
+from sequencer.node.store.transaction_index import FIND_RANGE, FIND_TRANSACTION, STAGES
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate
@@ -225,6 +225,21 @@ class BlockReader:
             if (index := sealed.find_transaction(item_id)) is not None:
                 return self._find_result(execution, height, stage, sealed.transactions[index].item_id)
         return None
+
+    def find_ids(self, digits: str, limit: int) -> list[Digest]:
+        """Return up to `limit` ids of items and hashes of EVM blocks and transactions that start with hex digits."""
+        lowest = bytes.fromhex(digits.ljust(64, "0"))
+        highest = bytes.fromhex(digits.ljust(64, "f"))
+        found: set[Digest] = set()
+        for (height,) in set(self._query(FIND_RANGE, lowest, highest, limit)):
+            if (execution := self._view_execution(height)) is None:
+                continue
+            ids = [result.item_id for result in execution.decode_results()]
+            ids += [decision.item_id for decision in execution.decode_decisions()]
+            for sealed in execution.decode_evm_blocks():
+                ids += [sealed.hash, *(included.hash for included in sealed.transactions)]
+            found.update(digest for digest in ids if lowest <= digest <= highest)
+        return sorted(found)[:limit]
 
     def _find_result(
         self, execution: ExecutionView, height: Height, stage: int, item_id: Digest

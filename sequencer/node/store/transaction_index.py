@@ -54,6 +54,13 @@ ORDER BY stage DESC, CASE stage WHEN {Stage.DECIDED.value} THEN -height ELSE hei
 Only a development network decides a transaction more than once, and then the latest decision comes first (A43).
 """
 
+FIND_RANGE = f"""
+SELECT MAX(height) FROM runs CROSS JOIN transactions
+ON run = number AND prefix BETWEEN substr(?, 1, {_PREFIX_BYTES}) AND substr(?, 1, {_PREFIX_BYTES})
+GROUP BY prefix LIMIT ?
+"""
+"""The query for one height of each id in an inclusive range."""
+
 _INSERT = f"""
 WITH RECURSIVE ids (start) AS (VALUES (1) UNION ALL SELECT start + 32 FROM ids LIMIT :count)
 INSERT OR IGNORE INTO transactions SELECT :run, substr(:ids, start, {_PREFIX_BYTES}), :stage, :height FROM ids

@@ -165,6 +165,7 @@ async def test_no_wait_returns_once_the_transfer_is_accepted(shell: Shell) -> No
         (("bundle", "send", "nowhere.json"), "nowhere.json"),
         (("bundle", "trace", "0x" + "00" * 32), "unknown"),
         (("bundle", "trace", "zzz"), "id"),
+        (("bundle", "trace", "0x00000000"), "unknown"),
         (("query", "rpc", "seq_nothing"), "seq_nothing"),
         (("query", "rpc", "seq_status", "{"), "invalid_json"),
         (("query", "rpc", "seq_status", "7"), "usage: PARAMS"),
@@ -296,6 +297,30 @@ async def test_text_trace_shows_expected_and_actual_values(shell: Shell) -> None
     sent = await send_bundle(shell, [FALSE_CONDITION])
     command = await shell.run("bundle", "trace", sent.result["id"], "--rpc", shell.url)
     assert "expected at least 1, got 0" in command.out
+
+
+async def test_trace_and_receipt_accept_an_id_in_every_printed_form(shell: Shell) -> None:
+    bundle_id = (await send_bundle(shell, [FALSE_CONDITION])).result["id"]
+    for printed in (bundle_id[:10], bundle_id[:9], bundle_id[2:], f"{bundle_id[:18]}…", bundle_id[2:12].upper()):
+        assert (await shell.run_json("bundle", "trace", printed)).result["id"] == bundle_id
+    saved = await shell.run_json("proof", "receipt", bundle_id[:10], "--out", str(shell.directory / "short.proof"))
+    assert saved.result["status"] == "aborted"
+
+
+async def test_trace_of_an_address_points_to_its_balances(shell: Shell) -> None:
+    address = (await shell.run_json("account", "balance", "alice")).result["address"]
+    for account in (address, "0x" + "ab" * 20):
+        assert f"account balance {account}" in (await shell.run_json("bundle", "trace", account)).result["message"]
+
+
+async def test_balance_lists_every_rollup_unless_options_narrow_it(shell: Shell) -> None:
+    async def list_assets(*options: str) -> set[str]:
+        result = (await shell.run_json("account", "balance", "alice", *options)).result
+        return set(result) - {"address", "fee_balance"}
+
+    assert await list_assets() >= {"alpha/gold", "beta/silver"}
+    assert {name.partition("/")[0] for name in await list_assets("--rollup", "beta")} == {"beta"}
+    assert await list_assets("--rollup", "beta", "--asset", "tin") == {"beta/tin"}
 
 
 async def test_rpc_prints_the_method_result(shell: Shell) -> None:

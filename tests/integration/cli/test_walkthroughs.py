@@ -105,7 +105,7 @@ def test_commands_of_the_guides_to_bundles_and_accounts_succeed(terminal: Termin
 def test_follower_prints_the_published_entries(terminal: Terminal) -> None:
     terminal.run("sequencer devnet", "--validators 1")
     terminal.run("bundle publish")
-    terminal.run("bundle follow", replace={"12.": "….", "0x5b1c09e2": terminal.devnet["accounts"][0]["address"][:10]})
+    terminal.run("bundle follow", replace={"12.": "….", "0x5b1c09e2…": terminal.devnet["accounts"][0]["address"]})
 
 
 @pytest.mark.slow

@@ -32,6 +32,7 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess, start_devnet
+from tests.support.repository import ROOT
 from tests.support.tools import SOLC, TOOL_PATH, needs_chromium, needs_foundry, needs_node
 
 pytestmark = [needs_chromium, pytest.mark.slow]
@@ -147,7 +148,9 @@ def test_encrypted_bundle_links_to_its_plaintext(network: DevnetProcess, page: P
     result = network.run_json("bundle", "send", str(file), "--encrypt")
     page.goto(f"{network.ready['dashboard']}#{result['encrypted_id']}")
     expect(page.get_by_role("heading", name="Encrypted bundle")).to_be_visible()
+    expect(page.locator("#details .lines")).to_contain_text("decrypt(")
     page.locator("#details").get_by_role("link", name=result["id"][:10]).click()
+    expect(page.locator("#details .lines").first).to_contain_text('transfer("gold", bob, 7)')
     expect(page.locator("#details")).to_contain_text("decrypted after its block was finalized")
 
 
@@ -188,6 +191,25 @@ def test_sample_bundles_commit_and_abort_across_built_in_and_evm_rollups(network
     expect(page.locator("#details .trace li")).to_contain_text(steps)
 
 
+def test_quick_start_can_be_followed_from_a_shortened_id_to_the_balances(network: DevnetProcess, page: Page) -> None:
+    swap = str(ROOT / "docs/examples/bundles/swap.json")
+    network.run_json("bundle", "send", swap)
+    aborted = json.loads(network.run("bundle", "send", swap, "--json").stdout)["id"]
+    balances = network.run_json("account", "balance", "bob")
+    details = page.locator("#details")
+    page.goto(network.ready["dashboard"])
+    search(page, aborted[:10])
+    lines = ['transfer("gold", bob, 7)', "kv/sold is absent", "expected null, got 1", "transfer(", 'set("kv/sold", 1)']
+    expect(details.locator(".lines li")).to_contain_text(lines)
+    details.get_by_role("link", name=balances["address"]).click()
+    expect(details.locator("h2")).to_have_text("Account")
+    for rollup, asset in (("alpha", "gold"), ("gamma", "silver")):
+        expect(details).to_contain_text(f"{rollup}{asset}{int(balances[f'{rollup}/{asset}']):,}")
+    for query, title in ((network.ready["network_id"], "Network"), ("alice", "Account"), ("0x0000000000", "Not found")):
+        search(page, query)
+        expect(details.locator("h2")).to_have_text(title)
+
+
 def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network: DevnetProcess, page: Page) -> None:
     token, committed, aborted = trio.run(bridge_tokens, network.ready["rpc"])
     sender = f"0x{get_address(derive_key(1)).hex()}"
@@ -210,8 +232,8 @@ def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network
     expect(articles).to_have_count(2)
     for text in (f"Sender{sender}", f"Target{token}", f"Gas{int(receipt['gasUsed'], 16):,} of 200,000"):
         expect(articles.last).to_contain_text(text)
-    expect(articles.last.locator(".calls li")).to_contain_text(["claim(chainId: 901, to: 0xbbbb…bbbb)", "take("])
-    expect(articles.last.locator(".logs li")).to_contain_text(["Taken(", "to: 0xbbbb…bbbb, value: 70)"])
+    expect(articles.last.locator(".calls li")).to_contain_text(["claim(chainId: 901, to: 0xbbbbbbbb)", "take("])
+    expect(articles.last.locator(".logs li")).to_contain_text(["Taken(", "to: 0xbbbbbbbb, value: 70)"])
 
     articles.last.get_by_role("link", name=token).click()
     expect(title).to_have_text("Address")

@@ -91,7 +91,7 @@ def test_trace_of_a_bundle_sent_to_the_executor_shows_its_whole_path(devnet: Dev
     assert re.search(path, " ".join(trace["steps"]))
     text = devnet.run("bundle", "trace", aborted).stdout
     assert "no verdict from gamma was needed" in text
-    assert text.count("below its minimum") == 1
+    assert re.search(r"operation 0: swap\(.*\n +failed: .*below its minimum; expected", text)
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import structs
 
 from sequencer.api.erc7796 import expand_evm_conditions
-from sequencer.cli.tracing.bundle_trace import format_steps
+from sequencer.cli.tracing.bundle_trace import format_legs, format_steps
 from sequencer.cli.verification import OfflineVerifier, verify_path, verify_response
 from sequencer.protocol.ethereum.hashing import keccak
 from tests.integration.eth.conftest import LOGGER, NO_WAY, REVERTER, EthNode
@@ -60,8 +60,10 @@ async def test_abort_is_explained_and_proven_after_a_restart(node: EthNode, tmp_
     assert receipt["bundleHash"] == report["bundleHash"]
     assert all(fact in receipt["abortReason"] for fact in ("evm-b", "leg 1", "no way"))
     trace = await node.call("seq_getBundleReceipt", hashes[0], path="/")
-    steps = "\n".join(format_steps(trace))
+    steps = "\n".join((*format_legs(trace), *format_steps(trace)))
     assert trace["id"] == report["bundleHash"]
+    for digest in (trace["id"], hashes[1], receipt["blockHash"]):
+        assert await node.call("seq_findIds", digest[:11], path="/") == [digest]
     assert all(text in steps for text in ("no way", *hashes))
     verifier = OfflineVerifier(node.cluster.genesis, None, None, None, allow_unbonded=False)
     verify_response(proof := bytes.fromhex(trace["proof"][2:]), {"kind": "outcome", "id": hashes[1]}, verifier.light)

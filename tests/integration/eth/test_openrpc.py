@@ -37,6 +37,8 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_getBlocks": [1, None, True],
         "seq_getState": ["alpha", "kv/a"],
         "seq_getAccount": [bytes(32)],
+        "seq_getBalances": ["alpha", bytes(32)],
+        "seq_findIds": ["0x0000"],
         "seq_getProof": ["outcome", digest],
         "seq_getClaims": [bytes(20)],
         "seq_getEpochChanges": [0],

@@ -88,7 +88,7 @@ def make_external_trace() -> BundleTrace:
 
 
 def test_external_leg_lists_the_signers_of_the_certificate_that_counted() -> None:
-    response: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS))
+    response: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS, {}))
     alpha, delta = response["legs"]
     assert (alpha["verdict"], alpha["source"], alpha["signers"]) == ("yes", "embedded", None)
     assert (delta["verdict"], delta["source"], delta["signers"]) == ("no", "certificate", ["executor-0", "executor-2"])

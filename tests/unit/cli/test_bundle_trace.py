@@ -14,7 +14,7 @@ from tests.support.core.external_rollups import EXTERNAL_GENESIS
 
 
 def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -> None:
-    receipt: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS))
+    receipt: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS, {}))
     receipt["waited_for"] = [{"rollup": "delta", "id": "0x12"}]
     expected = [
         ("height 7", "index 2"),
@@ -30,8 +30,8 @@ def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -
 
 
 def make_receipt_without_certificates(reason: str) -> Any:
-    receipt: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS))
-    receipt["legs"][1] |= {"verdict": None, "source": None, "reason": None}
+    receipt: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS, {}))
+    receipt["legs"][1] |= {"verdict": None, "source": None, "reason": None, "lines": []}
     return receipt | {"reason": reason, "certificates": []}
 
 

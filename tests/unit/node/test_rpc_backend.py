@@ -34,7 +34,15 @@ class Node:
         self.engine.begin(make_child(self.engine.header), [])
         stub = Mock()
         self.publisher = Publisher(
-            stub, stub, stub, stub, self.engine.commitment, CollectorRegistry(), stub, retain_heights=100
+            stub,
+            stub,
+            stub,
+            stub,
+            self.engine.commitment,
+            CollectorRegistry(),
+            stub,
+            retain_heights=100,
+            get_failures=self.engine.get_failures,
         )
         self.statistics = Mock(peers=(), faulty_snapshot_peers={})
         replica: Any = SimpleNamespace(engine=self.engine, get_statistics=lambda: self.statistics)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -87,6 +88,24 @@ def test_A40_mistake_aborts_the_bundle_on_every_rollup(mistake: str, is_dynamic:
     assert reason.startswith("NO:alpha:VM_ERROR@legs[1]")
     assert [harness.engine.get_state(rollup).root for rollup in (ALPHA, BETA)] == roots
     assert get_reason(harness, make_leg(ALPHA, transfer(BOB, 1))) == ""
+
+
+def raise_in_a_library(context: vm.LegContext) -> None:
+    json.loads("{")
+
+
+def raise_a_long_message(context: vm.LegContext) -> None:
+    raise ValueError("x" * 1_000)
+
+
+@pytest.mark.parametrize("run", [recurse, raise_in_a_library, raise_a_long_message])
+def test_exception_is_explained_with_the_last_line_of_the_plugin(run: Callable[[Any], None]) -> None:
+    harness = start_with(run)
+    bundle = harness.bundle(make_leg(ALPHA, RUN))
+    harness.run(bundle)
+    (failure,) = harness.engine.get_failures(bundle.id)
+    assert failure.actual.endswith(f"test_plugin_vm.py, line {run.__code__.co_firstlineno + 1})")
+    assert "(/" not in failure.actual  # Clients must not learn the node's directories.
 
 
 def test_A40_operation_can_hold_funds_in_a_pool_and_read_the_block() -> None:

@@ -1,4 +1,4 @@
-"""The handler of `seq_getBundleReceipt`, which explains the outcome of a bundle leg by leg.
+"""The handlers that find a bundle and explain its outcome leg by leg.
 
 Each rollup gives a verdict, yes or no, on a bundle. Validators compute the verdicts of embedded rollups. Those of
 external rollups arrive in the log as certificates signed by the rollup's executors.
@@ -6,13 +6,13 @@ external rollups arrive in the log as certificates signed by the rollup's execut
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
 from sequencer.api import methods
 from sequencer.api.encoding import Amount
-from sequencer.api.methods import IdParams
+from sequencer.api.methods import MAX_FOUND_IDS, IdParams, PrefixParams
 from sequencer.api.results.traces import (
     BundleReceiptResponse,
     LegTrace,
@@ -24,6 +24,7 @@ from sequencer.api.results.traces import (
 from sequencer.api.transactions import get_rollup_name
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.node.rpc.dispatch import CallContext, handles
+from sequencer.node.rpc.leg_lines import describe_legs
 from sequencer.node.rpc.methods.bridge import get_finality
 from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.node.rpc.methods.transactions import make_failure_infos
@@ -31,12 +32,19 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.items.attestation import Assertion, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import RollupVerdict
 from sequencer.protocol.results.proofs import Receipt
 
 TRACE_UNITS = 8
-"""Additional rate-limit units per call, because building a trace reads several blocks."""
+"""Additional rate-limit units per call, because building a trace or completing an id reads several blocks."""
+
+
+@handles(methods.FIND_IDS)
+async def find_ids(call: CallContext, params: PrefixParams) -> list[Digest]:
+    """Return some of the stored ids that start with a prefix."""
+    call.charge(TRACE_UNITS)
+    return await call.backend.find_ids(params.prefix.removeprefix("0x"), MAX_FOUND_IDS)
 
 
 @handles(methods.GET_BUNDLE_RECEIPT)
@@ -45,7 +53,8 @@ async def get_bundle_receipt(call: CallContext, params: IdParams) -> BundleRecei
     call.charge(TRACE_UNITS)
     trace = await call.backend.get_bundle_trace(params.id)
     proof = None if trace.decided_height is None else await call.backend.get_receipt(params.id)
-    receipt = make_bundle_receipt(trace, proof, call.backend.genesis)
+    names = {account.address: account.name for account in call.backend.get_dev_accounts() or ()}
+    receipt = make_bundle_receipt(trace, proof, call.backend.genesis, names)
     return replace(
         receipt,
         finality=await get_finality(call, proof),
@@ -64,8 +73,10 @@ async def _name_batch_author(call: CallContext, trace: BundleTrace) -> str | Non
     return committee.validators[trace.batch.lane].name
 
 
-def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> BundleReceiptResponse:
-    """Convert a trace and an optional encoded receipt to the API form."""
+def make_bundle_receipt(
+    trace: BundleTrace, proof: bytes | None, genesis: Genesis, names: Mapping[Address, str]
+) -> BundleReceiptResponse:
+    """Convert a trace and an optional encoded receipt to the API form. `names` has the accounts of a devnet."""
     result = trace.result
     bundle = trace.bundle
     return BundleReceiptResponse(
@@ -82,7 +93,7 @@ def make_bundle_receipt(trace: BundleTrace, proof: bytes | None, genesis: Genesi
         sequence=bundle.sequence if bundle else None,
         valid_until=bundle.valid_until if bundle else None,
         deps=bundle.deps if bundle else None,
-        legs=tuple(_trace_legs(trace, proof, genesis)) if bundle or trace.evm_bundle else None,
+        legs=tuple(_trace_legs(trace, proof, genesis, names)) if bundle or trace.evm_bundle else None,
         waited_for=tuple(WaitInfo(get_rollup_name(genesis, wait.rollup), wait.item_id) for wait in trace.waits),
         certificates=tuple(_make_certificate_infos(trace, genesis)),
         failures=make_failure_infos(trace.failures, genesis),
@@ -104,7 +115,9 @@ def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:
     return []
 
 
-def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> Iterator[LegTrace]:
+def _trace_legs(
+    trace: BundleTrace, proof: bytes | None, genesis: Genesis, names: Mapping[Address, str]
+) -> Iterator[LegTrace]:
     roots = {
         entry.namespace: RootsInfo(entry.resolved_height, entry.state_root, entry.receipt_root) for entry in trace.roots
     }
@@ -113,6 +126,7 @@ def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> It
     else:
         verdicts = {}
     proven_legs = () if proof is None else Receipt.from_bytes(proof).legs
+    lines = describe_legs(trace, genesis, names)
     for index, (rollup, signer, digest) in enumerate(_list_legs(trace)):
         verdict = verdicts.get(rollup)
         failure = next((failure for failure in trace.failures if failure.path.startswith(f"legs[{index}]")), None)
@@ -120,6 +134,8 @@ def _trace_legs(trace: BundleTrace, proof: bytes | None, genesis: Genesis) -> It
             index=index,
             rollup=get_rollup_name(genesis, rollup),
             signer=signer,
+            signer_name=names.get(signer),
+            lines=lines[index],
             leg_hash=digest,
             position=proven_legs[index].inclusion.leaf_path.index if index < len(proven_legs) else None,
             verdict=verdict.verdict.name.lower() if verdict and verdict.verdict is not None else None,

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from sequencer.api import methods
-from sequencer.api.encoding import state_value_to_json
+from sequencer.api.encoding import Amount, state_value_to_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import (
     AccountParams,
+    BalancesParams,
     EntriesParams,
     GethBlocksParams,
     NoParams,
@@ -16,6 +17,7 @@ from sequencer.api.methods import (
 )
 from sequencer.api.results.state import (
     AccountResponse,
+    BalancesResponse,
     DevAccount,
     EntriesResponse,
     GethBlocksResponse,
@@ -27,9 +29,13 @@ from sequencer.api.transactions import read_rollup
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.blocks import raise_not_found
 from sequencer.protocol.codec import encode
+from sequencer.protocol.items.assets import make_balance_key, sum_genesis_assets
+from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.primitives import Height
 
 MAX_ENTRIES_PER_QUERY = 5_000
+ASSETS_PER_UNIT = 16
+"""The number of balances that one additional rate-limit unit pays for reading."""
 
 
 @handles(methods.GET_STATE)
@@ -64,6 +70,25 @@ async def get_geth_blocks(call: CallContext, params: GethBlocksParams) -> GethBl
 async def get_account(call: CallContext, params: AccountParams) -> AccountResponse:
     """Return a payer's fee balance and next sequence numbers."""
     return await call.backend.get_account(params.address)
+
+
+@handles(methods.GET_BALANCES)
+async def get_balances(call: CallContext, params: BalancesParams) -> BalancesResponse:
+    """Return an account's balances on one rollup.
+
+    A state cannot be searched by prefix, so this reads the balance of each asset. Execution conserves assets (A20),
+    so only those of the genesis and deposited ether exist.
+    """
+    rollup = read_rollup(params.rollup, call.backend.genesis)
+    assets = sorted({ETHER, *sum_genesis_assets(call.backend.genesis)})
+    call.charge(len(assets) // ASSETS_PER_UNIT)
+    height = call.backend.stored_height
+    balances = {}
+    for asset in assets:
+        reading = await call.backend.read_state(height, rollup, make_balance_key(asset, params.address))
+        if isinstance(reading.value, int):
+            balances[asset] = Amount(reading.value)
+    return BalancesResponse(height, balances)
 
 
 @handles(methods.DEV_ACCOUNTS)

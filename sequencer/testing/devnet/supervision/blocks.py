@@ -104,14 +104,14 @@ def summarize_block(genesis: Genesis, block: ExecutedBlock) -> BlockSummary:
 
 
 def _describe_bundle(genesis: Genesis, decision: Decision) -> str:
-    """Return text such as `9a31c2… alpha+beta committed`."""
+    """Return text such as `0x9a31c2f0 alpha+beta committed`."""
     rollups = (
         genesis.get_rollup(verdict.rollup).name for verdict in decision.verdicts if verdict.rollup != SYSTEM_NAMESPACE
     )
     outcome = "committed"
     if decision.status is Status.ABORT:
         outcome = f"aborted: {explain_abort(decision.reason)[:MAX_REASON_LENGTH]}"
-    return f"{decision.item_id.hex()[:6]}… {'+'.join(rollups)} {outcome}"
+    return f"0x{decision.item_id.hex()[:8]} {'+'.join(rollups)} {outcome}"
 
 
 def format_block(timestamp: str, summary: BlockSummary) -> str:

@@ -29,6 +29,7 @@ from sequencer.node.rpc.dashboard import (
     make_signatures_file,
 )
 from sequencer.protocol.errors import DecodeError, SequencerError
+from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
 from sequencer.testing.devnet.fault_types import describe_fault
@@ -52,6 +53,9 @@ _READS = (
     methods.GET_BLOCKS,
     methods.GET_BUNDLE_RECEIPT,
     methods.GET_RAW_BUNDLE,
+    methods.FIND_IDS,
+    methods.GET_ACCOUNT,
+    methods.DEV_ACCOUNTS,
 )
 _EVM_READS = (
     "debug_traceTransaction",
@@ -84,6 +88,7 @@ class Dashboard:
         self._children = children
         self._list_faults = list_faults
         self._evm_paths = [EVM_PATH_PREFIX + rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm]
+        self._ethereum_paths = [EVM_PATH_PREFIX + rollup.name for rollup in genesis.rollups if rollup.is_ethereum]
         self._has_controls = genesis.is_development and bool(self._evm_paths)
         self._samples = SampleSender(genesis)
         self._gossiping_executors = {
@@ -110,15 +115,21 @@ class Dashboard:
 
     def make_endpoints(self) -> dict[str, Invoke]:
         """Return the JSON-RPC endpoints by their paths, which are those of a node."""
-        return {path: partial(self._invoke, path) for path in ("/", *self._evm_paths)}
+        return {path: partial(self._invoke, path) for path in ("/", *self._ethereum_paths)}
 
     async def _invoke(self, path: str, method: str, params: Params) -> object:
-        """Run `cluster_status`, `cluster_gossip`, `sample_send` or one of the page's reads, or raise `RpcError`."""
+        """Run a `cluster_*` method, `sample_send` or one of the page's reads, or raise `RpcError`."""
         try:
             if method == "cluster_status":
                 return await self._describe_cluster()
             if method == "cluster_gossip":
                 return await self._collect_gossip(from_json(params, methods.IdParams, "params"))
+            if method == "cluster_trace":
+                async with self._make_client() as client:
+                    return await client.get_trace(from_json(params, methods.IdParams, "params").id)
+            if method == methods.GET_BALANCES.name:
+                async with self._make_client() as client:
+                    return await client.call(method, params)
             if method == "sample_send":
                 should_commit = from_json(params, _SampleParams, "params").outcome == "commit"
                 return await self._samples.send(await self._choose_sample_urls(), should_commit)
@@ -196,6 +207,10 @@ class Dashboard:
         if running := [child for child in rotated if child.state == "running" and not child.is_user_node]:
             return running
         raise RpcError(ErrorCode.UNAVAILABLE, "no node is running; restart one or heal the devnet")
+
+    def _make_client(self) -> Client:
+        """Return a client for the reads that may need an executor."""
+        return Client([child.rpc for child in self._list_running()])
 
     async def _forward(self, method: str, params: Params, path: str, seconds: float) -> object:
         for child in self._list_running():

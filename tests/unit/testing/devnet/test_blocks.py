@@ -58,7 +58,7 @@ def test_aborted_bundle_is_shown_with_its_rollups_and_reason() -> None:
     line = format_block(TIMESTAMP, summary)
     assert "#7" in line
     assert "alpha:3  beta:1   1 committed, 1 aborted, 1 inadmissible" in line
-    assert line.endswith("bundle 020202… alpha+beta aborted: beta refused the bundle: the condition is false.")
+    assert line.endswith("bundle 0x02020202 alpha+beta aborted: beta refused the bundle: the condition is false.")
 
 
 def test_bundle_decided_in_a_later_block_is_shown_with_its_rollups() -> None:

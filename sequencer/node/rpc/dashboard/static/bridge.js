@@ -26,7 +26,7 @@ export async function updateBridge() {
     ),
     ...describeBackings(bridge),
     ...own.map(([problem, text]) => html("p", { class: "note" }, code(problem), ` ${text}`)),
-    html("p", { class: "note" }, "Contract ", code(bridge.contract.slice(0, 10)), ` on chain ${bridge.l1_chain_id}. `,
+    html("p", { class: "note" }, "Contract ", code(bridge.contract), ` on chain ${bridge.l1_chain_id}. `,
       bridge.is_frozen ? "Ether transfers above the anchored height are void." : "Only finalized L1 blocks count."),
   );
 }

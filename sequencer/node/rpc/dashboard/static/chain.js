@@ -6,7 +6,7 @@ import { explainAbortKind } from "./reasons.js";
 import { call, readHistogram } from "./rpc.js";
 
 const MAX_BACKLOG_BLOCKS = 300;
-const MAX_DIGESTS = 10_000;
+const MAX_DIGESTS = 20_000;
 const MAX_VIEWS = 128;
 const MAX_ACTIVE_BLOCKS = 40;
 const MAX_TRANSACTIONS_PER_BLOCK = 8;
@@ -69,7 +69,7 @@ export class Chain {
   blocks = [];
   /** The latest blocks that have transactions, as {height, count, legCounts, transactions}. */
   activeBlocks = [];
-  /** The heights of the latest blocks. The API cannot find a block by its hash. */
+  /** The heights of the latest blocks by their hashes and commitments. The API cannot find a block by its hash. */
   heightsByDigest = new Map();
   /** The number of aborts by the sentence that explains them. */
   abortReasons = new Map();
@@ -138,6 +138,11 @@ export class Chain {
     return this.abortReasons.has(kind) || this.abortReasons.size < MAX_REASONS ? kind : "Other reasons";
   }
 
+  rememberDigests({ height, digest, commitment }) {
+    this.heightsByDigest.set(digest, height).set(commitment.digest, height);
+    while (this.heightsByDigest.size > MAX_DIGESTS) this.heightsByDigest.delete(this.heightsByDigest.keys().next().value);
+  }
+
   async updateLatency() {
     const previous = this.#histogram;
     const current = { node: this.status?.name, ...(await readHistogram("sequencer_block_latency_seconds")) };
@@ -155,8 +160,7 @@ export class Chain {
     this.height = height;
     this.advancedAt = performance.now();
     pushBounded(this.blocks, { height, epoch, view }, MAX_VIEWS);
-    this.heightsByDigest.set(block.digest, height);
-    if (this.heightsByDigest.size > MAX_DIGESTS) this.heightsByDigest.delete(this.heightsByDigest.keys().next().value);
+    this.rememberDigests(block);
     // An admitted plaintext and its encrypted bundle have an outcome each, but are one transaction.
     const admitted = block.results.slice(0, block.plaintext_count).filter(({ status }) => status !== "inadmissible");
     this.#countThroughput(Math.floor(block.time_ms / 1000), block.outcomes.length - admitted.length);

@@ -39,14 +39,24 @@ function updateChildren(target, source) {
   });
 }
 
+const MAX_SHORTENED = 10_000;
+/** The latest values that the page has shortened. A node can complete an id, but it has no index of addresses. */
+export const shortened = new Set();
+
+function shorten(hex) {
+  shortened.add(hex.toLowerCase());
+  if (shortened.size > MAX_SHORTENED) shortened.delete(shortened.values().next().value);
+  return hex.slice(0, 10);
+}
+
 export const formatNumber = (number) => number.toLocaleString("en-US", { maximumFractionDigits: 1 });
 export const searchUrl = (query) => `#${encodeURIComponent(query)}`;
 export const code = (text) => html("code", {}, text);
 export const heightLink = (height) => html("a", { href: searchUrl(height) }, height);
-export const hashLink = (hash) => html("a", { href: searchUrl(hash), title: hash }, code(hash.slice(0, 10)));
+export const hashLink = (hash) => html("a", { href: searchUrl(hash), title: hash }, code(shorten(hash)));
 export const statusLabel = (status, text = status) => html("span", { class: `status ${status}` }, text);
 export const addressLink = (address, isShort = false) =>
-  html("a", { href: searchUrl(address), title: address }, code(isShort ? `${address.slice(0, 6)}…${address.slice(-4)}` : address));
+  html("a", { href: searchUrl(address), title: address }, code(isShort ? shorten(address) : address));
 export const note = (...children) => html("p", { class: "note" }, children);
 
 /** Lists the fields that have a value. */

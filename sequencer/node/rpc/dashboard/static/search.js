@@ -1,19 +1,21 @@
 // Shows the address, block or transaction that the URL's fragment names, so that every result has a link.
 
 import { loadSignatures, showCustomError } from "./abi.js";
+import { accountLink, describeSequencerAccount, listNamedAccounts } from "./account.js";
 import { readTransactions } from "./chain.js";
-import { code, formatNumber, hashLink, html, listFields, note, render, statusLabel, table } from "./dom.js";
+import { addressLink, code, formatNumber, hashLink, html, listFields, note, render, shortened, statusLabel } from "./dom.js";
 import { blockLink, describeAccount, describeEvmBlock, describeEvmTransaction, listChains } from "./evm.js";
 import { findFailedChain, isDiscarded, ranOnChains } from "./outcomes.js";
 import { listTransactions } from "./overview.js";
-import { describeFailure, explainReason } from "./reasons.js";
+import { explainReason } from "./reasons.js";
 import { call } from "./rpc.js";
-import { describeTrace } from "./trace.js";
+import { describeTrace, fetchTrace, listLegLines } from "./trace.js";
 
 /** A search that takes longer than this says that it is running. */
 const PATIENCE_MS = 400;
 const MAX_LISTED_TRANSACTIONS = 50;
 const ETHEREUM_ADDRESS_LENGTH = 42;
+const HASH_LENGTH = 66;
 
 export async function showSearchResult(chain, { shouldScroll = true } = {}) {
   const fragment = location.hash;
@@ -37,22 +39,36 @@ export async function showSearchResult(chain, { shouldScroll = true } = {}) {
 /** Returns a title followed by the content, or throws an Error that explains why there is no result. */
 async function find(chain, fragment) {
   const query = decodeURIComponent(fragment.slice(1)).trim();
-  const chains = listChains(chain.status ?? (await call("seq_status")));
-  const names = chains.map(({ name }) => name);
-  if (/^\d{1,15}$/.test(query)) return findHeight(names, Number(query));
+  const status = chain.status ?? (await call("seq_status"));
+  const names = listChains(status).map(({ name }) => name);
+  if (/^\d{1,15}$/.test(query)) return findHeight(chain, names, Number(query));
   const [, name, number] = query.match(/^([^\s:]+)[\s:]+(\d{1,15}|latest)$/) ?? [];
   if (name) return findEvmBlock(names, name, number);
-  const digits = query.toLowerCase().match(/^(?:0x)?([0-9a-f]{40}|[0-9a-f]{64})$/)?.[1];
-  if (digits) return digits.length === 40 ? findAddress(names, `0x${digits}`) : findHash(chain, chains, `0x${digits}`);
+  const digits = query.toLowerCase().match(/^(?:0x)?([0-9a-f]{4,64})(?:…|\.\.\.)?$/)?.[1];
+  if (digits) return findHex(chain, status, `0x${digits}`);
+  const account = (await listNamedAccounts()).find((each) => each.name === query);
+  if (account) return findHash(chain, status, account.address);
   const example = names.length ? `, or a rollup and a block number such as “${names[0]} 7”` : "";
-  throw new Error(`“${query}” is not a valid search. Enter an Ethereum address, a hash, a height${example}.`);
+  throw new Error(`“${query}” is not a valid search. Enter an address, an id or its first digits, a height${example}.`);
+}
+
+/** Finds an address or a hash, which may be shortened. */
+async function findHex(chain, status, hex) {
+  if (hex.length === ETHEREUM_ADDRESS_LENGTH) return findAddress(status, hex);
+  if (hex.length === HASH_LENGTH) return findHash(chain, status, hex);
+  const [stored, named] = await Promise.all([call("seq_findIds", { prefix: hex }), listNamedAccounts()]);
+  const known = [...stored, ...shortened, ...chain.heightsByDigest.keys(), ...named.map(({ address }) => address)];
+  const matches = [...new Set(known.filter((each) => each.startsWith(hex)))];
+  if (!matches.length) throw new Error(`The node has no id that starts with ${hex}. Enter an address in full.`);
+  if (matches.length === 1) return findHex(chain, status, matches[0]);
+  return ["Several matches", matches.slice(0, MAX_LISTED_TRANSACTIONS).map((match) => html("div", {}, addressLink(match)))];
 }
 
 /** A height is easily mistaken for the number of an EVM block, so both the result and the error point to those. */
-async function findHeight(names, height) {
+async function findHeight(chain, names, height) {
   const links = names.map((name, index) => [index > 0 && ", ", blockLink(name, height, `${name} ${height}`)]);
   const hint = names.length > 0 && note("EVM chains number their blocks separately: ", links, ".");
-  return [...(await describeBlock(height).catch((error) => ["Not found", error.message])), hint];
+  return [...(await describeBlock(chain, height).catch((error) => ["Not found", error.message])), hint];
 }
 
 async function findEvmBlock(names, name, number) {
@@ -62,23 +78,29 @@ async function findEvmBlock(names, name, number) {
   return found;
 }
 
-async function findAddress(names, address) {
-  if (!names.length) throw new Error("This network has no embedded EVM rollup, and so no Ethereum addresses.");
-  return ["Address", code(address), await Promise.all(names.map((name) => describeAccount(name, address)))];
+async function findAddress(status, address) {
+  const chains = status.rollups.filter((rollup) => rollup.evm_chain_id);
+  if (!chains.length) throw new Error("This network has no EVM rollup, and so no Ethereum addresses.");
+  const describe = ({ name }) => describeAccount(name, address).catch((error) => note(`The account on ${name} is missing: ${error.message}.`));
+  return ["Address", code(address), await Promise.all(chains.map(describe))];
 }
 
-async function findHash(chain, chains, hash) {
+async function findHash(chain, status, hash) {
+  if (hash === status.network_id || hash === status.genesis_hash) {
+    return ["Network", listFields({ Name: status.network, "Network id": code(status.network_id), "Genesis hash": code(status.genesis_hash) })];
+  }
+  const chains = listChains(status);
   const height = chain.heightsByDigest.get(hash);
-  if (height) return describeBlock(height);
+  if (height) return describeBlock(chain, height);
   await loadSignatures();
   // This method also finds a bundle by the hash of a leg or of a system transaction.
-  const report = (chain.status ?? { rollups: chains }).rollups.some((each) => each.evm_chain_id) ? await call("seq_getRawBundle", [hash]) : null;
+  const report = status.rollups.some((each) => each.evm_chain_id) ? await call("seq_getRawBundle", [hash]) : null;
   // A wrapper is shown like any other bundle, with the verdict on each leg.
-  if (report?.wrapperId) return describeTransaction(chains, await call("seq_getBundleReceipt", { id: report.wrapperId }), null);
+  if (report?.wrapperId) return describeTransaction(chains, await fetchTrace(report.wrapperId), null);
   const isSystem = report?.legs.length > 0 && report.bundleHash !== hash && report.legs.every((leg) => leg.hash !== hash);
-  const receipt = await call("seq_getBundleReceipt", { id: report?.bundleHash ?? hash });
+  const receipt = await fetchTrace(report?.bundleHash ?? hash);
   // The sequencer's log keeps the outcome of a transaction whose EVM block is gone.
-  if (!report && chain.status?.revert_count && receipt.decided_at && receipt.legs?.[0]?.signer.length === ETHEREUM_ADDRESS_LENGTH) {
+  if (!report && status.revert_count && receipt.decided_at && receipt.legs?.[0]?.signer.length === ETHEREUM_ADDRESS_LENGTH) {
     return ["Discarded", `evm_revert or a reset has discarded the transaction ${hash}, so it has no effect.`];
   }
   if (receipt.status !== "unknown" && !isSystem) return describeTransaction(chains, receipt, report);
@@ -88,11 +110,14 @@ async function findHash(chain, chains, hash) {
     const transaction = await describeEvmTransaction(chains, name, hash);
     if (transaction) return [`${isSystem ? "System transaction" : "Transaction"} on ${name}`, transaction];
   }
-  throw new Error(`The node has no transaction or block ${hash}. Search for older blocks of the sequencer by height.`);
+  const account = await describeSequencerAccount(status, hash);
+  if (account) return account;
+  throw new Error(`The node has no transaction, block or funded account ${hash}. Search for older blocks of the sequencer by height.`);
 }
 
-async function describeBlock(height) {
+async function describeBlock(chain, height) {
   const block = await call("seq_getBlock", { height });
+  chain.rememberDigests(block);
   // The node may not know a committee from before an upgrade, and a recovery can replace one within its epoch.
   const committee = await call("seq_validators", { epoch: block.epoch }).catch(() => null);
   const isKnown = committee?.validators_hash === block.commitment.validators_hash;
@@ -134,15 +159,16 @@ async function describeTransaction(chains, receipt, report) {
     Origin: receipt.is_decrypted && "decrypted after its block was finalized",
   });
   const trace = await describeTrace(receipt);
-  if (receipt.is_encrypted) return ["Encrypted bundle", fields, trace];
-  const title = receipt.legs?.length > 1 ? "Bundle" : "Transaction";
+  const title = receipt.is_encrypted ? "Encrypted bundle" : receipt.legs?.length > 1 ? "Bundle" : "Transaction";
   if (report) return [title, fields, trace, await Promise.all(report.legs.map((leg, index) => describeEvmLeg(chains, receipt, leg, index)))];
-  const describeLeg = ({ reason, expected, actual }) => {
-    if (reason) return html("span", { class: "failure" }, describeFailure(reason), expected && `; expected ${expected}, got ${actual}`);
-    return { committed: "executed", aborted: "no effect" }[receipt.status];
-  };
-  const legs = receipt.legs?.map((leg) => [leg.index, html("span", { class: "name" }, leg.rollup), html("span", { class: "hash" }, code(leg.leg_hash)), describeLeg(leg)]);
-  return [title, fields, trace, legs && table(["Leg", "Rollup", "Hash", "Result"], legs)];
+  return [title, fields, trace, receipt.legs?.map((leg) => describeLeg(receipt, leg))];
+}
+
+function describeLeg(receipt, leg) {
+  const results = { committed: statusLabel("committed", "executed"), aborted: statusLabel("skipped", "no effect") };
+  const result = leg.lines.some((line) => line.is_failure) ? statusLabel("aborted", "failed") : results[receipt.status];
+  const heading = html("h3", {}, `Leg ${leg.index} on ${leg.rollup}`, result);
+  return html("article", {}, heading, listFields({ Signer: accountLink(leg.signer, leg.signer_name) }), listLegLines(leg));
 }
 
 async function describeEvmLeg(chains, receipt, { hash, status, error, revertData }, index) {
@@ -157,5 +183,5 @@ async function describeEvmLeg(chains, receipt, { hash, status, error, revertData
   const isOpen = receipt.status !== "aborted" || status === "failed";
   const customError = showCustomError(revertData);
   const failure = error && html("p", { class: "failure" }, customError ? ["execution reverted: ", customError] : error);
-  return html("article", {}, html("details", { open: isOpen && "" }, html("summary", {}, heading), failure, details));
+  return html("article", {}, html("details", { open: isOpen && "" }, html("summary", {}, heading), failure, listLegLines(receipt.legs[index]), details));
 }

@@ -1,12 +1,11 @@
 // Shows the stakes of the validators and candidates, and the latest slashings.
 
-import { code, formatNumber, heightLink, html, renderCard, statusLabel, table } from "./dom.js";
+import { addressLink, formatNumber, heightLink, html, renderCard, statusLabel, table } from "./dom.js";
 import { call } from "./rpc.js";
 
 const MAX_SLASHINGS = 5;
 
 const formatAmount = (amount) => formatNumber(BigInt(amount));
-const accountLabel = (account) => html("span", { title: account }, code(account.slice(0, 10)));
 
 export async function refreshStaking(chain) {
   const { slashing_count: count, stakes } = await call("seq_getStakes");
@@ -35,11 +34,11 @@ function listSlashings(slashings, stakes) {
   return table(
     ["Offender", "Offence", "Height", "Amount", "Accuser"],
     slashings.map(({ account, name, rule, epoch, height, amount, accuser }) => [
-      name ?? accountLabel(account),
+      name ?? addressLink(account, true),
       `${rule} in epoch ${epoch}`,
       heightLink(height),
       formatAmount(amount),
-      accuser ? (names.get(accuser) ?? accountLabel(accuser)) : "-",
+      accuser ? (names.get(accuser) ?? addressLink(accuser, true)) : "-",
     ]),
   );
 }

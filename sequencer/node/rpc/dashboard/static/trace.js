@@ -1,13 +1,29 @@
-// Lists the steps of a bundle: its gossip, its place in the order, each rollup's verdict and the decision.
+// Lists the contents of a bundle's legs, and its steps: its gossip, its place in the order, each rollup's verdict and the decision.
 
 import { hasControls } from "./controls.js";
-import { heightLink, html, statusLabel } from "./dom.js";
+import { code, heightLink, html, searchUrl, statusLabel } from "./dom.js";
 import { describeFailure } from "./reasons.js";
 import { call } from "./rpc.js";
 
 const step = (name, ...content) => html("li", {}, html("b", {}, name), " ", html("span", {}, content));
 
-/** `receipt` is a result of `seq_getBundleReceipt`. A devnet adds what its other nodes have observed of the gossip. */
+/** Returns a result of `seq_getBundleReceipt`. A devnet adds the failures that only its executors have seen. */
+export const fetchTrace = (id) => call(hasControls ? "cluster_trace" : "seq_getBundleReceipt", { id });
+
+/** Shows the lines in which the node has described a leg's conditions, operations and failure. */
+export function listLegLines({ lines }) {
+  const showLine = ({ label, text, is_failure: isFailure }) =>
+    html("li", { class: isFailure && "failure" }, html("span", {}, label), " ", code(linkHex(text)));
+  return lines.length > 0 && html("ol", { class: "lines" }, lines.map(showLine));
+}
+
+/** Turns the whole addresses and hashes in a text into links. */
+function linkHex(text) {
+  const parts = text.split(/\b(0x[0-9a-f]{64}|0x[0-9a-f]{40})\b/);
+  return parts.map((part, index) => (index % 2 ? html("a", { href: searchUrl(part) }, part) : part));
+}
+
+/** `receipt` is a result of `fetchTrace`. A devnet adds what its other nodes have observed of the gossip. */
 export async function describeTrace(receipt) {
   const gossip = hasControls ? await call("cluster_gossip", { id: receipt.id }) : receipt.gossip;
   const { ordered_at: ordered, decided_at: decided, batched_by: author } = receipt;
