@@ -35,14 +35,16 @@ def test_quick_start_works_while_any_one_validator_is_dead_or_paused(terminal: T
     terminal.run("sequencer devnet")
     devnet = Devnet.attach()
     sale = json.loads(Path(SWAP).read_text())
-    for validator, fault in product(devnet.validators, (devnet.kill, devnet.pause)):
+    for sales, (validator, fault) in enumerate(product(devnet.validators, (devnet.kill, devnet.pause)), start=1):
         # Bob sells once per key, so each round needs a key of its own.
-        Path("sale.json").write_text(json.dumps(sale).replace("kv/sold", f"kv/{validator}-{fault.__name__}"))
+        key = f"kv/{validator}-{fault.__name__}"
+        Path("sale.json").write_text(json.dumps(sale).replace("kv/sold", key))
         fault(validator)
         terminal.pending = list_steps("README", "Quick start")[1:]
         terminal.run("swap.json", replace={SWAP: "sale.json"})
         terminal.run("swap.json", replace={SWAP: "sale.json"})
-        terminal.follow()
+        terminal.run("bundle trace", replace={"kv/sold": key})
+        terminal.run("account balance", replace={"999993": 10**6 - 7 * sales, "1000009": 10**6 + 9 * sales})
         assert terminal.enter("sequencer bundle send sale.json", code=1)["status"] == "aborted"
         devnet.heal()
         devnet.wait_until_synced(validator, devnet.validators, WAIT_SECONDS)
