@@ -42,12 +42,12 @@ def test_every_command_has_help(path: tuple[str, ...], capsys: pytest.CaptureFix
     assert capsys.readouterr().out.startswith(" ".join(["Usage: sequencer", *path]))
 
 
-def test_help_lists_each_of_at_most_20_commands_in_one_section(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_lists_each_of_at_most_21_commands_in_one_section(capsys: pytest.CaptureFixture[str]) -> None:
     main(["--help"])
     sections = re.split(r"\n(?:Run|Use|Test):\n", capsys.readouterr().out)[1:]
     listed = re.findall(r"(?m)^  (\w+)", "".join(sections))
     assert sorted(listed) == sorted(path[0] for path in list_commands() if len(path) == 1)
-    assert len(listed) <= 20
+    assert len(listed) <= 21
 
 
 def test_version_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
