@@ -25,11 +25,15 @@ PURE_SOURCE_PACKAGES = ("python-baseconv", "varint")
 
 
 def read_commands() -> tuple[str, list[str]]:
-    """Return the commands that use the EVM engine as a script, and the lines of output that the README shows."""
+    """Return the commands that use the EVM engine as a script, and the lines of output that the README shows.
+
+    The script leaves out the devnet, which `run_on_devnet` starts on a free port.
+    """
     section = README.read_text(encoding="utf-8").partition("## Cross-chain calls")[2].partition("\n## ")[0]
     lines = "".join(re.findall(r"```console\n(.*?)```", section, re.DOTALL)).replace("\\\n", "").splitlines()
     commands = (line.removeprefix("$ ").removeprefix("uv run ") for line in lines if line.startswith("$ "))
-    return "\n".join(commands), [line for line in lines if not line.startswith("$ ")]
+    script = "\n".join(command for command in commands if not command.startswith("sequencer devnet"))
+    return script, [line for line in lines if not line.startswith("$ ")]
 
 
 def install(uv: str, wheel: Path, directory: Path) -> dict[str, str]:

@@ -49,7 +49,6 @@ def pytest_cmdline_main() -> None:
     if not native.IS_LOADED and shutil.which("cargo") and not os.environ.get(NO_BUILD_VARIABLE):
         try:
             build_engine("the test suite")
-            native.require_engine("the test suite")
         except MissingEngineError as error:
             print(f"warning: {error}", file=sys.stderr)
         else:

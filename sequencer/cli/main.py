@@ -130,12 +130,10 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _build_missing_engine(error: MissingEngineError) -> bool:
-    """Compile the engine if the error says that nobody has tried yet, and return whether it can now be loaded."""
+    """Compile the engine if the error says that nobody has tried yet, and return whether it is now there."""
     from sequencer.node.cargo import NO_BUILD_VARIABLE, build_engine
-    from sequencer.protocol.native import require_engine
 
     if error.problem is not None or os.environ.get(NO_BUILD_VARIABLE):
         return False
     build_engine(error.user, print_diagnostic)
-    require_engine(error.user)
     return True

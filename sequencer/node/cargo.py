@@ -62,7 +62,7 @@ def build_engine(user: str, report: Report = print_progress) -> Path:
         user: What needs the engine, such as "the rollup evm-a".
 
     Raises:
-        MissingEngineError: A compiler is missing or has failed.
+        MissingEngineError: A compiler is missing or has failed, or the library cannot be loaded.
     """
     is_macos = sys.platform == "darwin"
     # The library uses the stable ABI. PyO3 would otherwise be compiled again for each interpreter.
@@ -80,9 +80,11 @@ def build_engine(user: str, report: Report = print_progress) -> Path:
         environment=environment,
     )
     try:
-        return _build_once(build, f"Compiling the EVM engine, because {user} needs it.", report)
+        library = _build_once(build, f"Compiling the EVM engine, because {user} needs it.", report)
     except (BuildError, OSError) as error:
         raise MissingEngineError(user, f"it cannot be compiled: {error}") from error
+    native.require_engine(user)
+    return library
 
 
 def build_prover(report: Report = print_progress) -> Path:
@@ -119,8 +121,10 @@ def _build_once(build: _Build, announcement: str, report: Report) -> Path:
             fcntl.flock(lock, fcntl.LOCK_EX)
         if not build.result.exists():
             _run_cargo(build, target, report)
-            partial = shutil.copy(target / "release" / build.artifact_name, target / "partial")
-            Path(partial).replace(build.result)
+            partial = Path(shutil.copy(target / "release" / build.artifact_name, target / "partial"))
+            with partial.open("rb") as file:
+                os.fsync(file.fileno())  # A library that a power cut has truncated would crash every command.
+            partial.replace(build.result)
     return build.result
 
 

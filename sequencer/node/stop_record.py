@@ -17,7 +17,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 from structlog.typing import FilteringBoundLogger
 
-from sequencer.protocol.errors import InvariantViolation, LocalError, StoreError
+from sequencer.protocol.errors import InvariantViolation, LocalError, MissingEngineError, StoreError
 
 STOP_FILE = "last_stop"
 
@@ -42,6 +42,7 @@ _CAUSES = (
     (StoreError, StopCause.DISK),
     (InvariantViolation, StopCause.INVARIANT),
     (LocalError, StopCause.CONFIGURATION),
+    (MissingEngineError, StopCause.CONFIGURATION),
 )
 
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import tempfile
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -14,6 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from sequencer.api.keys import read_key
+from sequencer.cli.main import main
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.genesis.network import make_validator_keys
@@ -52,20 +51,8 @@ def run_init(*options: str) -> tuple[Genesis, Mapping[str, Ed25519Signer], bytes
     """Return the genesis of one validator, the keys of it, the accounts and the executors by name, and its L1 key."""
     with tempfile.TemporaryDirectory() as directory:
         home = Path(directory) / "network"
-        command = [
-            sys.executable,
-            "-m",
-            "sequencer",
-            "init",
-            "--home",
-            str(home),
-            "--validators",
-            "val0=127.0.0.1:9000",
-        ]
-        result = subprocess.run(
-            [*command, "--open-registration", *options], capture_output=True, text=True, check=False, timeout=120
-        )
-        assert result.returncode == 0, result.stderr
+        command = ["init", "--home", str(home), "--validators", "val0=127.0.0.1:9000", "--open-registration"]
+        assert main([*command, *options]) == 0
         paths = {path.stem: path for path in home.glob("accounts/*.pem")}
         paths |= {path.parts[-3]: path for path in home.glob("*/keys/executor.pem")}
         paths["val0"] = home / "val0/keys/consensus.pem"

@@ -19,7 +19,7 @@ from sequencer.cli.common import (
     read_file,
 )
 from sequencer.cli.keyring import is_ethereum_address
-from sequencer.cli.output import print_json, print_result
+from sequencer.cli.output import print_diagnostic, print_json, print_result
 from sequencer.cli.tracing.bundle_trace import escape
 from sequencer.protocol.errors import LocalError
 
@@ -27,6 +27,9 @@ if TYPE_CHECKING:
     from sequencer.sdk.client import Client
     from sequencer.sdk.evm import Call, EvmClient, LegResult, Outcome
 
+_NO_CHAINS = (
+    "this network has no embedded EVM rollup, so an address must have 64 hex digits; `sequencer devnet --evm` has two"
+)
 FAUCET_WEI = 100 * 10**18
 EVM_OPTIONS = "Options for EVM rollups"
 _LEG_USAGE = "--leg ROLLUP (TO [SIG [ARGS]...] | --create CONTRACT [ARGS]... [--salt N]) [--value AMOUNT] [--nonce N]"
@@ -397,22 +400,35 @@ def _describe_failure(leg: LegResult) -> str:
 
 def fetch_balances(url: str | None, address: bytes, rollup: str | None, token: str | None) -> dict[str, str]:
     """Return an address's balances under the keys `ROLLUP/wei`, or `ROLLUP/token` for an ERC-20 token."""
+    from sequencer.sdk.errors import ResponseError, UnreachableError
+
     contract = None if token is None else parse_address("--asset", token)
 
-    async def fetch(client: EvmClient) -> dict[str, str]:
-        if rollup is None:
-            names = _list_rollups(client)
-        else:
-            names = [client.get_rollup(_parse_rollup(rollup)).name]
+    async def fetch_one(client: EvmClient, name: str) -> dict[str, str]:
         if contract is None:
-            return {f"{name}/wei": str(await client.get_balance(name, address)) for name in names}
-        balances = {
-            f"{name}/token": str(await client.read(name, contract, "balanceOf(address)(uint256)", address))
-            for name in names
-            if await client.request(name, "eth_getCode", contract, "latest") != "0x"
-        }
-        if not balances:
-            raise CommandError(f"--asset: {token} has no code on {' or '.join(names)}", "no_code")
+            return {f"{name}/wei": str(await client.get_balance(name, address))}
+        if await client.request(name, "eth_getCode", contract, "latest") == "0x":
+            return {}
+        return {f"{name}/token": str(await client.read(name, contract, "balanceOf(address)(uint256)", address))}
+
+    async def fetch(client: EvmClient) -> dict[str, str]:
+        chains = [chain for chain in client.client.genesis.rollups if chain.is_ethereum]
+        if rollup is not None:
+            chains = [client.get_rollup(_parse_rollup(rollup))]
+        if not chains:
+            raise CommandError(_NO_CHAINS)
+        balances: dict[str, str] = {}
+        for chain in chains:
+            try:
+                balances |= await fetch_one(client, chain.name)
+            except (ResponseError, UnreachableError) as error:
+                if len(chains) == 1 or not chain.is_external:
+                    raise
+                # One rollup's executors may be down, which must not hide the balances on the others.
+                print_diagnostic(f"warning: the balance on {chain.name} is missing: {error}", "yellow")
+        if contract is not None and not balances:
+            names = " or ".join(chain.name for chain in chains)
+            raise CommandError(f"--asset: {token} has no code on {names}", "no_code")
         return balances
 
     return _run_with_client(url, fetch)
@@ -438,8 +454,7 @@ def request_ether(url: str | None, address: bytes) -> dict[str, str]:
 
 def _list_rollups(client: EvmClient) -> list[str]:
     if not client.rollups:
-        problem = "this network has no embedded EVM rollup, so an address must have 64 hex digits"
-        raise CommandError(f"{problem}; `sequencer devnet --evm` has two")
+        raise CommandError(_NO_CHAINS)
     return [rollup.name for rollup in client.rollups]
 
 

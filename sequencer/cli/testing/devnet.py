@@ -412,6 +412,8 @@ def devnet(
         else:
             reject_options("cannot be used with --l1, whose deposits must back all ether", fork=fork or None)
         fork_options = parse_fork_options(fork or (), fork_block or (), config.rollups)
+        if stop.is_set:
+            return  # A signal has arrived during the imports, and a build would not notice it.
         for rollup in parse_rollups(config.rollups):
             if rollup.supports.needs_engine:
                 require_engine(f"the rollup {rollup.name}")  # The command starts again, so it must not have acted yet.

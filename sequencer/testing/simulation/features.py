@@ -54,10 +54,11 @@ def draw_features(seed: int, selections: Mapping[str, Selection]) -> set[str]:
 
 
 def list_native_features(selections: Mapping[str, Selection]) -> list[str]:
-    """Return the features that need the EVM engine, and that some seed can have."""
-    names = []
+    """Return the features that must be "never" so that no seed needs the EVM engine."""
+    names: list[str] = []
     for name, feature in FEATURES.items():
-        may_draw = selections[name] == "mixed" and selections[feature.requires or name] != "never"
+        is_excluded = selections[feature.requires or name] == "never" or feature.requires in names
+        may_draw = selections[name] == "mixed" and not is_excluded
         if feature.is_native and (selections[name] == "always" or may_draw):
             names.append(name)
     return names

@@ -145,7 +145,7 @@ def test_without_rust_each_command_that_needs_the_engine_fails_with_the_remedy(t
 
 def test_simulation_without_native_features_needs_no_engine() -> None:
     features = ("--evm", "never", "--validity", "never", "--hostile-registrant", "never")
-    assert " ".join(features) in run_command("simulate").stderr.replace("--geth never ", "")
+    assert " ".join(features) in run_command("simulate").stderr
     assert run_command("simulate", "--seeds", "0:1", "--faults", "none", *features).returncode == 0
 
 
@@ -163,6 +163,15 @@ def test_command_that_may_not_compile_names_the_build_command(cargo: Cargo, monk
     monkeypatch.setenv(NO_BUILD_VARIABLE, "1")
     assert "sequencer build" in run_command("devnet", "--evm").stderr
     assert cargo.count_runs() == 0
+
+
+def test_library_that_cannot_be_loaded_is_named_and_not_reported_as_built() -> None:
+    library = native.locate_engine()
+    library.parent.mkdir(parents=True)
+    library.write_text("not a library")
+    result = run_command("build")
+    assert result.returncode == 2
+    assert str(library) in result.stderr
 
 
 def test_prover_cannot_be_compiled_without_rust() -> None:

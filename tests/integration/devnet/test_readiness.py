@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from sequencer.cli.sending.evm import fetch_balances
 from sequencer.sdk import Account
 from sequencer.sdk.evm import Call, EvmClient, derive_key
 from sequencer.testing import Devnet
@@ -17,6 +18,7 @@ from tests.support.tools import needs_engine
 
 pytestmark = pytest.mark.slow
 
+PAYEE = b"\x77" * 20
 GETH_DELAY_SECONDS = 10
 """The delay is longer than the deadline of a bundle."""
 
@@ -24,7 +26,7 @@ GETH_DELAY_SECONDS = 10
 async def pay_on_both_chains(url: str) -> bool:
     async with EvmClient(url) as evm:
         payer = Account((await evm.client.get_dev_accounts())[0].seed)
-        calls = [Call(name, b"\x77" * 20, key=derive_key(0), value=7, gas=51_000) for name in ("inner", "outer")]
+        calls = [Call(name, PAYEE, key=derive_key(0), value=7, gas=51_000) for name in ("inner", "outer")]
         return (await evm.send_bundle(calls, payer=payer)).is_committed
 
 
@@ -39,3 +41,5 @@ def test_first_bundle_commits_although_geth_starts_slowly(tmp_path: Path, monkey
     with Devnet(validators=1, rollups="inner:evm,outer:geth:executors=1") as devnet:
         assert devnet.call("outer-0", "seq_status")["problems"] == {}
         assert trio.run(pay_on_both_chains, devnet.ready["rpc"])
+        balances = fetch_balances(devnet.ready["rpc"], PAYEE, rollup=None, token=None)
+        assert balances == {"inner/wei": "7", "outer/wei": "7"}
