@@ -25,6 +25,7 @@ from sequencer.sdk import (
     RollupKind,
     Status,
     VerifiedReceipt,
+    choose_valid_until,
     explain_abort,
     find_standard_operations,
     make_balance_key,
@@ -154,7 +155,9 @@ class ExampleSession:
         The bundle goes to the node at `url`, or by default to the session's node.
         """
         account = await self.client.get_account(self.alice.address)
-        bundle = builder.build(self.alice, account.sequences[0], account.height)
+        bundle = builder.build(
+            self.alice, account.sequences[0], account.height, valid_until=choose_valid_until(account.time_ms)
+        )
         async with nullcontext(self.client) if url is None else Client(url) as client:
             if url is not None:
                 await client.fetch_genesis(self.client.genesis.hash)

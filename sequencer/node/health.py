@@ -50,6 +50,7 @@ class HealthMonitor(Collector):
         log: FilteringBoundLogger,
         checks: Sequence[Callable[[], Iterable[tuple[Problem, str]]]] = (),
         get_warnings: Callable[[], dict[str, str]] = dict,
+        get_clock_skew_ms: Callable[[], int | None] = lambda: None,
     ) -> None:
         """Create the monitor of one node.
 
@@ -57,9 +58,10 @@ class HealthMonitor(Collector):
 
         Each of the further `checks` returns the problems that it finds, with their descriptions. `get_warnings` returns
         descriptions by code. A warning leaves the node healthy, because every other node has the same one and a load
-        balancer would drop them all.
+        balancer would drop them all. `get_clock_skew_ms` returns the system clock minus block time, if it is known.
         """
-        self.get_warnings = get_warnings
+        self.get_clock_skew_ms = get_clock_skew_ms
+        self._get_other_warnings = get_warnings
         self._warned: set[str] = set()
         self._checks = checks
         self._get_membership = get_membership
@@ -84,8 +86,19 @@ class HealthMonitor(Collector):
             while self._samples[1].time <= now - self._window:
                 self._samples.popleft()
             self._log_change(self.get_problems(), stored)
-            self._log_clock_skew(statistics.clock_skew_ms)
+            self._log_clock_skew(self.get_clock_skew_ms())
             self._log_new_warnings()
+
+    def get_warnings(self) -> dict[str, str]:
+        """Return a description of each current warning by its code."""
+        warnings = dict(self._get_other_warnings())
+        skew_ms = self.get_clock_skew_ms()
+        if skew_ms is not None and skew_ms < -CLOCK_SKEW_WARNING_MS:
+            warnings["block_time_ahead"] = (
+                f"block time is {-skew_ms / 1000:,.0f} s ahead of this node's clock; check NTP, and if the clocks are "
+                "right, block time runs at half speed until they have caught up"
+            )
+        return warnings
 
     def _log_new_warnings(self) -> None:
         warnings = self.get_warnings()

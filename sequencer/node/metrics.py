@@ -68,7 +68,8 @@ class NodeCollector(Collector):
         ):
             yield CounterMetricFamily(f"sequencer_{name}", description, value)
         yield _collect_events(replica.counters, network.counters, store.counters, *self.counters)
-        skew = math.nan if replica.clock_skew_ms is None else replica.clock_skew_ms / 1000
+        skew_ms = self.driver.clock.skew_ms
+        skew = math.nan if skew_ms is None else skew_ms / 1000
         yield GaugeMetricFamily("sequencer_clock_skew_seconds", "Local clock minus block time.", skew)
         yield from self._collect_rollups()
         if (archive := self.store.archive) is not None:

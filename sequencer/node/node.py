@@ -57,6 +57,7 @@ from sequencer.node.rpc.eth.prefetch import prefetch_items
 from sequencer.node.rpc.eth.service import ExecutorRole
 from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.node.rpc.server import serve_rpc
+from sequencer.node.runtime.clock import Clock
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
 from sequencer.node.runtime.load import report_load
 from sequencer.node.runtime.publisher import Publisher
@@ -292,6 +293,7 @@ async def _run_services(
         get_failures=lambda item_id: replica.engine.get_failures(item_id),
     )
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
+    clock = Clock(hooks.get_time_ns, replica.engine.time_ms, genesis.parameters.max_clock_drift_ms)
     driver = Driver(
         core=core,
         store=store,
@@ -300,7 +302,7 @@ async def _run_services(
         verify_batch=verify_ed25519_batch,
         registry=registry,
         coalesce=network.coalesce,
-        get_time_ns=hooks.get_time_ns,
+        clock=clock,
     )
     driver.fetch_rollup_state = StateFetcher(config.executor, store.states, log).fetch
     loader = BlockLoader(lambda: replica.engine.missing)
@@ -321,6 +323,7 @@ async def _run_services(
             upgrades.find_problems,
         ],
         get_warnings=lambda: find_state_warnings(describe_state_usage(replica.engine)),
+        get_clock_skew_ms=lambda: clock.skew_ms,
     )
     registry.register(health)
     disk = Disk(Durability(config.storage.durability), hooks.sync_file)
@@ -351,7 +354,7 @@ async def _run_services(
         publisher=publisher,
         reader=store.reader,
         archive=store.archive,
-        get_time_ns=hooks.get_time_ns,
+        get_time_ns=lambda: clock.read().wall_ms * 1_000_000,
         on_console=hooks.on_console,
         upstreams=upstreams,
         predecessors=predecessors,

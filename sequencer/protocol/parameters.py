@@ -121,8 +121,8 @@ class Parameters(WireStruct, frozen=True):
     """How long stake can still be slashed after its validator's last epoch (K4)."""
     jail_min_views: Annotated[int, Meta(ge=1, le=10**9)] = 32
     """A validator is jailed only on the evidence of at least this many views that it led (K5)."""
-    rollup_rent: U64 = 5_000_000_000
-    """The fee units that a registered rollup burns per place and per `unbonding_ms` (A51)."""
+    registration_fee: U64 = 5_000_000_000
+    """The fee units that the registration of a rollup burns for each of its places (A51)."""
     executor_bond: Annotated[int, Meta(ge=1, le=MAX_STAKE_UNIT)] = 1_000_000_000
     """The stake that an account needs for its signatures to count on a secured rollup, in fee units (W5)."""
     challenge_ms: Annotated[int, Meta(ge=1, le=MAX_PERIOD_MS)] = _HOUR_MS

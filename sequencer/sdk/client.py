@@ -79,6 +79,7 @@ from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import (
     Account,
     BundleBuilder,
+    choose_valid_until,
     collect_instances,
     make_unique,
     sign_bundle,
@@ -105,6 +106,8 @@ DEFAULT_FAILOVER_SECONDS = 3.0
 MAX_FETCHED_CLAIMS = 65_536
 ANCHOR_POLL_SECONDS = 1.0
 DEFAULT_WAIT_SECONDS = 30.0
+MAX_UNVERIFIED_LEAD_MS = 60_000
+"""How far ahead of the local clock a node can claim block time to be without proving it."""
 _Verified = TypeVar("_Verified", bound=VerifiedFile)
 _Result = TypeVar("_Result")
 
@@ -276,8 +279,15 @@ class Client(RpcCaller):
         return await self.request(methods.STATUS, methods.NoParams())
 
     async def get_account(self, address: Account | Address) -> AccountResponse:
-        """Return a payer's fee balance and next sequence numbers, unverified."""
-        return await self.request(methods.GET_ACCOUNT, methods.AccountParams(to_address(address, "address")))
+        """Return a payer's fee balance, its next sequence numbers and the block time, unverified.
+
+        A block time far ahead of this machine's clock is verified, because bundles stay valid until after it.
+        """
+        account = await self.request(methods.GET_ACCOUNT, methods.AccountParams(to_address(address, "address")))
+        if self._light is not None and account.time_ms > get_time_ms() + MAX_UNVERIFIED_LEAD_MS:
+            proven = await self.get_state_proof("fee_balance", address=account.address)
+            return structs.replace(account, time_ms=proven.time_ms)
+        return account
 
     async def get_dev_accounts(self) -> list[DevAccount]:
         """Return a devnet's funded accounts. On other networks, raise `ResponseError`."""
@@ -449,7 +459,7 @@ class Client(RpcCaller):
         return await self.transact(builder, account, nonce_key=nonce_key)
 
     async def register_rollup(self, payer: Account, request: RollupRequest, *, nonce_key: int = 0) -> VerifiedReceipt:
-        """Register a rollup and pay its first rent. It starts in the first epoch with keys for all executors (A51)."""
+        """Register a rollup for a single fee. It starts in the first epoch with keys for all executors (A51)."""
         return await self.transact(BundleBuilder(self.genesis).add_rollup(payer, request), payer, nonce_key=nonce_key)
 
     async def set_executor(self, account: Account, key: ExecutorKey, *, nonce_key: int = 0) -> VerifiedReceipt:
@@ -589,7 +599,13 @@ class Client(RpcCaller):
             sequence = account.pending_sequences[nonce_key]
             within = 0 if escape else None
             bundle = builder.build(
-                payer, sequence, account.height, nonce_key=nonce_key, decide_within=within, no_wait=no_wait
+                payer,
+                sequence,
+                account.height,
+                nonce_key=nonce_key,
+                valid_until=choose_valid_until(account.time_ms),
+                decide_within=within,
+                no_wait=no_wait,
             )
             if max_price is None:
                 bundle = with_suggested_price(bundle, self.genesis, account.prices)

@@ -14,7 +14,7 @@ from sequencer_spec.execution.dependencies import (
     LOOK_BACK_OUTCOMES,
     MAX_LOOK_BACK_HEIGHTS,
 )
-from sequencer_spec.execution.quotas import get_weighted_size
+from sequencer_spec.execution.quotas import get_stored_size
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.merkle import compute_root
 from sequencer_spec.state_tree import MAX_BUCKET_ENTRIES, TreeProof, compute_state_root, get_digit
@@ -179,7 +179,7 @@ def check_state_forms(
     snapshot: Snapshot, system: Mapping[str, StateValue], external: Collection[RollupId]
 ) -> list[tuple[RollupId, Digest]]:
     """Return the namespace and root of each large state, or raise `InvalidError` if a state has the wrong form."""
-    current = [(each.namespace, get_weighted_size(system, each.namespace), each.state) for each in snapshot.namespaces]
+    current = [(each.namespace, get_stored_size(system, each.namespace), each.state) for each in snapshot.namespaces]
     large = []
     for namespace, size, state in (*current, *snapshot.baseline.states):
         is_large = size > MAX_INLINE_STATE_BYTES

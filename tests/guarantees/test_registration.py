@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+from sequencer.api.errors import explain_abort
 from sequencer.node.executor.geth_genesis import make_geth_genesis
-from sequencer.protocol.chain.directory import MAX_PLACES
+from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.state import read_account
@@ -37,6 +38,9 @@ from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
 
+MAX_CALLS_PER_IDLE_ROLLUP = 10
+"""The function calls that one idle rollup may add to an empty block."""
+
 
 def test_rollups_whose_executors_never_ran_prevent_no_upgrade() -> None:
     network = OpenNetwork()
@@ -46,7 +50,6 @@ def test_rollups_whose_executors_never_ran_prevent_no_upgrade() -> None:
         network.upgrade()
         assert network.run(network.send_gold(BETA, bytes(32)), step_ms=step_ms, closes=True) == ["COMMIT"]
     assert [each.id for each in network.genesis.rollups] == [each.id for each in rollups]
-    assert len(network.genesis.dormant_rollups) == 4
 
 
 def test_upgrade_resets_no_registered_chain() -> None:
@@ -118,18 +121,25 @@ def test_idle_rollup_gets_few_of_its_roots_verified() -> None:
     assert pool.counters.stored == 4
 
 
-def test_dead_rollups_free_their_places_keep_their_assets_and_cost_a_block_nothing() -> None:
+def test_A51_abandoned_rollups_keep_their_places_and_assets_and_cost_a_block_little() -> None:
     network = OpenNetwork()
+    places = network.genesis.registration.places
     network.run()
     before = count_calls(network.run)
-    network.register(*[LEDGER, OPTIMISTIC] * (MAX_PLACES // 2))
-    assert (
-        "DIRECTORY_FULL" in network.run(network.call("register", encode(LEDGER)), network.send_gold(NEW, bytes(32)))[0]
-    )
+    network.register(*[LEDGER, OPTIMISTIC] * (places // 2))
+    assert network.run(network.send_gold(NEW, bytes(32))) == ["COMMIT"]
     network.run(step_ms=network.genesis.parameters.unbonding_ms, closes=True)
     network.run()
-    assert count_calls(network.run) < before + MAX_PLACES // 2
-    network.register(LEDGER)
-    assert network.run(network.call("renew", NEW), closes=True) == ["COMMIT"]
-    assert NEW not in network.genesis.dormant_rollups
+    assert count_calls(network.run) < before + MAX_CALLS_PER_IDLE_ROLLUP * places
+    assert "DIRECTORY_FULL" in network.run(network.call("register", encode(LEDGER)))[0]
     assert (network.engine.get_system_value(f"reserve/{NEW}/gold"), network.engine.insolvency) == (1, None)
+
+
+def test_send_to_a_data_rollup_fails_because_it_has_no_balances() -> None:
+    network = OpenNetwork()
+    network.register(RollupRequest("new", "data"))
+    bundle = network.send_gold(NEW, bytes(32))
+    assert network.engine.check_admission(bundle.bundle, network.engine.height + 1, 0, 0) is None
+    (reason,) = network.run(bundle)
+    assert "BAD_DESTINATION" in reason
+    assert "has balances" in explain_abort(reason)

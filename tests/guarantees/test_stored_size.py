@@ -9,13 +9,11 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot import iterate_omitted_states
 from sequencer.execution.engine.stored_size import make_stored_size_key, measure_state, read_stored_size
 from sequencer.node.store.states import StateStore
-from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
 from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.secured_bundle import MAX_PART_BYTES, MAX_UPLOAD_BYTES
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 from sequencer.testing.simulation.runtime.database import SimulatedDatabase
-from tests.support.init_network import make_leg
 from tests.support.registration import EMBEDDED_CHAIN, NEW, OPTIMISTIC, OpenNetwork
 from tests.support.tools import needs_engine
 
@@ -61,19 +59,4 @@ def test_unfinished_uploads_put_the_system_state_on_disk_until_they_expire() -> 
         if not network.engine.get_system_value("upload_deposits"):
             break
     network.run(closes=True)
-    assert sync(network) == []
-
-
-def test_small_state_is_on_disk_while_its_rollup_is_dormant() -> None:
-    network = OpenNetwork()
-    network.register(RollupRequest("new", "key_value", state_quota=QUOTA_UNIT))
-    bob = network.keys["bob"]
-    legs = [make_leg(NEW, bob, "set", f"kv/{number}", bytes(1_000)) for number in range(71)]
-    network.run(*(network.bundle(bob, leg) for leg in legs[:-1]))
-    assert sync(network) == []
-    network.run(step_ms=network.genesis.parameters.unbonding_ms, closes=True)
-    assert sync(network) == [NEW] * 2
-    network.upgrade()
-    assert sync(network) == [NEW] * 2
-    assert network.run(network.bundle(bob, legs[-1]), network.call("renew", NEW), closes=True) == ["COMMIT"] * 2
     assert sync(network) == []

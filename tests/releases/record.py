@@ -68,8 +68,12 @@ class ContinuedNode:
         plan = structs.replace(plan, protocol_version=PROTOCOL_VERSION, store_format=STORE_FORMAT)
         (path / PLAN_FILE).write_bytes(plan.to_bytes())
         home = prepare_start(read_home(path))
-        with closing(open_store(home)) as store:
-            self.engine: ExecutionEngine = recover(make_replica_config(home), store.load(), lambda *_: None).engine
+        self._store = open_store(home)
+        self.engine: ExecutionEngine = recover(make_replica_config(home), self._store.load(), lambda *_: None).engine
+
+    def close(self) -> None:
+        """Close the store, from which the engine reads large states."""
+        self._store.close()
 
     def run_block(self, *items: bytes) -> ExecutedBlock:
         """Execute a block one second after the latest one."""
@@ -129,7 +133,8 @@ def _copy_files(release: Path, scratch: Path) -> None:
         shutil.copyfile(scratch / "val0" / file, release / file)
     for name in NODES:
         shutil.copyfile(scratch / name / UPGRADE_DIRECTORY / EXPORT_FILE, release / f"{name}.export")
-    block = ContinuedNode(release, "val0", scratch / "continued").run_transfer()
+    with closing(ContinuedNode(release, "val0", scratch / "continued")) as node:
+        block = node.run_transfer()
     (release / "next_commitment").write_text(block.commitment.digest.hex() + "\n")
 
 

@@ -2,19 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
 from pathlib import Path
+from typing import TypeAlias
 
 import pytest
 
 from sequencer import __version__
+from sequencer.api.mnemonic import derive_key
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.protocol.ethereum.state import read_account
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.assets import make_balance_key
+from sequencer.protocol.items.evm_bundle import encode_evm_item
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.version import PROTOCOL_VERSION
 from tests.releases.record import AMOUNT, DIRECTORY, NODES, PAYEE, ContinuedNode
+from tests.support.tools import needs_engine
 
+ContinueNode: TypeAlias = Callable[[Path, str], ContinuedNode]
 RELEASES = sorted(path.parent for path in DIRECTORY.glob("*/genesis.bin"))
+
+
+@pytest.fixture
+def continue_node(tmp_path: Path) -> Iterator[ContinueNode]:
+    """Upgrades the home of a node from a directory of recorded files."""
+    with ExitStack() as stack:
+        yield lambda release, name: stack.enter_context(closing(ContinuedNode(release, name, tmp_path / name)))
 
 
 def test_this_release_has_recorded_its_network() -> None:
@@ -22,8 +38,10 @@ def test_this_release_has_recorded_its_network() -> None:
 
 
 @pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
-def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(release: Path, tmp_path: Path) -> None:
-    validator, executor = (ContinuedNode(release, name, tmp_path / name) for name in NODES)
+def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(
+    release: Path, continue_node: ContinueNode
+) -> None:
+    validator, executor = (continue_node(release, name) for name in NODES)
     genesis = validator.engine.genesis
     assert genesis.network_id == validator.predecessor.hash != genesis.hash
     alpha = executor.engine.get_state(genesis.get_rollup_by_name("alpha").id)
@@ -40,3 +58,30 @@ def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(
     (waiting,) = validator.engine.pending
     decisions = [decision for _ in range(256) for decision in validator.run_block().decisions]
     assert [(decision.item_id, decision.status) for decision in decisions] == [(waiting.id, Status.ABORT)]
+
+
+@needs_engine
+def test_U4_rollups_whose_rent_had_run_out_under_0_3_0_work_again(continue_node: ContinueNode) -> None:
+    """Release 0.3.0 recorded this network after the rent of `ledger`, `notes`, `team` and `vacant` had run out."""
+    node = continue_node(DIRECTORY / "0.3.0/registered", "val0")
+    genesis = node.engine.genesis
+    ledger, notes, team = (genesis.get_rollup_by_name(name) for name in ("ledger", "notes", "team"))
+    roots = node.engine.get_committed_entry(ledger.id)
+    assert roots not in [namespace.entry for namespace in node.engine.capture_snapshot().namespaces]
+    payment = Transaction(
+        chain_id=team.chain_id, sender=get_address(derive_key(0)), to=PAYEE, value=1, gas=10**5, max_fee_per_gas=10**10
+    )
+
+    block = node.run_block(encode_evm_item([sign_transaction(payment, derive_key(0)).raw]))
+    assert [result.status for result in block.results] == [Status.COMMIT]
+    assert roots in block.exec_entries
+    assert node.engine.get_system_value(f"reserve/{ledger.id}/gold") == AMOUNT
+    assert (notes.state_quota, node.engine.get_state_value(notes.id, "kv/71")) == (1 << 30, bytes(1_000))
+    system = dict(node.engine.get_state(SYSTEM_NAMESPACE).iterate_entries())
+    assert [key for key in system if key.endswith(("/paid", "/dormant"))] == []
+    assert (system["rollup_places"], system["rollup_budgets"], system["rollup_quotas"]) == (22, 1, 2 << 30)
+
+    restarted = node.engine.copy()
+    expected = node.run_block().commitment
+    restarted.begin(node.engine.header, [])
+    assert restarted.complete().commitment == expected

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 
 import trio
 from prometheus_client import CollectorRegistry
 
+from sequencer.node.runtime.clock import Clock
 from sequencer.node.runtime.driver import Driver
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.chain.batch import Batch
@@ -203,4 +205,13 @@ def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> D
         executor_sets={},
         min_decide_within=6,
     )
-    return Driver(core, store, sink, lambda: rules, verify_ed25519_batch, CollectorRegistry(), nullcontext)
+    return Driver(
+        core,
+        store,
+        sink,
+        lambda: rules,
+        verify_ed25519_batch,
+        CollectorRegistry(),
+        nullcontext,
+        Clock(time.time_ns, 0, 500),
+    )

@@ -347,7 +347,13 @@ class InMemoryBackend:
         held = [(s.bundle.payer, s.bundle.nonce_key) for _, s in self.pending if isinstance(s, SignedBundle)]
         pending = tuple(sequence + held.count((address, nonce_key)) for nonce_key, sequence in enumerate(sequences))
         return AccountResponse(
-            address, self.engine.height, Amount(self.engine.get_fee_balance(address)), sequences, pending, {}
+            address,
+            self.engine.height,
+            Amount(self.engine.get_fee_balance(address)),
+            sequences,
+            pending,
+            {},
+            self.engine.time_ms,
         )
 
     async def get_committee(self, epoch: int | None, height: int | None = None) -> Committee:

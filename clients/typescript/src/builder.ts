@@ -66,6 +66,12 @@ export const operation = (name: string, ...args: Argument[]): Operation => ({ na
 /** Returns the state key of an account's balance on a built-in VM. */
 export const balanceKey = (asset: string, address: Hex) => `balance/${asset}/${address.slice(2).toLowerCase()}`;
 
+/** Returns the default `validUntil`: ten minutes after the local clock, or after block time if that is later. */
+export function chooseValidUntil(blockTimeMs = 0n): bigint {
+  const now = BigInt(Date.now());
+  return (blockTimeMs > now ? blockTimeMs : now) / 1000n + DEFAULT_VALID_SECONDS;
+}
+
 /** Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field. */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
   const { payer, sequence, validFrom, nonceKey = 0, deps = [], noWait = false, maxPrice = DEFAULT_MAX_PRICE } = request;
@@ -80,7 +86,7 @@ export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
     check(access || !needsAccess, `bundle.legs[${i}].access`, "given, because the bundle touches an external rollup");
     return { rollup, signer, conditions, operations, access: access && mergeAccess(access), entries };
   });
-  const validUntil = request.validUntil ?? BigInt(Date.now()) / 1000n + DEFAULT_VALID_SECONDS;
+  const validUntil = request.validUntil ?? chooseValidUntil();
   const decideWithin =
     request.decideWithin ?? (touchesExternal ? Math.max(DEFAULT_DECIDE_WITHIN, genesis.minDecideWithin) : 0);
   const bundle = {

@@ -1,6 +1,7 @@
 /** Talks to a node over JSON-RPC (specs/rpc.md) and verifies the outcomes that it reports. */
 import { toHex, type Hex } from "viem";
-import { buildBundle, type BundleRequest, type LegRequest, type Prices, suggestMaxPrice } from "./builder.js";
+import { buildBundle, chooseValidUntil, suggestMaxPrice } from "./builder.js";
+import type { BundleRequest, LegRequest, Prices } from "./builder.js";
 import type { Bundle } from "./bundle.js";
 import { anyBytes } from "./codec.js";
 import type { Account } from "./crypto.js";
@@ -30,6 +31,8 @@ const POLL_INTERVAL_MS = 100;
 const DIRECTORY_ATTEMPTS = 30;
 const MAX_BACKOFF_MS = 2000;
 const VALUE_KINDS: ProofKind[] = ["state", "sequence", "fee_balance"];
+/** How far ahead of the local clock a node can claim block time to be without proving it. */
+const MAX_UNVERIFIED_LEAD_MS = 60_000;
 const EVM_VALID_SECONDS = 120n;
 /** The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A42). */
 const FEE_HEADROOM = 2n;
@@ -40,6 +43,13 @@ export interface EvmBundleRequest extends Optional<Omit<EvmBundle, "legs">, "val
   legs: EvmLegRequest[];
 }
 type EvmLegRequest = Optional<EvmLeg, "nonce" | "gas">;
+
+interface AccountReport {
+  height: number;
+  time_ms: number;
+  pending_sequences: number[];
+  prices: Prices;
+}
 
 interface StatusReport {
   status: string;
@@ -154,12 +164,17 @@ export class Client {
   async prepareBundle(request: Optional<BundleRequest, "sequence" | "validFrom">): Promise<Bundle> {
     // Building first reports an invalid field by its own path.
     const { payer, nonceKey, legs } = buildBundle(this.genesis, { ...request, sequence: 0n, validFrom: 0n });
-    const account = await this.request<{ height: number; pending_sequences: number[]; prices: Prices }>("seq_getAccount", {
-      address: payer,
-    });
+    const account = await this.request<AccountReport>("seq_getAccount", { address: payer });
     const { sequence = BigInt(account.pending_sequences[nonceKey]!), validFrom = BigInt(account.height) } = request;
     const { maxPrice = suggestMaxPrice(this.genesis, account.prices, legs) } = request;
-    return buildBundle(this.genesis, { ...request, sequence, validFrom, maxPrice });
+    const validUntil = request.validUntil ?? chooseValidUntil(await this.#confirmBlockTime(account.time_ms));
+    return buildBundle(this.genesis, { ...request, sequence, validFrom, maxPrice, validUntil });
+  }
+
+  /** Returns the block time. One far ahead of the local clock is verified, because bundles stay valid until after it. */
+  async #confirmBlockTime(claimedMs: number): Promise<bigint> {
+    if (claimedMs <= Date.now() + MAX_UNVERIFIED_LEAD_MS) return BigInt(claimedMs);
+    return (await this.getState({ rollup: SYSTEM, key: "epoch" })).timeMs;
   }
 
   /**

@@ -68,6 +68,8 @@ class AccountResponse(Struct, frozen=True):
     """The numbers for new transactions. They follow the consecutive ones in this node's mempool."""
     prices: Prices
     """The raised prices by namespace and resource, from which a client chooses `max_price` (A54)."""
+    time_ms: U64
+    """The timestamp of the block at `height`. A default validity counts from it if the client's clock is earlier."""
 
 
 class BalancesResponse(Struct, frozen=True):

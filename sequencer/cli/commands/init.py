@@ -30,6 +30,7 @@ from sequencer.cli.commands.registration_options import (
     OpenCallGroup,
     OpenRegistration,
     RegisteredGas,
+    RegisteredPlaces,
     RegisteredState,
     RegistrationOptions,
 )
@@ -159,6 +160,7 @@ def init(
     open_call_group: OpenCallGroup = None,
     registered_gas: RegisteredGas = None,
     registered_state: RegisteredState = None,
+    registered_places: RegisteredPlaces = None,
     executors: Annotated[
         str | None,
         Option(
@@ -301,7 +303,12 @@ def init(
     deployment = {"freeze_delay": freeze_delay, "recovery_address": recovery_address}
     continuing = {"export": export, "predecessor": predecessor, "trust": trust}
     registration = RegistrationOptions(
-        allow_registrant, open_registration or None, open_call_group, registered_gas, registered_state
+        allow_registrant=allow_registrant,
+        open_registration=open_registration or None,
+        open_call_group=open_call_group,
+        registered_gas=registered_gas,
+        registered_state=registered_state,
+        registered_places=registered_places,
     )
     other_mode = f"cannot be used with --{mode}"
     if mode != "validators":

@@ -183,6 +183,7 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
         "open_call_groups": list(rules.call_groups),
         "registered_gas_per_second": rules.accounts != () and rules.gas_per_second,
         "registered_state_bytes": rules.accounts != () and rules.state_bytes,
+        "registered_places": rules.accounts != () and rules.places,
         "fee_units": sum(amount for _, amount in genesis.fee_balances if predecessor is None),
         "executors": {
             rollup.name: [executor.name for executor in rollup.executors] for rollup in rollups if rollup.is_external

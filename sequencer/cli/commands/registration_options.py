@@ -56,6 +56,16 @@ RegisteredState = Annotated[
         help="State that validators hold for all of them (64 GiB in a new network).",
     ),
 ]
+RegisteredPlaces = Annotated[
+    int | None,
+    Option(
+        metavar="N",
+        min=0,
+        max=2**32 - 1,
+        rich_help_panel=REGISTRATION_SECTION,
+        help="Places for all of them (256 in a new network). A rollup takes one per seat or per 512 MiB of state.",
+    ),
+]
 
 
 class RegistrationOptions(NamedTuple):
@@ -66,6 +76,7 @@ class RegistrationOptions(NamedTuple):
     open_call_group: Sequence[int] | None
     registered_gas: int | None
     registered_state: int | None
+    registered_places: int | None
 
     def make_rules(self) -> RegistrationRules:
         """Return the registration rules that these options give a new network."""
@@ -79,8 +90,9 @@ class RegistrationOptions(NamedTuple):
             raise CommandError(f"--allow-registrant: {error}", error.reason) from None
         defaults = RegistrationRules()
         return RegistrationRules(
-            None if self.open_registration else tuple(sorted(accounts)),
-            tuple(sorted(set(self.open_call_group or ()))),
-            defaults.gas_per_second if self.registered_gas is None else self.registered_gas,
-            defaults.state_bytes if self.registered_state is None else self.registered_state,
+            accounts=None if self.open_registration else tuple(sorted(accounts)),
+            call_groups=tuple(sorted(set(self.open_call_group or ()))),
+            gas_per_second=defaults.gas_per_second if self.registered_gas is None else self.registered_gas,
+            state_bytes=defaults.state_bytes if self.registered_state is None else self.registered_state,
+            places=defaults.places if self.registered_places is None else self.registered_places,
         )

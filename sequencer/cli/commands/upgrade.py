@@ -17,6 +17,7 @@ from sequencer.cli.commands.registration_options import (
     AllowRegistrant,
     OpenCallGroup,
     RegisteredGas,
+    RegisteredPlaces,
     RegisteredState,
 )
 from sequencer.cli.common import (
@@ -80,6 +81,7 @@ def plan_upgrade(
     open_call_group: OpenCallGroup = None,
     registered_gas: RegisteredGas = None,
     registered_state: RegisteredState = None,
+    registered_places: RegisteredPlaces = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Write the plan of an upgrade, for all operators to give to their nodes.
@@ -116,6 +118,7 @@ def plan_upgrade(
         registration_call_groups=call_groups,
         registration_gas_per_second=registered_gas,
         registration_state_bytes=registered_state,
+        registration_places=registered_places,
     )
     contents = plan.to_bytes()
     parse_pending_plan(contents, genesis, output)

@@ -172,13 +172,14 @@ class Wallet:
         nonce_key = draft.get("nonce_key", 0)
         status = await self.client.get_status()
         height = status.height
+        account = await self.client.get_account(bytes.fromhex(payer[2:]))
         external = {rollup.name for rollup in genesis.rollups if rollup.is_external}
         needs_deadline = any(isinstance(leg, dict) and str(leg.get("rollup")) in external for leg in draft["legs"])
         bundle = {
             "network_id": to_hex(genesis.network_id),
             "nonce_key": nonce_key,
             "valid_from": height,
-            "valid_until": choose_valid_until(),
+            "valid_until": choose_valid_until(account.time_ms),
             "decide_within": DEFAULT_DECIDE_WITHIN if needs_deadline else 0,
             "deps": [],
             **draft,
@@ -186,7 +187,7 @@ class Wallet:
             "legs": [self._complete_leg(leg, f"$.legs[{index}]") for index, leg in enumerate(draft["legs"])],
         }
         if bundle.get("sequence") is None:
-            sequences = (await self.client.get_account(bytes.fromhex(payer[2:]))).sequences
+            sequences = account.sequences
             is_valid_nonce_key = isinstance(nonce_key, int) and 0 <= nonce_key < len(sequences)
             bundle["sequence"] = sequences[nonce_key] if is_valid_nonce_key else 0
         completed = make_unique(declare_access(read_bundle(bundle, genesis), genesis))

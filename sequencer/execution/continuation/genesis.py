@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from sequencer.execution.atomicity.system.capacity import BUDGETS_KEY
 from sequencer.execution.atomicity.system.directory import make_executor_record_key
-from sequencer.execution.atomicity.system.rent import BUDGETS_KEY
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.security.rewards import REWARDS_PREFIX
 from sequencer.execution.security.uploads import DEPOSITS_KEY

@@ -53,7 +53,8 @@ class UpgradePlan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     registration_call_groups: tuple[int, ...] | None = None
     registration_gas_per_second: U64 | None = None
     registration_state_bytes: U64 | None = None
-    """These replace the fields of `RegistrationRules`. Rollups that have already registered keep what they rent."""
+    registration_places: U32 | None = None
+    """These replace the fields of `RegistrationRules`. Rollups that have already registered keep what they reserve."""
 
 
 def check_plan(plan: UpgradePlan, genesis: Genesis) -> None:
@@ -189,6 +190,8 @@ def _change_registration(plan: UpgradePlan, rules: RegistrationRules) -> Registr
         rules = replace(rules, gas_per_second=plan.registration_gas_per_second)
     if plan.registration_state_bytes is not None:
         rules = replace(rules, state_bytes=plan.registration_state_bytes)
+    if plan.registration_places is not None:
+        rules = replace(rules, places=plan.registration_places)
     return rules
 
 

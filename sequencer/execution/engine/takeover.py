@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity.meters import reset_prices
 from sequencer.execution.atomicity.open_block import OpenBlock
+from sequencer.execution.engine.version_18 import convert_registrations
 from sequencer.execution.staking.genesis import register_validators, retire_validators
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import DIRECTORY_KEY
@@ -22,6 +23,7 @@ def take_over(genesis: Genesis, block: OpenBlock, header: BlockHeader) -> None:
         current, following = genesis.predecessor.committees
         retire_validators(system, current + following, genesis.first_epoch, header.time_ms)
         register_validators(system, genesis)
+    convert_registrations(system, genesis)
     reset_prices(genesis, system)
     system.set(DIRECTORY_KEY, genesis.directory_digest or None)  # It covers quotas and plug-in versions.
     # mutant: old_blocking_limit_kept

@@ -6,7 +6,7 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from sequencer.execution.atomicity.system.rent import BUDGETS_KEY
+from sequencer.execution.atomicity.system.capacity import BUDGETS_KEY
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.continuation.genesis import continue_genesis, count_liquid_units, verify_continuation
 from sequencer.execution.staking.genesis import map_genesis_stakes
@@ -52,9 +52,9 @@ def assemble_recovery(
         rollups=tuple(_update_plugin(rollup) for rollup in old.rollups),
         parameters=override_parameters(old.parameters, parameters),
     )
-    rented_gas = read_amount(export.system.get, BUDGETS_KEY) * draft.parameters.evm_gas_per_second
-    if rented_gas > old.registration.gas_per_second:
-        draft = replace(draft, registration=replace(old.registration, gas_per_second=rented_gas))
+    reserved_gas = read_amount(export.system.get, BUDGETS_KEY) * draft.parameters.evm_gas_per_second
+    if reserved_gas > old.registration.gas_per_second:
+        draft = replace(draft, registration=replace(old.registration, gas_per_second=reserved_gas))
     stake = stake or max(map_genesis_stakes(old).values())
     read = export.system.get
     # The stakes of the validators that leave can be bonded again, like fee balances.

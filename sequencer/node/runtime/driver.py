@@ -23,6 +23,7 @@ import trio
 from prometheus_client import CollectorRegistry, Histogram
 
 from sequencer.node.peers.event_queue import EventQueue, divide_entries
+from sequencer.node.runtime.clock import Clock
 from sequencer.node.runtime.group_commit import DURATION_BUCKETS, GroupCommit
 from sequencer.node.runtime.item_checker import ItemChecker
 from sequencer.node.store.interface import Store
@@ -155,7 +156,7 @@ class Driver:
         verify_batch: BatchVerifier,
         registry: CollectorRegistry,
         coalesce: Callable[[], AbstractContextManager[None]],
-        get_time_ns: Callable[[], int] = time.time_ns,
+        clock: Clock,
     ) -> None:
         self.call_geth: Callable[[ExecutionCall], None] | None = None
         """Queues a call to the execution client. It must be set before `run` if the replica has one."""
@@ -170,7 +171,7 @@ class Driver:
         self._store = store
         self._sink = sink
         self._checker = ItemChecker(get_rules, verify_batch, self._handle)
-        self._get_time_ns = get_time_ns
+        self.clock = clock
         self._pending: dict[int, trio.Event] = {}
         self._results: dict[int, tuple[SubmissionResult, ...]] = {}
         self._last_request = 0
@@ -190,9 +191,6 @@ class Driver:
             buckets=DURATION_BUCKETS,
         )
 
-    def _read_clocks(self) -> Instant:
-        return Instant(int(trio.current_time() * 1000), self._get_time_ns() // 1_000_000)
-
     async def run(self) -> None:
         """Feed events to the replica until cancelled. Raises `StoreError` or `InvariantViolation` on a fatal fault."""
         async with trio.open_nursery() as nursery:
@@ -203,7 +201,7 @@ class Driver:
             nursery.start_soon(self._drive)
 
     async def _drive(self) -> None:
-        self.group_commit.submit(self._core.start(self._read_clocks()))
+        self.group_commit.submit(self._core.start(self.clock.read()))
         while True:
             await self.group_commit.wait_for_capacity()
             # Exactly one task switch per round, because at low load a switch costs more than most events.
@@ -241,7 +239,7 @@ class Driver:
 
         Events go first so that a busy node does not time out a leader whose proposal is already in the queue.
         """
-        now = self._read_clocks()
+        now = self.clock.read()
         started = now
         effects: list[Effect] = []
         for _ in range(MAX_TURN_EVENTS):
@@ -249,7 +247,7 @@ class Driver:
             if event is None:
                 break
             effects.extend(self._core.handle(event, now))
-            now = self._read_clocks()
+            now = self.clock.read()
             if now.mono_ms - started.mono_ms >= MAX_TURN_MS:
                 break
         timer = self._core.get_timer()
@@ -271,7 +269,7 @@ class Driver:
             self._checker.run_slice()
 
     def _handle(self, event: Event) -> None:
-        effects = self._core.handle(event, self._read_clocks())
+        effects = self._core.handle(event, self.clock.read())
         self.group_commit.submit(effects)
 
     def _release(self, effect: Effect) -> None:
@@ -313,6 +311,7 @@ class Driver:
                     self._start(self._save_snapshot)
                 self._snapshots.append(effect)
             case PersistBlock(finalized):
+                self.clock.on_finalized(finalized.header.time_ms)
                 self._sink.on_persisted(finalized)
             case StoreExecution(block):
                 self._sink.on_executed(block)

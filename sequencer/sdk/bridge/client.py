@@ -29,7 +29,14 @@ from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.bridge.l1 import L1Client, L1Error, Poller
 from sequencer.sdk.bridge.transactions import UnconfirmedError
 from sequencer.sdk.bridge.vault import GAS_ALLOWANCE_GWEI, VaultClient
-from sequencer.sdk.builder import Account, BundleBuilder, make_unique, sign_bundle, with_suggested_price
+from sequencer.sdk.builder import (
+    Account,
+    BundleBuilder,
+    choose_valid_until,
+    make_unique,
+    sign_bundle,
+    with_suggested_price,
+)
 from sequencer.sdk.client import Client
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import (
@@ -280,7 +287,13 @@ class Bridge:
         async def sign(account: AccountResponse) -> SignedBundle:
             builder = BundleBuilder(self.client.genesis).add_withdrawal(rollup, owner, payee, gwei)
             within = 0 if escape else None
-            bundle = builder.build(owner, account.pending_sequences[0], account.height, decide_within=within)
+            bundle = builder.build(
+                owner,
+                account.pending_sequences[0],
+                account.height,
+                valid_until=choose_valid_until(account.time_ms),
+                decide_within=within,
+            )
             bundle = with_suggested_price(bundle, self.client.genesis, account.prices)
             signed = sign_bundle(make_unique(bundle), [owner])
             journal.add(action, Signed(signed.id, signed.item_bytes))

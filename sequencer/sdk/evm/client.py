@@ -218,15 +218,15 @@ class EvmClient(AsyncResource):
         return bind_and_sign(self.client.genesis.network_id, transactions, keys, valid_until, conditions)
 
     async def _choose_deadline(self, calls: Sequence[Call]) -> int:
-        """Return a bundle's default `valid_until`, counted from the later of the local time and the latest block.
+        """Return a bundle's default `valid_until`, counted from the latest of three clocks.
 
-        Neither suffices alone: a test control can set a chain's clock ahead, and its latest block can be old.
+        They are the local clock, the network's block time, and the chain's latest block, which a test control can date.
         """
-        timestamp = 0
+        timestamp = (await self.client.get_account(bytes(32))).time_ms // 1_000
         embedded = [call.rollup for call in calls if not self.get_rollup(call.rollup).executors]
         if embedded:
             block = await self.request(embedded[0], "eth_getBlockByNumber", "latest", False)
-            timestamp = read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$")
+            timestamp = max(timestamp, read_quantity(from_json(block, dict[str, Any]).get("timestamp"), "$"))
         return max(timestamp, int(time.time())) + DEFAULT_VALID_SECONDS
 
     async def sign_wrapper(
@@ -283,7 +283,9 @@ class EvmClient(AsyncResource):
                 messages=messages,
                 header=header,
             )
-            wrapper = structs.replace(draft.build(header.sequence, payer.height), no_wait=is_secret)
+            wrapper = structs.replace(
+                draft.build(header.sequence, payer.height, block_time_ms=payer.time_ms), no_wait=is_secret
+            )
             return replace(
                 draft.item, wrapper=sign_bundle(with_suggested_price(wrapper, genesis, payer.prices), signers)
             )
@@ -528,7 +530,7 @@ class EvmClient(AsyncResource):
                 nonce_key=0,
                 sequence=account.pending_sequences[0],
                 valid_from=height,
-                valid_until=choose_valid_until(),
+                valid_until=choose_valid_until(account.time_ms),
             )
             marked = [add_payer_marker(transaction, header) for transaction in transactions]
             if is_bundle:

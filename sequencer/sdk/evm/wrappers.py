@@ -32,8 +32,8 @@ class WrapperDraft:
     legs: tuple[Leg, ...]
     deps: tuple[Digest, ...]
 
-    def build(self, sequence: int, height: Height, nonce_key: int = 0) -> Bundle:
-        """Return the unsigned wrapper, which is valid from `height`."""
+    def build(self, sequence: int, height: Height, nonce_key: int = 0, *, block_time_ms: int = 0) -> Bundle:
+        """Return the unsigned wrapper, which is valid from `height` until `choose_valid_until(block_time_ms)`."""
         rules = self.genesis.item_rules
         is_external = any(leg.rollup in rules.executor_sets for leg in self.legs)
         within = max(DEFAULT_DECIDE_WITHIN, rules.min_decide_within) if is_external else 0
@@ -43,7 +43,7 @@ class WrapperDraft:
             nonce_key=nonce_key,
             sequence=sequence,
             valid_from=height,
-            valid_until=choose_valid_until(),
+            valid_until=choose_valid_until(block_time_ms),
             decide_within=within,
             deps=self.deps,
             legs=self.legs,

@@ -50,7 +50,7 @@ from sequencer.vm.discovery import load_vm
 L1_EPOCH_MS = 10_000
 """The default epoch length of a devnet with an L1. A withdrawal waits for the end of its epoch."""
 DEVNET_PARAMETERS: dict[str, Any] = {
-    "rollup_rent": 1_000_000,
+    "registration_fee": 1_000_000,
     "executor_bond": 100_000_000,
     "upload_deposit": 5_000_000,
     "challenge_ms": 20_000,

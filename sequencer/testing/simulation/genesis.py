@@ -18,7 +18,7 @@ from sequencer.testing.simulation.client import STOP_US
 from sequencer.testing.simulation.encryption import POOR_BALANCE, make_decryption_key
 from sequencer.testing.simulation.evm.allocation import make_evm_rollups, make_external_evm_rollups, make_geth_rollup
 from sequencer.testing.simulation.executors.hostile import add_hostile_registrant
-from sequencer.testing.simulation.executors.registration import ROLLUP_RENT
+from sequencer.testing.simulation.executors.registration import REGISTRATION_FEE
 from sequencer.testing.simulation.features import WITH_EXECUTORS
 from sequencer.testing.simulation.l1 import L1_CONFIG, make_l1_key
 from sequencer.testing.simulation.operators import make_hosts
@@ -42,7 +42,7 @@ SHORTEST_RETENTION = 6
 _ECONOMIC_PARAMETERS = (
     "evm_gas_per_second",
     "evm_gas_burst",
-    "rollup_rent",
+    "registration_fee",
     "executor_bond",
     "upload_deposit",
     "unbonding_ms",
@@ -81,7 +81,7 @@ def make_genesis(
         parameters = replace(parameters, retain_heights=10_000, max_delivery_lag=4)  # Lagging voters then wait (L9).
     if options.has("epochs", seed) and parameters.epoch_ms * MILLISECOND > STOP_US:
         parameters = replace(parameters, epoch_ms=rng.choice(EPOCH_LENGTHS_MS), unbonding_ms=UNBONDING_MS)
-        parameters = replace(parameters, rollup_rent=ROLLUP_RENT)
+        parameters = replace(parameters, registration_fee=REGISTRATION_FEE)
         min_views = random.Random(f"{seed}/jailing").choice(JAIL_MIN_VIEWS)
         parameters = replace(parameters, jail_min_views=min_views if options.has_jailing(seed) else NEVER_JAIL_VIEWS)
     rollups = allocation.rollups

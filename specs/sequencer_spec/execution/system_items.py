@@ -76,7 +76,7 @@ def run_system_leg(state: ChainState, draft: Draft, bundle: Bundle) -> str:
         if operation.name in staking.OPERATIONS:
             draft.burned = draft.staking.run(operation, leg.signer, balances, state.block, system)
         else:
-            draft.burned = draft.directory.run(operation, leg.signer, balances, state.block.time_ms, system)
+            draft.burned = draft.directory.run(operation, leg.signer, balances, system)
     except Revert as revert:
         return f"{revert}@legs[0].operations[0]"
     return ""

@@ -8,7 +8,7 @@ from hashlib import sha256
 from itertools import pairwise
 
 from sequencer_spec.encoding import InvalidError, decode, encode, require
-from sequencer_spec.execution.quotas import get_weighted_size
+from sequencer_spec.execution.quotas import get_stored_size
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.light_client import DEVELOPMENT_TIME_MS
 from sequencer_spec.peer_messages import (
@@ -222,11 +222,11 @@ def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
     system = snapshot.states.get(0, {})
     for each in snapshot.namespaces:
         limit = node.settings.max_inline_bytes
-        if isinstance(each.state, bytes) and (each.namespace == 0 or get_weighted_size(system, each.namespace) > limit):
+        if isinstance(each.state, bytes) and (each.namespace == 0 or get_stored_size(system, each.namespace) > limit):
             missing = read_tree(node.preimages, b"", each.state, {} if each.namespace else system)
             if missing:
                 return GetStateNodes(snapshot.decided[-1][0].height, each.namespace, tuple(missing[:1_024]))
-        if size := get_weighted_size(system, each.namespace):
+        if size := get_stored_size(system, each.namespace):
             require(isinstance(each.state, bytes) == (size > limit), "the snapshot is not canonical")
     require(system.get("baseline") == snapshot.baseline.root, "wrong baseline")
     for namespace, size, state in snapshot.baseline.states:

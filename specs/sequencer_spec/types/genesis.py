@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Annotated, NamedTuple, TypeAlias
 
-from sequencer_spec.encoding import U32_MAX, U64, Pattern, Range, decode, encode, is_ascending, require
+from sequencer_spec.encoding import U32, U32_MAX, U64, Pattern, Range, decode, encode, is_ascending, require
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SCHEME, is_valid_public_key
 from sequencer_spec.types.block import BlockHeader, Tip
@@ -31,7 +31,7 @@ from sequencer_spec.types.primitives import (
     StoredValue,
 )
 
-PROTOCOL_VERSION = 18
+PROTOCOL_VERSION = 19
 MAX_GENESIS_ENTRIES = 120_000
 DATA_VM = "data"
 EVM_VM = "evm"
@@ -150,6 +150,7 @@ class RegistrationRules:
     call_groups: Annotated[tuple[Annotated[int, Range(1, 255)], ...], Range(0, 255)] = ()
     gas_per_second: U64 = 10_000_000
     state_bytes: U64 = 64 << 30
+    places: U32 = 256
 
     def validate(self) -> None:
         require(is_ascending(self.accounts or ()), "allowed registrants must be strictly ascending")

@@ -50,7 +50,7 @@ class Parameters:
     stake_unit: Annotated[int, Range(1, 10**15)] = 1_000_000
     unbonding_ms: Annotated[int, Range(1, 2**48)] = 1_814_400_000
     jail_min_views: Annotated[int, Range(1, 10**9)] = 32
-    rollup_rent: U64 = 5_000_000_000
+    registration_fee: U64 = 5_000_000_000
     executor_bond: Annotated[int, Range(1, 10**15)] = 1_000_000_000
     challenge_ms: Annotated[int, Range(1, 2**48)] = 3_600_000
     upload_deposit: Annotated[int, Range(1, 10**15)] = 50_000_000

@@ -177,7 +177,7 @@ def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp
             f"register chain --vm evm --call-group 1 --fund 0x{get_address(KEY).hex()}",
             "register safe --vm transfer --executors 1 --security optimistic",
             "transfer-seat safe --to alice",
-            "renew chain --wait",
+            "register news --vm data --wait",
         ):
             devnet.run_json("rollup", *command.split(), "--key", "bob")
         assert pay_ether(url, "chain") == 1

@@ -144,38 +144,3 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
         async with cluster.nodes["val0"].client as client:
             await wait_for_rollup(client, "ledger")
             assert (await move_gold(client, alice, "ledger", "alpha", 4)).status is Status.COMMIT
-
-
-@pytest.mark.slow
-async def test_A53_executor_of_a_dormant_rollup_approves_encrypted_exits(tmp_path: Path, nursery: trio.Nursery) -> None:
-    cluster = NodeCluster(
-        tmp_path, nursery, ("val0",), epoch_ms=EPOCH_MS, parameters={"unbonding_ms": 10_000}, is_development=True
-    )
-    alice = cluster.accounts["alice"]
-    await cluster.start()
-    addresses = cluster.nodes["val0"].addresses
-    assert addresses is not None
-    home = "--home", str(cluster.get_home("first")), "--listen", "127.0.0.1:0"
-    with trio.fail_after(240):
-        async with cluster.nodes["val0"].client as client:
-            await client.register_rollup(alice, RollupRequest("ledger", "transfer", (alice.address,)))
-            command = ["rollup", "set-executor", "ledger", *home, "--key", "alice", "--wait", "--rpc", addresses.rpc]
-            assert await trio.to_thread.run_sync(main, command) == 0
-            await cluster.start("first")
-            await wait_for_rollup(client, "ledger")
-
-            async def send(source: str, target: str, amount: int, encrypt: bool = False) -> VerifiedReceipt:
-                destination = client.genesis.get_rollup_by_name(target).id
-                operations = [operation("send", destination, "gold", alice.address, amount)]
-                builder = BundleBuilder(client.genesis).add_leg(source, alice, operations)
-                return await client.transact(builder, alice, encrypt=encrypt, seconds=90)
-
-            await send("alpha", "ledger", 2)
-            while not (await client.sync_rollups()).dormant_rollups:
-                await trio.lowlevel.checkpoint()
-            assert (await send("ledger", "alpha", 1)).reason == "DORMANT:ledger"
-            for _ in range(2):
-                while (receipt := await send("ledger", "alpha", 1, encrypt=True)).reason.startswith("TIMEOUT"):
-                    pass
-                assert receipt.status is Status.COMMIT
-    await cluster.kill()

@@ -58,7 +58,7 @@ def test_alice_can_afford_the_largest_registration_on_a_network_from_init(tmp_pa
     genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
     alice = Account(read_key(tmp_path / "net" / "accounts" / "alice.pem")).address
     assert dict(genesis.fee_balances)[alice] > MAX_EXECUTORS * (
-        genesis.parameters.rollup_rent + genesis.parameters.executor_bond
+        genesis.parameters.registration_fee + genesis.parameters.executor_bond
     )
 
 

@@ -28,7 +28,7 @@ from tests.support.core.external_rollups import (
     yes_verdict,
 )
 
-BASE, RENT = 1_000, 10
+BASE = 1_000
 """The base fee, and the fee per rollup and height spent pending."""
 
 

@@ -74,10 +74,16 @@ def test_U3_two_upgrades_keep_the_validators_and_the_earlier_changes() -> None:
 
 def test_U3_plans_change_who_may_validate_and_register() -> None:
     engine = upgrade(ExecutionEngine(GENESIS), add_validators=(BOB,), remove_validators=FOUNDERS[:1])
-    engine = upgrade(engine, registration_accounts=(BOB,), registration_call_groups=(2, 1), registration_state_bytes=0)
+    engine = upgrade(
+        engine,
+        registration_accounts=(BOB,),
+        registration_call_groups=(2, 1),
+        registration_state_bytes=0,
+        registration_places=300,
+    )
     assert engine.genesis.allowed_accounts == frozenset((BOB, *FOUNDERS[1:]))
     assert engine.genesis.registration == replace(
-        GENESIS.registration, accounts=(BOB,), call_groups=(1, 2), state_bytes=0
+        GENESIS.registration, accounts=(BOB,), call_groups=(1, 2), state_bytes=0, places=300
     )
     engine = upgrade(engine, open_staking=True, open_registration=True)
     assert (engine.genesis.allowed_accounts, engine.genesis.registration.accounts) == (None, None)

@@ -28,7 +28,7 @@ HEALTHY = {
     "epoch": 0,
     **dict.fromkeys(("is_behind", "is_halted", "has_stopped"), False),
     **dict.fromkeys(("alarm", "inbox_halt_reason", "observer_reason", "key_mismatch")),
-    **dict.fromkeys(("executor", "sync_state", "clock_skew_ms")),
+    **dict.fromkeys(("executor", "sync_state")),
 }
 
 EXECUTOR = ExecutorStatus(rollup=1, index=0, resolved_height=0, is_suspended=False, is_frozen=False)
@@ -110,13 +110,22 @@ async def test_blocks_that_need_no_certificate_are_healthy(nursery: trio.Nursery
     assert monitor.get_problems() == {}
 
 
-async def test_clock_skew_is_logged_once_per_episode(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
-    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
-    nursery.start_soon(HealthMonitor(GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, 0), log := Mock()).run)
+async def test_clock_skew_is_logged_once_per_episode_and_block_time_ahead_is_a_warning(
+    nursery: trio.Nursery, autojump_clock: MockClock
+) -> None:
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0), skew_ms=None)
+    log = Mock()
+    monitor = HealthMonitor(
+        GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, 0), log, get_clock_skew_ms=lambda: state.skew_ms
+    )
+    nursery.start_soon(monitor.run)
     for skew_ms in (40, 30_000, None, 30_001, 40, -5_000):
-        state.clock_skew_ms = skew_ms
+        assert monitor.get_warnings() == {}
+        state.skew_ms = skew_ms
         await trio.sleep(1)
-    assert [call.kwargs["skew_ms"] for call in log.warning.call_args_list] == [30_000, -5_000]
+    skews = [call.kwargs["skew_ms"] for call in log.warning.call_args_list if call.args == ("clock_skew",)]
+    assert skews == [30_000, -5_000]
+    assert list(monitor.get_warnings()) == ["block_time_ahead"]
 
 
 async def test_filling_state_is_logged_once_per_threshold(nursery: trio.Nursery, autojump_clock: MockClock) -> None:

@@ -196,7 +196,7 @@ def test_parameter_above_the_decoder_limit_is_rejected(change: dict[str, Any]) -
 
 
 @pytest.mark.parametrize(
-    "name", [field.name for field in fields(Parameters) if not field.name.startswith(("fee_", "rollup_rent"))]
+    "name", [field.name for field in fields(Parameters) if not field.name.startswith(("fee_", "registration_fee"))]
 )
 def test_every_parameter_except_fees_has_an_upper_bound(name: str) -> None:
     with raises(DecodeError, f"parameters.{name}"):

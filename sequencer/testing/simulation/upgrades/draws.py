@@ -8,7 +8,7 @@ from dataclasses import replace
 from msgspec import structs
 
 from p2p.addresses import encode_peer_id
-from sequencer.execution.atomicity.system.rent import BUDGETS_KEY
+from sequencer.execution.atomicity.system.capacity import BUDGETS_KEY
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
 from sequencer.execution.continuation.plan import UpgradePlan

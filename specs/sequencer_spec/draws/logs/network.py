@@ -82,7 +82,7 @@ PARAMETER_RANGES = {
     "stake_unit": (1, 10**9),
     "unbonding_ms": (500, 30_000),
     "jail_min_views": (1, 4),
-    "rollup_rent": (0, 10**9),
+    "registration_fee": (0, 10**9),
     "executor_bond": (1, 10**9),
     "challenge_ms": (500, 12_000),
     "upload_deposit": (1, 10**9),
@@ -101,7 +101,7 @@ def draw_parameters(rng: Sampler, features: Feature, old: Parameters, probabilit
         ranges["evm_gas_per_second"] = (1, 200_000)
         ranges["evm_gas_burst"] = (1, 2_000_000)
     if rng.option(0.2):  # Fees of this size are inexact in floating point, and their products exceed 64 bits.
-        ranges[rng.choice(("fee_base", "fee_per_work", "fee_per_state_byte", "rollup_rent"))] = (2**24, 2**46)
+        ranges[rng.choice(("fee_base", "fee_per_work", "fee_per_state_byte", "registration_fee"))] = (2**24, 2**46)
     values = {name: rng.integer(low, high) for name, (low, high) in ranges.items()}
     new = replace(old, **{name: values[name] for name in rng.subset(list(values), probability)})
     joint_limit = min(new.max_joint_bundles_per_rollup, new.max_pending_items_per_rollup)

@@ -25,11 +25,10 @@ from sequencer_spec.generators.execution.network import (
     make_rollup,
 )
 from sequencer_spec.generators.execution.scenario import Scenario, Suite, fail, leg, op, put
-from sequencer_spec.generators.execution.wrappers import wrap
 from sequencer_spec.generators.inbox import deposit
-from sequencer_spec.generators.samples import fill, get_key, get_seed, make_transaction, sign_as_sender
+from sequencer_spec.generators.samples import get_key, get_seed, make_transaction, sign_as_sender
 from sequencer_spec.signatures import sign
-from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation
+from sequencer_spec.types.attestation import HeartbeatAttestation
 from sequencer_spec.types.directory import ExecutorKey, RollupRequest, compute_possession_bytes
 from sequencer_spec.types.genesis import Genesis, Plugin, RegistrationRules, Security
 
@@ -48,7 +47,7 @@ STANDARD_STATE = (
 
 def make_network(last_id: int = 0, registration: RegistrationRules = OPEN, **options: Any) -> Genesis:
     """Return a genesis in which bob owns all seats, and every third block closes an epoch."""
-    genesis = make_genesis(**{"has_executors": True, "epoch_ms": 3_000, "rollup_rent": 1_000_000, **options})
+    genesis = make_genesis(**{"has_executors": True, "epoch_ms": 3_000, "registration_fee": 1_000_000, **options})
     rollups = [
         replace(rollup, executors=tuple(replace(each, account=BOB) for each in rollup.executors))
         for rollup in genesis.rollups
@@ -186,7 +185,7 @@ def _(s: Scenario) -> None:
     register(s, "system", "data", "MALFORMED")
 
 
-@DIRECTORY.case("names and state quotas are handed out once", "A51.2", rollup_rent=1_000)
+@DIRECTORY.case("names and state quotas are handed out once", "A51.2", registration_fee=1_000)
 def _(s: Scenario) -> None:
     register(s, "alpha", "data", "NO:system:NAME_TAKEN@*")
     register(s, "new", "transfer", seats=(BOB,))
@@ -205,7 +204,7 @@ def _(s: Scenario) -> None:
     register(s, "news", "data", payer=BOB)
 
 
-@DIRECTORY.case("the rent is due for each seat", "A51.2 A51.3", fee_balances={ALICE: 2_500_000})
+@DIRECTORY.case("the registration fee is due for each seat", "A51.2 A51.3", fee_balances={ALICE: 2_500_000})
 def _(s: Scenario) -> None:
     register(s, "new", "transfer", "NO:system:INSUFFICIENT@*", seats=(BOB,) * 3)
     register(s, "new", "transfer", seats=(BOB,) * 2)
@@ -272,11 +271,7 @@ def _pay_ether(s: Scenario, nonce: int, expect: str = "COMMIT") -> None:
     s.add(encode((7, EvmTerms(0), [transaction.raw])), "a payment on the new chain", expect)
 
 
-@DIRECTORY.case(
-    "an embedded EVM rollup has a gas budget while its rent is paid",
-    "A51.2 A51.4 A53.4 A53.5 A53.6",
-    unbonding_ms=5_000,
-)
+@DIRECTORY.case("an embedded EVM rollup keeps its gas budget for good", "A51.2 A51.3 A53.4", unbonding_ms=5_000)
 def _(s: Scenario) -> None:
     register(s, "one", "evm", REFUSED, state_quota=1, call_group=2)
     register(s, "one", "evm", state_quota=1 << 30, call_group=1, funded_address=make_transaction().sender)
@@ -285,12 +280,8 @@ def _(s: Scenario) -> None:
     s.advance(3)
     _pay_ether(s, 0)
     s.advance(3, restart=True)
-    _pay_ether(s, 1, "DORMANT")
-    register(s, "three", "evm", state_quota=1)
-    _run(s, "renew", NEW, payer=BOB)
-    _run(s, "renew", NEW + 1, expect="NO:system:QUOTA_FULL@*")
-    s.advance(3)
     _pay_ether(s, 1)
+    register(s, "three", "evm", "NO:system:QUOTA_FULL@*", state_quota=1)
 
 
 @DIRECTORY.case("with an L1, the ether of a new chain comes from deposits", "A51.2 A53.4", has_l1=True)
@@ -313,48 +304,21 @@ def _(s: Scenario) -> None:
 
 
 @DIRECTORY.case(
-    "places whose rent has run out are free again",
-    "A51.2 A51.4 A53.5",
+    "the registration rules limit the places, which stay taken",
+    "A51.2 A51.3",
     unbonding_ms=2_000,
-    registration=RegistrationRules(None, state_bytes=1 << 40),
+    registration=RegistrationRules(None, state_bytes=1 << 40, places=300),
 )
 def _(s: Scenario) -> None:
-    register(s, "large", "amm", state_quota=255 << 29)
+    register(s, "large", "amm", state_quota=299 << 29)
     register(s, "news", "data")
     register(s, "late", "data", "NO:system:DIRECTORY_FULL@*")
-    _run(s, "renew", NEW + 1)
-    for arguments in ((ALPHA,), (NEW + 2,), ("news",), ()):
-        _run(s, "renew", *arguments, expect="NO:system:BAD_ARGUMENT@*")
-    s.advance(3)
-    s.bundle(put(NEW), expect="UNKNOWN_ROLLUP")
-    register(s, "late", "data")
-    _run(s, "renew", NEW, expect="NO:system:DIRECTORY_FULL@*")
-    s.advance(3)
-    s.bundle(leg(NEW + 1, entries=[b"dormant"]))
+    s.advance(6)
+    s.bundle(put(NEW))
+    register(s, "late", "data", "NO:system:DIRECTORY_FULL@*")
 
 
-@DIRECTORY.case("a dormant external rollup keeps its roots and its assets", "A51.4 A53.5 A53.7", unbonding_ms=5_000)
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", seats=(BOB,))
-    set_executor(s, NEW, 0, "new-a")
-    s.advance(3)
-    s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)))
-    s.advance(2)
-    s.certify(RootAttestation(NEW, 5, 5, fill(1), fill(2)), "roots")
-    s.advance(2, restart=True)
-    s.bundle(put(NEW), expect="DORMANT:new")
-    s.certify(RootAttestation(NEW, 7, 7, fill(3), fill(4)), "roots", expect="STALE")
-    s.certify(HeartbeatAttestation(NEW, 7), "heartbeat", expect="STALE")
-    _run(s, "renew", NEW)
-    s.advance(2)
-    s.certify(HeartbeatAttestation(NEW, 9), "heartbeat")
-    s.yes(s.bundle(leg(NEW, op("send", ALPHA, "usd", ALICE, 5))), NEW)
-    s.expected_credits = {4: [5], 10: [5]}
-
-
-@DIRECTORY.case(
-    "secured rollups register, and users escape from a dormant one", "A53.4 A53.5", unbonding_ms=5_000, **SECURED
-)
+@DIRECTORY.case("secured rollups register, and users escape from them", "A53.4", **SECURED)
 def _(s: Scenario) -> None:
     register(s, "new", "transfer", **OPTIMISTIC)
     register(s, "chain", "evm", **OPTIMISTIC)
@@ -447,38 +411,6 @@ def _(s: Scenario) -> None:
 
 
 @DIRECTORY.case(
-    "a dormant EVM rollup refuses mixed bundles, but seals a block of forced items",
-    "A53.5 A53.6",
-    has_l1=True,
-    unbonding_ms=5_000,
-)
-def _(s: Scenario) -> None:
-    register(s, "one", "evm", state_quota=1 << 20)
-    s.advance(6)
-    wrap(s, make_transaction(chain_id=s.state.evms[NEW].chain_id), put(ALPHA), expect="DORMANT")
-    with s.inbox_range():
-        s.entry(deposit(NEW, make_transaction().sender, 10**9), "a deposit")
-        _pay_ether(s, 0)
-
-
-@DIRECTORY.case(
-    "a forced bundle takes assets out of a dormant attested rollup", "A53.8", has_l1=True, unbonding_ms=5_000
-)
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", seats=(BOB,))
-    set_executor(s, NEW, 0, "new-a")
-    s.advance(3)
-    s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)))
-    s.advance(3)
-    leave = leg(NEW, op("send", ALPHA, "usd", ALICE, 5))
-    s.bundle(leave, expect="DORMANT:new")
-    with s.inbox_range():
-        forced = s.bundle(leave)
-    s.yes(forced, NEW)
-    s.expected_credits = {4: [5], 7: [5]}
-
-
-@DIRECTORY.case(
     "a secured send to a validity rollup or an unknown one counts until it is final", "A19 A28.7 W7", **SECURED
 )
 def _(s: Scenario) -> None:
@@ -499,10 +431,9 @@ def _(s: Scenario) -> None:
 
 
 @DIRECTORY.case(
-    "the queue of a dormant validity rollup empties",
-    "A53 Z8.3",
+    "transfers from a secured rollup wait while a validity rollup has many unproven steps",
+    "Z8.3",
     has_l1=True,
-    unbonding_ms=20_000,
     executes=None,
     **SECURED,
 )
@@ -526,9 +457,6 @@ def _(s: Scenario) -> None:
     s.certify(make_true_assertion(s.state, NEW, 0), "assertion")
     s.advance(5)
     assert len(s.state.transfers.queues[NEW + 1].values) == 2
-    _run(s, "set_exit", bytes(range(20)))
-    s.advance(6)
-    assert not s.state.transfers.queues[NEW + 1].values
 
 
 @DIRECTORY.case("a send to a data rollup fails for its destination, and not for a quota", "A28")
@@ -538,16 +466,9 @@ def _(s: Scenario) -> None:
     s.bundle(leg(ALPHA, op("send", NEW, "usd", ALICE, 5)), expect="NO:alpha:BAD_DESTINATION@*")
 
 
-@DIRECTORY.case("a renewal that runs out within its epoch leaves a rollup dormant", "A53.5 A53.7", unbonding_ms=5_000)
-def _(s: Scenario) -> None:
-    register(s, "new", "transfer", seats=(BOB,))
-    set_executor(s, NEW, 0, "new-a")
-    s.advance(6)
-    _run(s, "renew", NEW)
-    s.advance(interval_ms=5_000)
-
-
-@DIRECTORY.case("the rent may take the whole fee balance", "A51.2", fee_balances={ALICE: 1_001_000}, **FLAT_FEES)
+@DIRECTORY.case(
+    "the registration fee may take the whole fee balance", "A51.2", fee_balances={ALICE: 1_001_000}, **FLAT_FEES
+)
 def _(s: Scenario) -> None:
     register(s, "news", "data")
 

@@ -179,10 +179,19 @@ def _(s: Scenario) -> None:
     make=directory.make_network,
 )
 def _(s: Scenario) -> None:
-    directory.register(s, "news", "data")
+    directory.register(s, "notes", "key_value", state_quota=1)
     _continue(s, registration=replace(directory.OPEN, state_bytes=0))
-    directory.register(s, "late", "data", "NO:system:QUOTA_FULL@*")
+    directory.register(s, "late", "key_value", "NO:system:QUOTA_FULL@*", state_quota=1)
     directory.register(s, "new", "transfer", seats=(BOB,))
+
+
+@UPGRADES.case("a continuation can raise the number of places", "U4.1 A51.2", make=directory.make_network)
+def _(s: Scenario) -> None:
+    directory.register(s, "news", "data")
+    _continue(s, registration=replace(directory.OPEN, places=1))
+    directory.register(s, "late", "data", "NO:system:DIRECTORY_FULL@*")
+    _continue(s, registration=replace(directory.OPEN, places=2))
+    directory.register(s, "late", "data")
 
 
 @UPGRADES.case(

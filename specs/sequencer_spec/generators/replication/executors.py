@@ -349,7 +349,7 @@ def _sign_roots() -> Rows:
 
 
 def _register() -> RollupScenario:
-    s = RollupScenario("verdict", key="new-a", executes=NEW, epoch_ms=2_000, rollup_rent=1_000)
+    s = RollupScenario("verdict", key="new-a", executes=NEW, epoch_ms=2_000, registration_fee=1_000)
     s.add(leg(0, op("register", encode(RollupRequest("new", "transfer", seats=(CAROL,))))), within=0)
     s.set_key(NEW, "new-a")
     return s

@@ -80,7 +80,7 @@ class Network:
             parameters=Parameters(**parameters),
             l1=L1Config(31_337, b"\xcc" * 20) if has_l1 else None,
         )
-        if parameters.get("rollup_rent"):
+        if parameters.get("registration_fee"):
             self.genesis = replace(self.genesis, registration=RegistrationRules(None, (1,), 20_000_000, 16 << 30))
         self.blocks: list[FinalizedBlock] = []
         self.ledger = Ledger(self.genesis)

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
+from sequencer.node.runtime.clock_skew import ClockSkewEstimator
 from sequencer.protocol.primitives import Instant
-from sequencer.replica.clock_skew import ClockSkewEstimator
 
 HOUR_MS = 3_600_000
 

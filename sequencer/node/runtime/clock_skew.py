@@ -1,4 +1,4 @@
-"""Estimate how far the local wall clock is from block time, for diagnostics only (V7).
+"""Estimate how far the system clock is from block time, for diagnostics only (V7).
 
 A block's age on arrival is the skew plus the time that the block took to become final. The smallest recent age is
 therefore close to the skew, unless the node is downloading old blocks.

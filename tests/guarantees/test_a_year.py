@@ -1,0 +1,120 @@
+"""On a network from `init`, every kind of registered rollup works for a year without any operator's action."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.node.prover.folding import fold_backlog, make_ledger
+from sequencer.node.state_usage import describe_state_usage, find_state_warnings
+from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
+from sequencer.protocol.chain.genesis import Plugin
+from sequencer.protocol.chain.kinds import KINDS, Security
+from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.bundle import Leg
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.security.payments import read_backlog
+from sequencer.protocol.security.records import read_progress
+from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
+from sequencer.protocol.validity.ledger import Ledger
+from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
+from tests.support.init_network import HONEST, make_leg
+from tests.support.registration import ALPHA, CHAIN, EMBEDDED_CHAIN, LEDGER, NEW, OPTIMISTIC, OpenNetwork, get_seat
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
+
+DAY_MS = 86_400_000
+DECIDE_WITHIN = 20
+REQUESTS = [
+    RollupRequest("new", "data"),
+    RollupRequest("new", "transfer", state_quota=QUOTA_UNIT),
+    EMBEDDED_CHAIN,
+    LEDGER,
+    replace(LEDGER, vm="counter", plugin=Plugin("1", has_balances=True)),
+    CHAIN,
+    replace(CHAIN, vm="geth"),
+    OPTIMISTIC,
+    replace(CHAIN, security=Security.OPTIMISTIC),
+    replace(OPTIMISTIC, security=Security.VALIDITY),
+]
+
+
+class Team(OpenNetwork):
+    """One registered rollup with a user and with the routine work of its executor and its prover."""
+
+    def __init__(self, request: RollupRequest) -> None:
+        super().__init__(executes=[NEW] if request.is_optimistic else [])
+        self.register(request)
+        self.rollup = self.genesis.get_rollup(NEW)
+        self.user = self.keys["bob"]
+        self._nonce = 0
+        self._ledger: Ledger | None = None
+        if self.rollup.is_secured:
+            assert self.run(self.call("bond", self.genesis.parameters.executor_bond)) == ["COMMIT"]
+        if self.rollup.has_operations:
+            deposit = make_leg(ALPHA, self.user, "send", NEW, "gold", self.user.public_key, 1_000)
+            assert self.run(self.bundle(self.user, deposit)) == ["COMMIT"]
+
+    def use(self) -> None:
+        """Commit one transaction on the rollup."""
+        if self.rollup.is_embedded_evm:
+            assert self.run(self.transaction(NEW, HONEST, value=1)) == ["COMMIT"]
+            return
+        bundle = self._sign_bundle()
+        if self.rollup.is_external:
+            assert self.run(bundle) == ["PENDING"]
+            verdict = VerdictAttestation(NEW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
+            self.run(self.certify(verdict, get_seat(NEW)))
+        else:
+            self.run(bundle)
+        assert self.engine.get_decided_status(bundle.id) is Status.COMMIT
+
+    def _sign_bundle(self) -> SignedBundle:
+        terms = {"decide_within": DECIDE_WITHIN if self.rollup.is_external else 0}
+        if self.rollup.is_data:
+            return self.bundle(self.user, Leg(NEW, self.user.public_key, (), (), None, (b"news",)))
+        if self.rollup.is_ethereum:
+            self._nonce += 1
+            return self.wrap(self.user, self.transaction(NEW, HONEST, value=1, nonce=self._nonce - 1), **terms)
+        return self.bundle(self.user, make_leg(NEW, self.user, "transfer", "gold", bytes(32), 1), **terms)
+
+    def secure_steps(self) -> None:
+        """Assert or prove the steps so far."""
+        self.run(step_ms=2_000)
+        if self.rollup.has_validity_proofs:
+            self._prove()
+            return
+        while (progress := read_progress(self.engine.get_system_value, NEW)).asserted < progress.closed:
+            log = self.engine.get_step_log(NEW)
+            assertion = log.make_assertion(NEW, 0, progress.asserted, len(log.segments[progress.asserted]))
+            assert assertion is not None
+            assert self.run(self.certify(assertion, get_seat(NEW))) == ["COMMIT"]
+
+    def _prove(self) -> None:
+        backlog = read_backlog(self.engine.get_system_value, NEW)
+        if self._ledger is None:
+            self._ledger = make_ledger(self.rollup, backlog, ())
+        folded = fold_backlog(SimulatedCircuits(), self.rollup, backlog, self._ledger, None, lambda _: None)
+        legs = make_upload_legs(ValidityProof((folded.segments,), folded.saved.fold), self.user.public_key)
+        with accept_simulated_proofs():
+            assert set(self.run(*(self.bundle(self.user, leg) for leg in legs))) == {"COMMIT"}
+
+
+def test_every_kind_that_can_register_is_used() -> None:
+    assert {request.supports for request in REQUESTS} == {kind for kind in KINDS if kind.registration}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("registration", REQUESTS, ids=lambda request: f"{request.supports.name} {request.vm}")
+def test_A51_rollup_in_daily_use_works_for_a_year(registration: RollupRequest) -> None:
+    team = Team(registration)
+    for _ in range(365):
+        team.use()
+        if registration.is_secured:
+            team.secure_steps()
+        team.run(step_ms=DAY_MS, closes=True)
+    assert find_state_warnings(describe_state_usage(team.engine)) == {}
+    assert team.engine.describe_prices() == {}
