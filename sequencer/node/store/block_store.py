@@ -37,6 +37,7 @@ from sequencer.node.store.files import (
     FileReader,
     FileWriter,
     FrameLocation,
+    get_file_path,
     iterate_files_from,
     list_files,
 )
@@ -163,12 +164,14 @@ class BlockStore:
     def _index_tail(self) -> None:
         """Index the frames that the index lacks, and truncate a corrupt tail of the active file."""
         start = self._index.get_indexed_end() or FrameLocation(0, 0, 0)
-        for number, frames, size in iterate_files_from(self.directory, start):
+        for number, frames, size, has_bad_sector in iterate_files_from(self.directory, start):
             offset = start.offset if number == start.file else 0
             valid_bytes = frames[-1].offset + frames[-1].length if frames else offset
             if valid_bytes < size:
                 self.counters["files_corrupt"] += 1
-            if number == self._writer.number and valid_bytes < self._writer.end.offset:
+            if has_bad_sector:
+                self._keep_unreadable(number)
+            elif number == self._writer.number and valid_bytes < self._writer.end.offset:
                 self._writer.truncate(valid_bytes)
             entries = (
                 (value, FrameLocation(number, frame.offset, frame.length))
@@ -176,6 +179,10 @@ class BlockStore:
                 if (value := self._decode_frame(frame)) is not None
             )
             self._index_entries(entries, FrameLocation(number, valid_bytes, 0))
+
+    def _keep_unreadable(self, number: int) -> None:
+        self.counters["files_unreadable"] += 1
+        self._disk.keep_unreadable(get_file_path(self.directory, number))
 
     def _remove_orphan_files(self) -> None:
         """Delete files that were pruned from the index just before a crash."""
@@ -266,6 +273,8 @@ class BlockStore:
                     index.clear_batch_location(digest)
                 else:
                     self._unordered[digest] = slot
+            for number in sorted(reader.unreadable):
+                self._keep_unreadable(number)
 
     def write(self, values: Iterable[StoredValue], position: VoteLogPosition, *, sync: bool) -> None:
         """Append the values, and make the store durable if `sync` is set. `position` is the vote log's durable end."""
@@ -329,16 +338,20 @@ class BlockStore:
             block_floor = index.limit_floor("blocks", block_floor)
             with index.transaction():
                 index.prune(query_floor, block_floor)
-            expired = index.get_files_below(min(query_floor, block_floor))
-            for number in expired:
-                self._copy_frames(index.get_live_frames(number))
-                index.delete_file(number)
+            expired = []
+            for number in index.get_files_below(min(query_floor, block_floor)):
+                if self._copy_frames(index.get_live_frames(number)):  # Otherwise the next call tries again.
+                    index.delete_file(number)
+                    expired.append(number)
         for number in expired:
             self._writer.remove(number)
         return bool(expired)
 
-    def _copy_frames(self, locations: Iterable[FrameLocation]) -> None:
-        """Durably copy indexed frames, such as the unordered batches of an expired file, to the active file."""
+    def _copy_frames(self, locations: Iterable[FrameLocation]) -> bool:
+        """Durably copy indexed frames, such as the unordered batches of an expired file, to the active file.
+
+        Return whether all reads have succeeded. A corrupt frame is left out, because nothing can rescue it.
+        """
         copies = []
         with closing(FileReader(self.directory)) as reader:
             for frame in map(reader.read, locations):
@@ -348,6 +361,7 @@ class BlockStore:
                     copies.append((value, encode_frame(frame.kind, frame.body)))
         self._append(copies, sync=True)
         self.update_index()
+        return not reader.unreadable
 
     @property
     def file_count(self) -> int:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
-from functools import partial
 from pathlib import Path
 from struct import Struct
 
@@ -198,8 +197,11 @@ class ClaimStore(ClaimReader):
                 self._disk.sync_directory(self.directory)  # A file must not reappear after its nodes are pruned.
 
     def _read_header(self, epoch: Epoch) -> tuple[Digest, int]:
-        with wrap_os_errors("read", path := self.get_path(epoch)), path.open("rb") as file:
-            return _decode_header(try_read(partial(file.read, _HEADER_FRAME_BYTES)) or b"") or (ZERO_DIGEST, 0)
+        """Return the root and the size of a large index. Without that root, pruning would delete the index's nodes."""
+        path = self.get_path(epoch)
+        remedy = "repair the disk, or move this file away to give up the claims of its epoch"
+        with wrap_os_errors("read", path, remedy), path.open("rb") as file:
+            return _decode_header(file.read(_HEADER_FRAME_BYTES)) or (ZERO_DIGEST, 0)
 
 
 def _decode_header(data: bytes) -> tuple[Digest, int] | None:

@@ -28,6 +28,7 @@ PADDING_BYTES = 128 << 10
 MAX_PADDED_WRITE_BYTES = 16 << 10
 """A larger write adds no padding, which would double the data written under heavy load."""
 TEMPORARY_SUFFIX = ".tmp"
+UNREADABLE_SUFFIX = ".unreadable"
 SyncFile = Callable[[int], None]
 """A function that syncs a file descriptor's data or raises `OSError`."""
 
@@ -57,9 +58,10 @@ class Durability(enum.Enum):
 
 
 class wrap_os_errors:  # It encloses every write, and a class is cheaper than `contextmanager`.
-    """A context that converts `OSError` to a `StoreError` that names the action and the path."""
+    """A context that converts `OSError` to a `StoreError` that names the action, the path and any remedy."""
 
-    def __init__(self, action: str, path: Path) -> None:
+    def __init__(self, action: str, path: Path, remedy: str = "") -> None:
+        self._remedy = remedy
         self._action = action
         self._path = path
 
@@ -69,6 +71,8 @@ class wrap_os_errors:  # It encloses every write, and a class is cheaper than `c
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if isinstance(error, OSError):
             message = f"cannot {self._action} {self._path}: {error.strerror or error}"
+            if self._remedy:
+                message += f"; {self._remedy}"
             raise StoreError(message, check=f"disk.{self._action}") from error
 
 
@@ -136,6 +140,15 @@ class Disk:
             finally:
                 os.close(descriptor)
             self.rename(temporary, path)
+        self.sync_directory(path.parent)
+
+    def keep_unreadable(self, path: Path) -> None:
+        """Give a file with a bad sector a second name, under which it outlasts its replacement or pruning.
+
+        The error may be temporary, or the operator may be able to rescue the data. The node never deletes that name.
+        """
+        with wrap_os_errors("keep", path), suppress(FileExistsError):
+            os.link(path, path.with_name(f"{path.name}.{path.stat().st_ino}{UNREADABLE_SUFFIX}"))
         self.sync_directory(path.parent)
 
     def rename(self, source: Path, target: Path) -> None:

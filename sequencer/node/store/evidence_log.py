@@ -1,7 +1,7 @@
 """An append-only file of evidence against Byzantine validators, owned by `NodeStore`.
 
-A corrupt tail is truncated at startup, which is safe because peers hold the same evidence. The replica limits how much
-evidence is appended, and verifies it again after loading.
+A corrupt tail is truncated at startup, which is safe because peers hold the same evidence. An unreadable file is set
+aside. The replica limits how much evidence is appended, and verifies it again after loading.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ class EvidenceLog:
         """The number of corruptions found, by kind."""
         self.stored: tuple[Evidence, ...] = ()
         """The evidence that was in the file at startup, oldest first."""
+        with wrap_os_errors("read", path):
+            data = try_read(path.read_bytes) if path.exists() else b""
+        if data is None:
+            self.counters["files_unreadable"] += 1
+            disk.keep_unreadable(path)
+            disk.replace(path)
         self._file = AppendFile(path, disk)
         self._buffer: list[bytes] = []
-        self._read(path)
+        self._load(data or b"")
 
-    def _read(self, path: Path) -> None:
-        with wrap_os_errors("read", path):
-            data = try_read(path.read_bytes)
-        if data is None:
-            self.counters["evidence_truncated"] += 1
-            self._file.truncate(0)
-            return
+    def _load(self, data: bytes) -> None:
         found: list[Evidence] = []
         end = 0
         for frame in scan_frames(data):

@@ -139,6 +139,8 @@ class FileReader:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._descriptors: dict[int, int] = {}
+        self.unreadable: set[int] = set()
+        """The numbers of the files in which a read has met a bad sector."""
 
     def read(self, location: FrameLocation) -> Frame | None:
         """Return the frame, or None if it is corrupt or its file was deleted."""
@@ -147,7 +149,10 @@ class FileReader:
             return None
         with wrap_os_errors("read", get_file_path(self._directory, location.file)):
             data = try_read(lambda: os.pread(descriptor, location.length, location.offset))
-        frame = None if data is None else read_frame(data, 0)
+        if data is None:
+            self.unreadable.add(location.file)
+            return None
+        frame = read_frame(data, 0)
         if frame is not None and frame.length == location.length:
             return frame
         return None
@@ -174,15 +179,27 @@ class FileReader:
         self.close_except(set())
 
 
-def read_file_from(directory: Path, number: int, offset: int) -> tuple[list[Frame], int]:
-    """Return a file's frames from `offset` up to the first corruption, and the file's size without final zeros."""
+class FileScan(NamedTuple):
+    """A file's frames from some offset up to the first corruption or bad sector."""
+
+    number: int
+    frames: list[Frame]
+    size: int
+    """The size of the file without final zeros."""
+    has_bad_sector: bool
+
+
+def scan_file(directory: Path, number: int, offset: int) -> FileScan:
+    """Read the frames of a file from `offset` on."""
     path = get_file_path(directory, number)
     with wrap_os_errors("read", path), path.open("rb") as file:
         size = os.fstat(file.fileno()).st_size
         data = read_until_bad_sector(file.fileno(), offset)
+    has_bad_sector = offset + len(data) < size
     if offset + len(data) == size:
         size = offset + len(data.rstrip(b"\0"))
-    return [Frame(frame.offset + offset, frame.kind, frame.body) for frame in scan_frames(data)], size
+    frames = [Frame(frame.offset + offset, frame.kind, frame.body) for frame in scan_frames(data)]
+    return FileScan(number, frames, size, has_bad_sector)
 
 
 def list_files(directory: Path) -> list[int]:
@@ -196,9 +213,9 @@ def get_file_path(directory: Path, number: int) -> Path:
     return directory / f"{number:08d}.seg"
 
 
-def iterate_files_from(directory: Path, start: FrameLocation) -> Iterator[tuple[int, list[Frame], int]]:
-    """Yield (number, frames, size without final zeros) for each file from `start` on."""
+def iterate_files_from(directory: Path, start: FrameLocation) -> Iterator[FileScan]:
+    """Scan each file from `start` on."""
     for number in list_files(directory):
         if number >= start.file:
             offset = start.offset if number == start.file else 0
-            yield (number, *read_file_from(directory, number, offset))
+            yield scan_file(directory, number, offset)

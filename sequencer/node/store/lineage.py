@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from sequencer.node.store.disk import Disk, try_read, wrap_os_errors
+from sequencer.node.store.disk import Disk, wrap_os_errors
 from sequencer.node.store.encoding import FrameKind, encode_frame, read_frame
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import WireStruct, decode, encode
@@ -56,11 +56,11 @@ def extend_lineage(lineage: Lineage | None, genesis: Genesis) -> Lineage:
 
 
 def read_lineage(home: Path) -> Lineage | None:
-    """Return a store's lineage, or None if its file is missing or corrupt."""
+    """Return a store's lineage, or None if its file is missing or corrupt. A failed read raises `StoreError`."""
     path = home / LINEAGE_FILE
-    with wrap_os_errors("read", path):
-        data = try_read(path.read_bytes) if path.exists() else None
-    frame = read_frame(data or b"", 0)
+    with wrap_os_errors("read", path, remedy="repair the disk, or move this file away"):
+        data = path.read_bytes() if path.exists() else b""
+    frame = read_frame(data, 0)
     if frame is None:
         return None
     return decode(frame.body, Lineage, "lineage")

@@ -159,9 +159,12 @@ class SnapshotStore:
             with wrap_os_errors("read", path):
                 data = try_read(path.read_bytes)
             try:
-                return decode_snapshot(data or b"")
+                snapshot = decode_snapshot(data or b"")
             except DecodeError:
                 self.counters["snapshots_corrupt"] += 1
+                continue
+            self._metadata[height] = snapshot.metadata  # If its first read has failed, pruning would miss its roots.
+            return snapshot
         return None
 
     def get_metadata(self, height: Height) -> SnapshotMetadata | None:

@@ -8,9 +8,13 @@ import sqlite3
 import sys
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from sequencer.node.store.block_store import BlockStore
+from sequencer.node.store.disk import Disk
+from sequencer.node.store.encoding import VoteLogPosition
 from sequencer.node.store.files import get_file_path
 from sequencer.node.store.node_store import NodeStore
 from sequencer.protocol.errors import StoreError
@@ -188,9 +192,9 @@ def test_corrupt_commitment_certificate_can_be_stored_again(tmp_path: Path) -> N
     assert store.reader.get_newest_certificate(9) == certificate
 
 
-def test_unreadable_evidence_log_does_not_prevent_startup(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreadable_evidence_log_is_set_aside(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     home = make_home(tmp_path)
-    open_store(home).close()
+    (home / "evidence.log").write_bytes(b"evidence")
     read = Path.read_bytes
 
     def fail(path: Path) -> bytes:
@@ -200,6 +204,54 @@ def test_unreadable_evidence_log_does_not_prevent_startup(tmp_path: Path, monkey
 
     monkeypatch.setattr(Path, "read_bytes", fail)
     assert open_store(home).load().evidence == ()
+    assert [path.read_bytes() for path in home.glob("evidence.log.*.unreadable")] == [b"evidence"]
+
+
+def fail_block_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(os, "pread", Mock(side_effect=OSError(errno.EIO, os.strerror(errno.EIO))))
+
+
+def test_block_file_is_not_truncated_after_a_failed_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    home = make_home(tmp_path)
+    with closing(open_store(home)) as store:
+        store.perform([PersistBlock(block) for block in ChainBuilder().grow(3)])
+    (home / "index.sqlite").unlink()
+    with monkeypatch.context() as patch:
+        fail_block_reads(patch)
+        with closing(open_store(home)) as store:
+            assert store.get_statistics().counters["files_unreadable"] == 1
+    (kept,) = (home / "blocks").glob("*.unreadable")
+    assert kept.samefile(get_file_path(home / "blocks", 1))
+    with closing(open_store(home)) as store:
+        assert len(list(store.load().blocks)) == 3
+
+
+def test_pruning_keeps_a_file_until_it_can_read_its_unordered_batch(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    batch = make_batch(3, 1)
+    position = VoteLogPosition(0, 0)
+    with closing(BlockStore(tmp_path, Disk(), max_file_bytes=1)) as store:
+        for value in (batch, *ChainBuilder().grow(3)):
+            store.write([value], position, sync=True)
+        with monkeypatch.context() as patch:
+            fail_block_reads(patch)
+            store.prune(3, 3)
+        assert 1 in store.get_file_numbers()
+        store.prune(3, 3)
+        assert 1 not in store.get_file_numbers()
+        with store.lock_index() as index:
+            assert [digest for digest, *_ in index.get_unordered_batches()] == [batch.digest]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc/self/mem, a file that fails with EIO")
+@pytest.mark.parametrize("name", ["lineage", "claims/000000000001.claims"])
+def test_unreadable_file_that_nothing_can_replace_prevents_the_start(tmp_path: Path, name: str) -> None:
+    home = make_home(tmp_path)
+    open_store(home).close()
+    (home / name).symlink_to("/proc/self/mem")
+    with pytest.raises(StoreError, match="move this file away"):
+        open_store(home)
 
 
 def test_index_rebuild_recovers_the_blocks_before_a_bad_sector(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
