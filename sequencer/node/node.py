@@ -61,7 +61,7 @@ from sequencer.node.runtime.clock import Clock
 from sequencer.node.runtime.driver import Core, Driver, run_abandonable
 from sequencer.node.runtime.load import report_load
 from sequencer.node.runtime.publisher import Publisher
-from sequencer.node.runtime.transaction_journal import MempoolJournal
+from sequencer.node.runtime.transaction_journal import GATEWAY_JOURNAL_FILE, MempoolJournal, TransactionJournal
 from sequencer.node.seat import SeatChecker
 from sequencer.node.state_usage import describe_state_usage, find_state_warnings
 from sequencer.node.stop_record import StopRecord
@@ -408,7 +408,8 @@ async def _run_executor(
     if home.keys.executor is None:
         yield None
         return
-    role = ExecutorRole(home.config.executor.rollup, make_gateway_signer(home.keys), home.path, disk)
+    open_journal = partial(TransactionJournal, home.path / GATEWAY_JOURNAL_FILE, disk, driver.group_commit)
+    role = ExecutorRole(home.config.executor.rollup, make_gateway_signer(home.keys), open_journal)
     log.info("gateway_account", payer="0x" + role.gateway_signer.public_key.hex())
     if (rollup := check_geth(home)) is None:
         yield role

@@ -163,6 +163,9 @@ class InMemoryBackend:
     async def read_state(self, height: int, rollup: int, key: str) -> StateReading:
         return self.get_executed_state(rollup).read_state(height, rollup, key)
 
+    async def wait_until_stored(self) -> None:
+        """Return at once, because this backend has no disk."""
+
     def check_storage(self) -> None:
         self.engine.check_storage()
 

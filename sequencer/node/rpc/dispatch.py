@@ -11,7 +11,7 @@ from msgspec import Raw
 
 from sequencer.api.erc7796 import ConditionLimitError
 from sequencer.api.errors import ErrorCode, RpcError
-from sequencer.api.methods import DISCOVER, Method, ParamsT, ResultT
+from sequencer.api.methods import DISCOVER, STATUS, Method, ParamsT, ResultT
 from sequencer.execution.engine.history import HeightNotRetainedError
 from sequencer.node.http.cpu_budget import attribute_cpu, wait_for_cpu
 from sequencer.node.http.guard import EVM_PATH_PREFIX
@@ -73,6 +73,15 @@ class RpcDispatcher:
         if not method.is_open_during_alarm:
             check_alarm(self._backend)
 
+    async def _confirm_answer(self, method: Method[Any, Any]) -> None:
+        """Wait until no crash can take back what a handler has read, and raise an error if it has read damaged state.
+
+        The status never waits, because an operator needs it most when the disk is stuck.
+        """
+        self._backend.check_storage()
+        if method is not STATUS:
+            await self._backend.wait_until_stored()
+
     def _describe_unknown(self, method: str) -> str:
         message = f"unknown method {method[:64]!r}"
         if method == DISCOVER.name:
@@ -101,9 +110,9 @@ class RpcDispatcher:
                 try:
                     result = await handler.run(call, handler.method.read_params(params))
                 except RpcError:
-                    self._backend.check_storage()
+                    await self._confirm_answer(handler.method)
                     raise
-                self._backend.check_storage()
+                await self._confirm_answer(handler.method)
                 self._check_alarm(handler.method)  # The alarm may have been raised while the call waited.
                 return result
         except ConditionLimitError as error:

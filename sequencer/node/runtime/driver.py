@@ -34,6 +34,7 @@ from sequencer.protocol.chain.evidence import Evidence
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.chain.rollup_state import StateRequirement
 from sequencer.protocol.crypto.signatures import BatchVerifier
+from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
     BanPeer,
     Broadcast,
@@ -198,7 +199,12 @@ class Driver:
             nursery.start_soon(self.group_commit.run)
             nursery.start_soon(self._checker.run, self.event_queue.wake)
             nursery.start_soon(self._wake_at_deadlines)
-            nursery.start_soon(self._drive)
+            self._start(self._drive)
+            try:
+                await self.group_commit.wait_until_stopped()
+            finally:
+                for answered in self._pending.values():
+                    answered.set()  # Without a result, `submit` raises an error.
 
     async def _drive(self) -> None:
         self.group_commit.submit(self._core.start(self.clock.read()))
@@ -330,7 +336,14 @@ class Driver:
 
     def _start(self, work: Callable[..., Awaitable[None]], *arguments: object) -> None:
         assert self._nursery is not None
-        self._nursery.start_soon(work, *arguments)
+        self._nursery.start_soon(self._report_failure, work, *arguments)
+
+    async def _report_failure(self, work: Callable[..., Awaitable[None]], *arguments: object) -> None:
+        """Run `work`, and end the writes at once if it fails, because the replica may have lost some of its effects."""
+        try:
+            await work(*arguments)
+        except Exception as error:  # noqa: BLE001  # `GroupCommit.run` raises it.
+            self.group_commit.fail(error)
 
     async def _continue_after(self, wait: Callable[[], Awaitable[None]]) -> None:
         await wait()
@@ -359,7 +372,13 @@ class Driver:
             await trio.to_thread.run_sync(self._store.save_snapshot, self._snapshots.pop())
 
     async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
-        """Submit a client's items and return one result per item. Raises `TooManyRequests` under overload."""
+        """Submit a client's items and return one result per item.
+
+        Raises:
+            TooManyRequests: The node is overloaded.
+            StoreError: The node is stopping, so the items may not be on disk.
+        """
+        self.group_commit.check_running()
         if self._pending_submissions >= MAX_PENDING_SUBMISSIONS or self._pending_bytes >= MAX_PENDING_SUBMISSION_BYTES:
             self.counters["submissions_rejected"] += 1
             raise TooManyRequests
@@ -372,6 +391,8 @@ class Driver:
         try:
             for request in requests:
                 await self._pending[request].wait()
+                if request not in self._results:
+                    raise StoreError("the node stopped before it had written the items", check="store.stopped")
                 results += self._results[request]
             return tuple(results)
         finally:

@@ -75,11 +75,14 @@ class EffectQueue:
                 self._is_group_due = True
         return ready
 
-    def take_group(self) -> list[StoreEffect]:
-        """Return the writes to start now, which may be none. Groups must be written in the order of these calls."""
+    def take_group(self, *, with_deferred: bool = False) -> list[StoreEffect]:
+        """Return the writes to start now, which may be none. Groups must be written in the order of these calls.
+
+        `with_deferred` also starts the batches that would otherwise wait for a later effect.
+        """
         group = self._next_group
         is_large = self.payload_bytes > MAX_DEFERRED_BYTES or len(group) > MAX_DEFERRED_BATCHES
-        if not (self._is_group_due or is_large):
+        if not (self._is_group_due or is_large or with_deferred):
             return []
         self._next_group = []
         self._is_group_due = False

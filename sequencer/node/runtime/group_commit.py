@@ -1,7 +1,8 @@
 """Write the groups of an `EffectQueue` under trio, and release the effects that have waited for them (D2).
 
 While the writer thread writes one group of effects, the driver keeps submitting new ones. These form the next group and
-share its syncs. After a failed write, no effect is released.
+share its syncs. After a failed write, no effect is released. The transaction journals report their failures here too,
+so the first failure anywhere ends all acknowledgements and stops the node.
 
 The thread is fed through a queue, because `trio.to_thread.run_sync` takes several scheduler rounds per call, and each
 round can contain bulk work. Even so, handing a group over and back takes longer than a sync on a fast disk. While the
@@ -22,6 +23,7 @@ from prometheus_client import CollectorRegistry, Histogram
 
 from sequencer.node.runtime.effect_queue import MAX_DEFERRED_BYTES, EffectQueue
 from sequencer.node.store.interface import Store, StoreEffect
+from sequencer.protocol.errors import StoreError
 from sequencer.protocol.host.effects import (
     Effect,
     InstallSnapshot,
@@ -36,6 +38,8 @@ FAST_WRITE_SECONDS = 0.001
 SLOW_WRITE_SECONDS = 0.05
 RECENT_WRITES = 16
 """A disk is fast if one of this many latest writes was fast and none was slow. Others may have waited for a core."""
+FAILURE_GRACE_SECONDS = 0.25
+"""After a disk failure the node stays up this long, so that the clients that wait get an error response."""
 
 DURATION_BUCKETS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5)
 """Histogram buckets, in seconds, for work that delays a vote."""
@@ -72,12 +76,17 @@ class GroupCommit:
         self._drained = trio.lowlevel.ParkingLot()
         self._stopped = trio.Event()
         self._failure: BaseException | None = None
+        self._completed_writes = 0
 
     def submit(self, effects: Iterable[Effect]) -> None:
         """Queue effects. An effect with no write ahead of it is released immediately. `run` raises any failure."""
-        self._release_all(self._effects.submit(effects))
+        if self._failure is None:
+            self._release_all(self._effects.submit(effects))
+            self._start_writes()
+
+    def _start_writes(self, *, with_deferred: bool = False) -> None:
         is_idle = not self._effects.writes_in_progress
-        if group := self._effects.take_group():
+        if group := self._effects.take_group(with_deferred=with_deferred):
             if is_idle and self._may_write_inline(group):
                 self._write_inline(group)
             else:
@@ -94,7 +103,7 @@ class GroupCommit:
         try:
             seconds = self._write(group)
         except Exception as error:  # noqa: BLE001  # `run` raises it, as it does for the thread.
-            self._fail(error)
+            self.fail(error)
         else:
             self._on_written(len(group), seconds)
 
@@ -109,6 +118,27 @@ class GroupCommit:
         while len(self._effects) >= MAX_PENDING_EFFECTS or self._effects.payload_bytes >= MAX_PENDING_BYTES:
             self.waits += 1
             await self._drained.park()
+        if self._failure is not None:
+            await trio.sleep_forever()
+
+    async def wait_until_written(self) -> None:
+        """Wait until all writes submitted so far are complete, or raise `StoreError` if they never will be."""
+        if self._failure is not None:
+            self.check_running()
+        self._start_writes(with_deferred=True)
+        target = self._completed_writes + self._effects.writes_in_progress
+        while self._completed_writes < target:
+            self.check_running()
+            await self._drained.park()
+
+    def check_running(self) -> None:
+        """Raise `StoreError` if a failure or a cancellation has ended the writes."""
+        if self._stopped.is_set():
+            raise StoreError("the node is stopping, and writes nothing more", check="store.stopped")
+
+    async def wait_until_stopped(self) -> None:
+        """Wait until a failure or a cancellation ends the writes."""
+        await self._stopped.wait()
 
     async def run(self) -> None:
         """Write and release effects until cancelled. Raises `StoreError` if a write fails."""
@@ -118,11 +148,14 @@ class GroupCommit:
         try:
             await self._stopped.wait()
         finally:
-            self._stopped.set()
+            self._stop()
             self._queue.put([])
             with trio.CancelScope(shield=True):  # The store must stay open until the last write has ended.
                 await trio.to_thread.run_sync(thread.join)
         assert self._failure is not None
+        if isinstance(self._failure, StoreError):
+            with trio.CancelScope(shield=True):
+                await trio.sleep(FAILURE_GRACE_SECONDS)
         raise self._failure
 
     def _write_groups(self, token: trio.lowlevel.TrioToken) -> None:
@@ -136,16 +169,17 @@ class GroupCommit:
                     return
                 token.run_sync_soon(self._on_written, len(group), self._write(group))
         except BaseException as error:  # noqa: BLE001  # `run` raises it.
-            token.run_sync_soon(self._fail, error)
+            token.run_sync_soon(self.fail, error)
 
     def _on_written(self, count: int, seconds: float) -> None:
         """Release the oldest `count` writes and all effects that waited only for them."""
         self._recent_seconds.append(seconds)
         try:
             if not self._stopped.is_set():
+                self._completed_writes += count
                 self._release_all(self._effects.complete(count))
         except Exception as error:  # noqa: BLE001  # Raising in this callback would crash trio itself.
-            self._fail(error)
+            self.fail(error)
         self._write_seconds.observe(seconds)
         if self._drained:
             self._drained.unpark_all()
@@ -157,6 +191,11 @@ class GroupCommit:
             for effect in effects:
                 self._release(effect)
 
-    def _fail(self, error: BaseException) -> None:
+    def fail(self, error: BaseException) -> None:
+        """Stop writing and releasing effects, and make `run` raise the first error that was reported."""
         self._failure = self._failure or error
+        self._stop()
+
+    def _stop(self) -> None:
         self._stopped.set()
+        self._drained.unpark_all()

@@ -165,6 +165,11 @@ class Publisher:
             await self._changed.park()
         return self.update_count
 
+    async def wait_for_height(self, height: Height) -> None:
+        """Wait until the block of this height is on disk."""
+        while self.height < height:
+            await self._changed.park()
+
     def _log_vm_errors(self, block: ExecutedBlock) -> None:
         errors = (
             (decision.item_id, failure)

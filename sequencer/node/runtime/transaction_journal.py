@@ -3,6 +3,9 @@
 A `held` transaction is appended and synced before its client gets the response, so it survives a power cut. The file is
 regularly replaced by a synced one with the local transactions that still wait for a batch. These include accepted ones
 whose batch an epoch has left unordered (E5). After a restart, the node submits them all again.
+
+A transaction that has left its pool for a batch or a block stays in the file until that batch or block is on disk. A
+failed write ends all acknowledgements, because a torn record would hide the records behind it.
 """
 
 from __future__ import annotations
@@ -10,12 +13,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import TypeAlias
 
 import trio
 
 from sequencer.node.runtime.driver import Driver, TooManyRequests
-from sequencer.node.store.disk import AppendFile, Disk, try_read, wrap_os_errors
-from sequencer.node.store.encoding import FrameKind, encode_frame, scan_frames
+from sequencer.node.runtime.group_commit import GroupCommit
+from sequencer.node.store.disk import AppendFile, Disk
+from sequencer.node.store.journal_file import encode_journal, read_journal
 from sequencer.node.store.node_store import JOURNAL_FILE
 from sequencer.ordering.mempool.queues import MAX_BYTES
 from sequencer.protocol.errors import StoreError
@@ -29,6 +34,9 @@ REPLAY_ITEMS = 128
 RETRY_SECONDS = 0.5
 MAX_RETRY_SECONDS = 60.0
 
+Resubmit: TypeAlias = Callable[[Sequence[bytes]], Awaitable[Collection[bytes]]]
+"""Passes transactions to their pool, and returns those that should be retried later."""
+
 
 class TransactionJournal:
     """Keeps a pool's waiting transactions in a file, and submits them again after a restart.
@@ -40,21 +48,20 @@ class TransactionJournal:
         self,
         path: Path,
         disk: Disk,
-        resubmit: Callable[[Sequence[bytes]], Awaitable[Collection[bytes]]],
+        group_commit: GroupCommit,
+        resubmit: Resubmit,
         list_waiting: Callable[[], list[bytes]],
     ) -> None:
         """Read the file up to its first damaged record, or raise `StoreError`.
 
-        `resubmit` passes transactions to their pool, and returns those that should be retried later.
+        `group_commit` writes the batches and blocks, and stops the node if the journal fails.
         """
         self._path = path
         self._disk = disk
+        self._group_commit = group_commit
         self._resubmit = resubmit
         self._list_waiting = list_waiting
-        with wrap_os_errors("read", self._path):
-            data = (try_read(self._path.read_bytes) if self._path.exists() else None) or b""
-        frames = scan_frames(data[: 3 * MAX_BYTES])
-        self._unsent = dict.fromkeys(frame.body for frame in frames)
+        self._unsent = dict.fromkeys(read_journal(path))
         """The transactions of the previous run for which the mempool has had no room yet."""
         self._written: list[bytes] | None = None if self._path.exists() else []
         """The contents of the file, unless something was appended."""
@@ -62,32 +69,34 @@ class TransactionJournal:
         self._unwritten: list[bytes] = []
         """The transactions whose clients wait for the next append."""
         self._lock = trio.Lock()
-        self._error: StoreError | None = None
         self._replace(list(self._unsent))  # Records behind a damaged one would be unreadable.
 
     async def record(self, items: Collection[bytes]) -> None:
-        """Durably append transactions that the pool has admitted. Concurrent calls share one sync."""
+        """Durably append transactions that the pool has admitted, or raise `StoreError`.
+
+        Concurrent calls share one sync.
+        """
         self._unwritten.extend(items)
-        try:
-            async with self._lock:
-                if unwritten := self._unwritten:
-                    self._unwritten = []
-                    with trio.CancelScope(shield=True):  # Other clients depend on this write.
-                        await trio.to_thread.run_sync(self._append, unwritten)
-            if self._appended_bytes > MAX_BYTES:
-                await self.rotate()
-        except StoreError as error:
-            self._error = error  # The items are admitted nevertheless, and `run` stops the node.
+        async with self._lock:
+            self._group_commit.check_running()  # An earlier call may have failed to write these items.
+            if unwritten := self._unwritten:
+                self._unwritten = []
+                await self._write(self._append, unwritten)
+        if self._appended_bytes > MAX_BYTES:
+            await self.rotate()
 
     async def run(self) -> None:
-        """Submit the previous run's transactions and rotate the file until cancelled, or raise `StoreError`."""
+        """Submit the previous run's transactions and rotate the file until cancelled.
+
+        A failure leaves the file as it is, and `GroupCommit.run` raises it.
+        """
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._replay)
-                while self._error is None:
+                while True:
                     await trio.sleep(ROTATION_SECONDS)
-                    await self.rotate()
-                raise self._error
+                    with suppress(StoreError):
+                        await self.rotate()
         finally:
             # Otherwise a transaction that was replaced or dropped since the last rotation would return.
             with trio.CancelScope(shield=True), suppress(StoreError):
@@ -104,35 +113,51 @@ class TransactionJournal:
             await trio.sleep(delay)
 
     async def rotate(self) -> None:
-        """Durably replace the file with the transactions that still wait."""
+        """Durably replace the file with the transactions that still wait, or raise `StoreError`."""
         async with self._lock:
-            await trio.to_thread.run_sync(self._replace, [*self._list_waiting(), *self._unsent])
+            waiting = [*self._list_waiting(), *self._unsent]
+            if waiting != self._written:
+                # The other transactions may be in a batch or a block that exists only in memory.
+                await self._group_commit.wait_until_written()
+                await self._write(self._replace, waiting)
+
+    async def _write(self, write: Callable[[list[bytes]], None], items: list[bytes]) -> None:
+        try:
+            with trio.CancelScope(shield=True):  # Other clients depend on this write.
+                await trio.to_thread.run_sync(write, items)
+        except StoreError as error:
+            self._group_commit.fail(error)
+            raise
 
     def _replace(self, items: list[bytes]) -> None:
         if items != self._written:
-            self._disk.replace(self._path, _encode(items))
+            self._disk.replace(self._path, encode_journal(items))
             self._written = items
             self._appended_bytes = 0
 
     def _append(self, items: Collection[bytes]) -> None:
         self._written = None
         with closing(AppendFile(self._path, self._disk)) as file:
-            file.write(data := _encode(items))
+            file.write(data := encode_journal(items))
             file.sync()
         self._appended_bytes += len(data)
+
+
+OpenJournal: TypeAlias = Callable[[Resubmit, Callable[[], list[bytes]]], TransactionJournal]
+"""Opens a pool's journal, given the last two arguments of `TransactionJournal`."""
 
 
 class MempoolJournal(TransactionJournal):
     """The journal of the replica's mempool, through which clients' submissions pass."""
 
     def __init__(self, home: Path, disk: Disk, driver: Driver, list_waiting: Callable[[], list[bytes]]) -> None:
-        super().__init__(home / JOURNAL_FILE, disk, self._submit_again, list_waiting)
+        super().__init__(home / JOURNAL_FILE, disk, driver.group_commit, self._submit_again, list_waiting)
         self._driver = driver
         self.prefetch: Callable[[Sequence[bytes]], Awaitable[None]] | None = None
         """Loads what a client's items need on a network with forked rollups (A56)."""
 
     async def submit(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
-        """Submit a client's items, and record those that are held. Raises `TooManyRequests` under overload."""
+        """Submit a client's items, and record those that are held. Raises like `Driver.submit`."""
         if self.prefetch is not None:
             await self.prefetch(items)
         results = await self._driver.submit(items)
@@ -145,10 +170,6 @@ class MempoolJournal(TransactionJournal):
     async def _submit_again(self, items: Sequence[bytes]) -> Sequence[bytes]:
         try:
             results = zip(items, await self._driver.submit(items), strict=True)
-        except TooManyRequests:
+        except (TooManyRequests, StoreError):
             return items
         return [item for item, result in results if result.rejection and result.rejection.reason is Reason.QUEUE_FULL]
-
-
-def _encode(items: Collection[bytes]) -> bytes:
-    return b"".join(encode_frame(FrameKind.TRANSACTION, item) for item in items)

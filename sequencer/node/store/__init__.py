@@ -13,6 +13,7 @@ snapshots      Execution states for restarts and state sync.
 archive        The history of the state on an archive node.
 epoch_changes  The proofs of epoch changes.
 evidence_log   Evidence against Byzantine validators.
+journal_file   The file of the transactions that wait for a batch.
 continuation   The conversion of a store to a new genesis, in place.
 lineage        The record of where each genesis took over.
 chain_view     The data of one genesis, for the replica and its peers.

@@ -20,8 +20,9 @@ from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.store.archive import ARCHIVE_FILE, Archive
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, INDEX_FILE
 from sequencer.node.store.database import Database
-from sequencer.node.store.disk import Disk, remove_file, try_read, wrap_os_errors
-from sequencer.node.store.encoding import FrameKind, VoteLogPosition, encode_frame, scan_frames
+from sequencer.node.store.disk import Disk, remove_file, wrap_os_errors
+from sequencer.node.store.encoding import VoteLogPosition
+from sequencer.node.store.journal_file import encode_journal, read_journal
 from sequencer.node.store.lineage import extend_lineage, read_lineage, write_lineage
 from sequencer.node.store.node_store import (
     ALARM_FILE,
@@ -203,10 +204,8 @@ def _add_to_journal(home: Path, disk: Disk, items: Sequence[bytes]) -> None:
     if not items:
         return
     path = home / JOURNAL_FILE
-    with wrap_os_errors("read", path):
-        data = try_read(path.read_bytes) if path.exists() else None
-    waiting = dict.fromkeys([*items, *(frame.body for frame in scan_frames(data or b""))])
-    disk.replace(path, *(encode_frame(FrameKind.TRANSACTION, item) for item in waiting))
+    waiting = dict.fromkeys([*items, *read_journal(path)])
+    disk.replace(path, encode_journal(waiting))
 
 
 def _is_moving_history(aside: Path) -> bool:

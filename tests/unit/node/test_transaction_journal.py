@@ -2,14 +2,28 @@
 
 from __future__ import annotations
 
+import errno
+import os
+from contextlib import nullcontext
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
+import pytest
 import trio
+from prometheus_client import CollectorRegistry
 
+from sequencer.node.runtime.group_commit import GroupCommit
 from sequencer.node.runtime.transaction_journal import TransactionJournal
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.encoding import scan_frames
+from sequencer.protocol.errors import StoreError
+from tests.support.node_fakes import GatedStore
+from tests.support.store import FlakySync
+
+
+def open_journal(path: Path, disk: Disk) -> TransactionJournal:
+    group_commit = GroupCommit(GatedStore(), lambda effect: None, CollectorRegistry(), nullcontext)
+    return TransactionJournal(path, disk, group_commit, resubmit=AsyncMock(), list_waiting=list)
 
 
 async def test_O5_concurrent_transactions_share_a_sync_that_precedes_their_responses(tmp_path: Path) -> None:
@@ -20,7 +34,7 @@ async def test_O5_concurrent_transactions_share_a_sync_that_precedes_their_respo
         synced.update(frame.body for frame in scan_frames(path.read_bytes()))
 
     disk = Disk(sync_file=sync_file)
-    journal = TransactionJournal(path, disk, resubmit=AsyncMock(), list_waiting=list)
+    journal = open_journal(path, disk)
 
     async def submit(item: bytes) -> None:
         await journal.record([item])
@@ -30,3 +44,30 @@ async def test_O5_concurrent_transactions_share_a_sync_that_precedes_their_respo
         for number in range(50):
             nursery.start_soon(submit, bytes([number]))
     assert disk.sync_count <= 2
+
+
+async def test_O5_failed_sync_fails_every_transaction_that_shares_it(tmp_path: Path) -> None:
+    sync = FlakySync()
+    journal = open_journal(tmp_path / "journal", Disk(sync_file=sync))
+    sync.failure = errno.EIO
+
+    async def submit(item: bytes) -> None:
+        with pytest.raises(StoreError):
+            await journal.record([item])
+
+    async with trio.open_nursery() as nursery:
+        for number in range(50):
+            nursery.start_soon(submit, bytes([number]))
+    assert sync.calls == 1
+
+
+async def test_O5_unreadable_journal_prevents_the_start_and_is_kept(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / "journal"
+    await open_journal(path, Disk()).record([b"held"])
+    with monkeypatch.context() as patch:
+        patch.setattr(Path, "read_bytes", Mock(side_effect=OSError(errno.EIO, os.strerror(errno.EIO))))
+        with pytest.raises(StoreError, match="move this file away"):
+            open_journal(path, Disk())
+    assert [frame.body for frame in scan_frames(path.read_bytes())] == [b"held"]

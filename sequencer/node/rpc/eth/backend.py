@@ -204,9 +204,7 @@ class EvmBackend:
 
     async def wait_until_stored(self) -> None:
         """Wait until the blocks that have been executed so far are on disk."""
-        height = self._replica.engine.height
-        while self._publisher.height < height:
-            await self._publisher.wait_for_update(self._publisher.update_count)
+        await self._publisher.wait_for_height(self._replica.engine.height)
 
     async def wait_until_executed(self, item_ids: Set[Digest]) -> None:
         """Wait until these items have left the mempool, and the blocks executed by then are on disk."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import trio
@@ -37,7 +36,7 @@ from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
 from sequencer.node.rpc.eth.upstream_history import forward_history
 from sequencer.node.rpc.methods.security import describe_steps
-from sequencer.node.store.disk import Disk
+from sequencer.node.runtime.transaction_journal import OpenJournal
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError
@@ -59,9 +58,8 @@ class ExecutorRole:
 
     rollup: str
     gateway_signer: Signer
-    home: Path
-    disk: Disk
-    """The disk through which the gateway writes its journal."""
+    open_journal: OpenJournal
+    """Opens the journal of the gateway."""
     client: geth.GethCall | None = None
     """Set if an execution client runs the rollup."""
 
@@ -154,8 +152,7 @@ class EthereumService:
             rollup=rollup,
             signer=role.gateway_signer,
             find_source=self._find_source,
-            home=role.home,
-            disk=role.disk,
+            open_journal=role.open_journal,
         )
         self._gateway = gateway
         if role.client is None:

@@ -78,7 +78,10 @@ class Miner:
         if self._backend.upstreams:
             await prefetch(self._backend, bundle)
         runner = self._backend.make_runner()
-        if bundle.id in self.waiting.bundles or self._backend.is_undecided(bundle.id):
+        if bundle.id in self.waiting.bundles:
+            return Accepted(bundle.id, is_known=True)
+        if self._backend.is_undecided(bundle.id):
+            await self._node.submit_items((item,))  # The first submission may not be on disk yet.
             return Accepted(bundle.id, is_known=True)
         if rejection := runner.check(bundle, reserved={}) or runner.check_fees(bundle):
             return rejection

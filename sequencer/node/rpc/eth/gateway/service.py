@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from pathlib import Path
 
 import trio
 
@@ -12,7 +11,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import RpcError
 from sequencer.api.methods import NoParams
 from sequencer.api.results.submissions import BundleStatus
-from sequencer.node.rpc.backend import RpcBackend, UnavailableError
+from sequencer.node.rpc.backend import NOT_WRITTEN_MESSAGE, RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.gateway.bundles import BundleTable
@@ -28,12 +27,12 @@ from sequencer.node.rpc.eth.gateway.transactions import (
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.external import SourceFinder
 from sequencer.node.rpc.eth.sources.interface import ChainSource
-from sequencer.node.runtime.transaction_journal import GATEWAY_JOURNAL_FILE, TransactionJournal
-from sequencer.node.store.disk import Disk
+from sequencer.node.runtime.transaction_journal import OpenJournal
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
-from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.errors import DecodeError, LocalError, StoreError
 from sequencer.protocol.ethereum import admission
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import (
     Transaction,
 )
@@ -71,8 +70,7 @@ class Gateway:
         rollup: Rollup,
         signer: Signer,
         find_source: SourceFinder,
-        home: Path,
-        disk: Disk,
+        open_journal: OpenJournal,
     ) -> None:
         self.rollup = rollup
         self._node = node
@@ -80,7 +78,7 @@ class Gateway:
         self._payer = Payer(node, backend, rollup, signer)
         self.bundles = BundleTable(node, self._payer, find_source)
         self._pool = TransactionPool()
-        self._journal = TransactionJournal(home / GATEWAY_JOURNAL_FILE, disk, self._add_again, self._list_waiting)
+        self._journal = open_journal(self._add_again, self._list_waiting)
         self._index = WrapperIndex(node, rollup.id)
         self._wrappers: dict[Digest, list[Entry]] = {}
         self._wakeup = trio.Event()
@@ -118,26 +116,47 @@ class Gateway:
 
     async def send_transaction(self, params: api.DataParams) -> bytes:
         """Accept a signed transaction and return its hash."""
-        digest = await self._add(params.data)
-        await self._journal.record([params.data])
+        try:
+            digest = await self._add(params.data)
+        except RpcError:
+            if keccak(params.data) in self._pool.entries:  # Clients take "already known" as an acknowledgement.
+                await self._record(params.data)
+            raise
+        await self._record(params.data)
         return digest
+
+    async def _record(self, raw: bytes) -> None:
+        try:
+            await self._journal.record([raw])
+        except StoreError:
+            raise UnavailableError(NOT_WRITTEN_MESSAGE) from None
 
     def _list_waiting(self) -> list[bytes]:
         return [entry.transaction.raw for entry in self._pool.entries.values()]
 
     async def _add_again(self, transactions: Sequence[bytes]) -> Sequence[bytes]:
-        """Accept the transactions of the previous run that are still valid, and return those to retry."""
+        """Accept the transactions of the previous run that are still valid, and return those to retry.
+
+        They were acknowledged, so a raised price or a lack of funds delays them like any others in the pool.
+        """
         for index, raw in enumerate(transactions):
             await trio.lowlevel.checkpoint()
             try:
-                await self._add(raw)
-            except UnavailableError:
-                return transactions[index:]
+                transaction = self._decode(raw)
             except _FAILURES:
-                continue
+                continue  # An upgrade has changed the rules.
+            try:
+                base_fee = await self.source.get_base_fee()
+                account = await self.source.read_account(transaction.sender)
+            except _FAILURES:
+                return transactions[index:]
+            with suppress(RpcError):
+                self._pool.add(transaction, account, base_fee, trio.current_time())
+                self._wakeup.set()
         return ()
 
-    async def _add(self, raw: bytes) -> bytes:
+    def _decode(self, raw: bytes) -> Transaction:
+        """Return a transaction that passes the checks that need no state, or raise `RpcError`."""
         rules = self._node.genesis.item_rules
         if len(raw) > (limit := MAX_PAYLOAD_BYTES - ENTRY_HEADER_BYTES):
             raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
@@ -146,6 +165,10 @@ class Gateway:
         if rejection := check_transaction_rules(transaction, self.rollup.id, True, rules):
             raise make_error(rejection.sentence)
         require(admission.check_gas_cap(transaction.gas, MAX_WRAPPER_GAS))
+        return transaction
+
+    async def _add(self, raw: bytes) -> bytes:
+        transaction = self._decode(raw)
         if self._problem is not None and self._pool.entries:
             raise make_error(self._problem)
         legs = (make_plain_leg(self.rollup.id, [transaction], self._payer.address),)

@@ -1,0 +1,230 @@
+"""A node acknowledges a transaction only after its write, and reports no result that a crash can take back (O5)."""
+
+from __future__ import annotations
+
+import errno
+import os
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from examples.mixed import KEY
+from sequencer.api.errors import ErrorCode
+from sequencer.node.rpc.eth.gateway.payer import Payer
+from sequencer.node.runtime import group_commit, transaction_journal
+from sequencer.node.runtime.group_commit import GroupCommit
+from sequencer.node.runtime.transaction_journal import GATEWAY_JOURNAL_FILE
+from sequencer.node.store.disk import AppendFile
+from sequencer.node.store.interface import StoreEffect
+from sequencer.node.store.node_store import JOURNAL_FILE, NodeStore
+from sequencer.protocol.errors import StoreError
+from sequencer.protocol.host.effects import Effect, PersistBatch, PersistBlock
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.sdk import BundleBuilder, sign_bundle
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.evm import Call, EvmClient
+from tests.support.node_cluster import NodeCluster
+from tests.support.waiting import wait_until
+
+SECONDS = 60
+
+
+class Writes:
+    """Makes the store's writes fail or hang, and watches the batches that wait for them."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.fails: Callable[[StoreEffect], bool] = lambda effect: False
+        self.hangs: Callable[[StoreEffect], bool] = lambda effect: False
+        self.is_hanging = False
+        self.resumed = threading.Event()
+        self.batched = b""
+        """The payloads of all batches, whether they have been written or not."""
+        original_perform = NodeStore.perform
+        original_submit = GroupCommit.submit
+
+        def perform(store: NodeStore, effects: Sequence[StoreEffect]) -> None:
+            if any(map(self.fails, effects)):
+                raise StoreError("no space left on device")
+            if any(map(self.hangs, effects)):
+                self.is_hanging = True
+                assert self.resumed.wait(SECONDS)
+            original_perform(store, effects)
+
+        def submit(commit: GroupCommit, effects: Iterable[Effect]) -> None:
+            listed = list(effects)
+            self.batched += b"".join(effect.batch.payload for effect in listed if isinstance(effect, PersistBatch))
+            original_submit(commit, listed)
+
+        monkeypatch.setattr(NodeStore, "perform", perform)
+        monkeypatch.setattr(GroupCommit, "submit", submit)
+        monkeypatch.setattr(group_commit, "FAST_WRITE_SECONDS", 0)  # A write must not hang on the event loop.
+
+
+@pytest.fixture
+def writes(monkeypatch: pytest.MonkeyPatch) -> Iterator[Writes]:
+    writes = Writes(monkeypatch)
+    yield writes
+    writes.resumed.set()
+
+
+@pytest.fixture
+async def cluster(
+    nursery: trio.Nursery, tmp_path: Path, writes: Writes, monkeypatch: pytest.MonkeyPatch
+) -> NodeCluster:
+    monkeypatch.setattr(transaction_journal, "ROTATION_SECONDS", 0.02)
+    monkeypatch.setattr(group_commit, "FAILURE_GRACE_SECONDS", 1)  # A busy machine must still deliver the errors.
+    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups="alpha,left:evm:executors=1")
+    await cluster.start()
+    return cluster
+
+
+def sign_payment(cluster: NodeCluster, sequence: int) -> SignedBundle:
+    alice = cluster.accounts["alice"]
+    builder = BundleBuilder(cluster.genesis).add_payment(alice, cluster.accounts["bob"].address, 1)
+    return sign_bundle(builder.build(alice, sequence, 0, valid_until=2**62), [alice])
+
+
+async def call(cluster: NodeCluster, method: str, params: object, *, node: str = "val0", path: str = "") -> Any:
+    """Return a result or an error code, without retrying."""
+    async with cluster.nodes[node].client as client:
+        try:
+            return await client.endpoint.call(method, params, path)
+        except ResponseError as error:
+            return error.code
+
+
+async def send(cluster: NodeCluster, sequence: int) -> object:
+    """Send a payment, and return its status or the error code."""
+    item = sign_payment(cluster, sequence).item_bytes
+    answer = await call(cluster, "seq_sendTransaction", {"transaction": {"item": "0x" + item.hex()}})
+    return answer["status"] if isinstance(answer, dict) else answer
+
+
+async def send_until_stopped(cluster: NodeCluster, sequence: int) -> None:
+    with suppress(UnreachableError):
+        await send(cluster, sequence)
+
+
+async def check_held_payment_runs_after_restart(cluster: NodeCluster) -> None:
+    """Start the node and fill the gap in front of the payment with sequence number 1, which is not sent again."""
+    await cluster.start()
+    await send(cluster, 0)
+    async with cluster.nodes["val0"].client as client:
+        assert (await client.wait_for_final(sign_payment(cluster, 1).id, 20)).status is Status.COMMIT
+
+
+async def wait_for_failure(cluster: NodeCluster, name: str = "val0") -> None:
+    with trio.fail_after(SECONDS):
+        await cluster.nodes[name].ended.wait()
+    assert isinstance(cluster.nodes[name].failure, StoreError)
+
+
+def fail_once(monkeypatch: pytest.MonkeyPatch, file_name: str, fault: str) -> None:
+    """Make the next append to a file fail: because the disk is `full`, after a `torn` write, or in its `sync`."""
+    operation = "sync" if fault == "sync" else "write"
+    original = getattr(AppendFile, operation)
+
+    def fail(file: AppendFile, *data: bytes) -> None:
+        if file.path.name != file_name:
+            original(file, *data)
+            return
+        monkeypatch.setattr(AppendFile, operation, original)
+        if fault == "torn":
+            original(file, data[0][:9])
+        raise StoreError(os.strerror(errno.EIO if fault == "sync" else errno.ENOSPC))
+
+    monkeypatch.setattr(AppendFile, operation, fail)
+
+
+@pytest.mark.parametrize("fault", ["full", "sync", "torn"])
+async def test_O5_failed_append_ends_the_acknowledgements_and_keeps_the_earlier_ones(
+    cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    assert await send(cluster, 1) == "held"
+    fail_once(monkeypatch, JOURNAL_FILE, fault)
+    assert await send(cluster, 2) == ErrorCode.UNAVAILABLE
+    with suppress(UnreachableError):
+        assert await send(cluster, 3) == ErrorCode.UNAVAILABLE  # The disk works again.
+    await wait_for_failure(cluster)
+    await check_held_payment_runs_after_restart(cluster)
+
+
+async def test_O5_held_transaction_survives_the_failed_write_of_its_batch(cluster: NodeCluster, writes: Writes) -> None:
+    assert await send(cluster, 1) == "held"
+    writes.fails = lambda effect: isinstance(effect, PersistBatch)
+    assert await send(cluster, 0) == ErrorCode.UNAVAILABLE
+    await wait_for_failure(cluster)
+    writes.fails = lambda effect: False
+    await check_held_payment_runs_after_restart(cluster)
+
+
+@pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
+async def test_O5_held_transaction_survives_while_its_batch_waits_for_a_slow_disk(
+    cluster: NodeCluster, nursery: trio.Nursery, writes: Writes, is_killed: bool
+) -> None:
+    assert await send(cluster, 1) == "held"
+    writes.hangs = lambda effect: True
+    await wait_until(lambda: writes.is_hanging)
+    nursery.start_soon(send_until_stopped, cluster, 0)
+    await wait_until(lambda: sign_payment(cluster, 1).item_bytes in writes.batched)
+    await trio.sleep(5 * transaction_journal.ROTATION_SECONDS)
+    journal = cluster.get_home("val0") / JOURNAL_FILE
+    before_stop = journal.read_bytes()
+
+    cluster.nodes["val0"].scope.cancel()
+    await wait_all_tasks_blocked()
+    writes.resumed.set()
+    await cluster.kill()
+    if is_killed:
+        journal.write_bytes(before_stop)
+    await check_held_payment_runs_after_restart(cluster)
+
+
+async def test_query_waits_until_the_block_that_it_reports_is_on_disk(cluster: NodeCluster, writes: Writes) -> None:
+    params = {"address": "0x" + cluster.accounts["alice"].address.hex()}
+    writes.hangs = lambda effect: isinstance(effect, PersistBlock) and bool(effect.block.batches)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send, cluster, 0)
+        await wait_until(lambda: writes.is_hanging)
+        with trio.move_on_after(0.3) as waiting:
+            await call(cluster, "seq_getAccount", params)
+        status = await call(cluster, "seq_status", {})
+        writes.resumed.set()
+    assert waiting.cancelled_caught
+    account = await call(cluster, "seq_getAccount", params)
+    assert account["sequences"][0] == 1
+    assert account["height"] > status["height"]
+
+
+async def test_O5_gateway_acknowledges_only_what_it_has_written_and_keeps_it_at_a_raised_price(
+    cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def call_gateway(method: str, data: bytes) -> Any:
+        return await call(cluster, method, ["0x" + data.hex()], node="left-0", path="/evm/left")
+
+    async def send_unwritten() -> None:
+        assert await call_gateway("eth_sendRawTransaction", unwritten.transactions[0].raw) == ErrorCode.UNAVAILABLE
+
+    await cluster.start("left-0")
+    async with EvmClient(cluster.nodes["left-0"].client) as evm:
+        written = await evm.sign_transaction(Call("left", bytes(20), key=KEY, gas=100_000, nonce=1))
+        unwritten = await evm.sign_transaction(Call("left", bytes(20), key=KEY, gas=100_000, nonce=2))
+        await evm.submit(written)
+    fail_once(monkeypatch, GATEWAY_JOURNAL_FILE, "full")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send_unwritten)
+        nursery.start_soon(send_unwritten)  # This one must not get "already known".
+    await wait_for_failure(cluster, "left-0")
+
+    monkeypatch.setattr(Payer, "get_surcharge", lambda payer: 10**18)
+    await cluster.start("left-0")
+    with trio.fail_after(20):
+        while await call_gateway("eth_getTransactionByHash", written.hashes[0]) is None:
+            await trio.lowlevel.checkpoint()
