@@ -18,6 +18,7 @@ from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import list_account_entries, read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ENABLED_KEY
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.steps import Step
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, make_plain_leg
@@ -94,6 +95,8 @@ class SecuredEvm(SecuredRollup):
 
     def __init__(self, contracts: Mapping[bytes, bytes] = {}, accounts: int = 0, has_l1: bool = True) -> None:
         entries = make_evm_state()
+        if has_l1:
+            entries[WITHDRAWALS_ENABLED_KEY] = b"\1"
         for number in range(accounts):
             entries.update(list_account_entries((2**64 + number).to_bytes(20), 1))
         for address, code in contracts.items():

@@ -195,7 +195,7 @@ def sum_withdrawals(sample: Sample) -> Counter[str]:
     totals = _sum_withdrawn_keys([sample.system, *sample.rollups.values()])
     for state in sample.evm_rollups.values():
         for key, value in state.items():
-            if key.startswith(f"s/{WITHDRAWALS_ADDRESS}/"):
+            if key.startswith(f"s/{WITHDRAWALS_ADDRESS}/{'0' * 24}"):
                 totals[key[-40:]] += int(value, 16) // WEI_PER_GWEI
     return totals
 

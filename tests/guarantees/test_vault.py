@@ -13,12 +13,13 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import Message
 from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE, VAULT_ADDRESS
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.host.execution_api import GethAccount
 from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
 from sequencer.protocol.items.inbox import Deposit, encode_inbox_item
 from sequencer.protocol.items.wrapper import COURIER, read_wrapper
 from sequencer.protocol.primitives import RollupId
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, ClaimKind
+from sequencer.protocol.results.claims import ClaimKind
 from sequencer.protocol.state.solvency_proof import iterate_payable
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge.vault import LEG_GAS, list_backed_rollups

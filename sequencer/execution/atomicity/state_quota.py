@@ -22,6 +22,7 @@ from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.state import make_account_key
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, WITHDRAWN_PREFIX, make_fee_balance_key, make_size_key
 from sequencer.protocol.items.bundle import (
     SET_EXECUTOR,
@@ -38,7 +39,6 @@ from sequencer.protocol.items.fees import DELIVERY_BYTES, NONCE_KEY_BYTES, compu
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.state.journal import Journal
 
 EXIT_OPERATIONS = frozenset({WITHDRAW, UNBOND, SET_EXIT, SET_KEYS, SET_EXECUTOR, UNJAIL, UPLOAD})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from sequencer.api.contracts import (
     CREATE2_DEPLOYER,
@@ -25,8 +25,9 @@ from sequencer.protocol.ethereum.state import (
     read_account,
 )
 from sequencer.protocol.ethereum.transaction import MAX_NONCE
+from sequencer.protocol.ethereum.vault import VAULT_ADDRESS
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS, WITHDRAWALS_ENABLED_KEY
 from sequencer.protocol.primitives import StateValue
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 
 WEI_PER_ETHER = 10**18
 ACCOUNT_BALANCE = 10_000 * WEI_PER_ETHER
@@ -37,6 +38,7 @@ SYSTEM_CONTRACTS = {
     SWITCH_ADDRESS: "CallSwitch",
     GATEWAY_ADDRESS: "Gateway",
     TOKEN_BRIDGE_ADDRESS: "TokenBridge",
+    VAULT_ADDRESS: "EtherVault",
 }
 MAX_TOTAL_BALANCE = 2**255
 """The limit on the sum of a rollup's initial balances, in wei.
@@ -84,7 +86,16 @@ def add_accounts(state: Mapping[str, StateValue], accounts: Mapping[bytes, Dumpe
             raise LocalError(f"--genesis-state: 0x{address.hex()} is a system contract; remove that account")
     if sum(account.account.balance for account in accounts.values()) > MAX_TOTAL_BALANCE:
         raise LocalError("--genesis-state: the balances sum to more than 2^255 wei; lower the largest")
-    return {**state, **{key: value for entry in accounts.items() for key, value in _list_entries(*entry)}}
+    entries = {key: value for entry in accounts.items() for key, value in _list_entries(*entry)}
+    entries.pop(WITHDRAWALS_ENABLED_KEY, None)  # A dump may come from a chain whose withdrawals an L1 pays.
+    return {**state, **entries}
+
+
+def enable_withdrawals(entries: Iterable[tuple[str, StateValue]]) -> tuple[tuple[str, StateValue], ...]:
+    """Return the sorted entries of a state in which the `Withdrawals` contract accepts ether."""
+    state = dict(entries)
+    state[WITHDRAWALS_ENABLED_KEY] = b"\1"
+    return tuple(sorted(state.items()))
 
 
 def _list_entries(address: bytes, source: DumpedAccount) -> Iterator[tuple[str, bytes]]:

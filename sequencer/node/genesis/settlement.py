@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec import structs
 
+from sequencer.node.genesis.evm_accounts import enable_withdrawals
 from sequencer.node.genesis.vaults import install_vaults
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
@@ -33,5 +34,10 @@ def check_settlement(genesis: Genesis, freeze_delay_seconds: int | None) -> None
 
 def name_contract(genesis: Genesis, config: L1Config, recovery_address: bytes, max_backed_wei: int = 0) -> Genesis:
     """Return a genesis that settles on this contract. `install_vaults` explains `max_backed_wei`."""
-    rollups = tuple(structs.replace(rollup, recovery_address=recovery_address) for rollup in genesis.rollups)
-    return install_vaults(structs.replace(genesis, rollups=rollups, l1=config), max_backed_wei)
+    rollups = []
+    for rollup in genesis.rollups:
+        state = enable_withdrawals(rollup.state) if rollup.is_ethereum and rollup.takes_deposits else rollup.state
+        rollups.append(structs.replace(rollup, state=state, recovery_address=recovery_address))
+    standard_state = enable_withdrawals(genesis.ethereum_state)
+    settled = structs.replace(genesis, rollups=tuple(rollups), ethereum_state=standard_state, l1=config)
+    return install_vaults(settled, max_backed_wei)

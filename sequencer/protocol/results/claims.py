@@ -29,8 +29,6 @@ INDEX_NAMESPACE = U32_MAX
 """The namespace in which the claim index is stored and synced (S11). A rollup with this id only makes saving slower."""
 EXIT_PREFIX = "exit/"
 """The system key `exit/<hex account>` holds the L1 address that the account has registered with `set_exit` (S7)."""
-WITHDRAWALS_ADDRESS = (0xB0D6).to_bytes(20)
-"""The address of the `Withdrawals` contract on EVM rollups (B6)."""
 NO_PAYEE = bytes(20)
 """The payee of a claim for which neither an exit address nor a recovery address exists."""
 

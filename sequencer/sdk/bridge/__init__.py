@@ -12,8 +12,9 @@ Example:
 A *journal* holds the signed transactions of one operation, so that the operation can be repeated after a crash.
 """
 
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, Claim, ClaimProof
+from sequencer.protocol.results.claims import Claim, ClaimProof
 from sequencer.sdk.bridge.client import Bridge, PartialCollectionError, collect_claims
 from sequencer.sdk.bridge.contract import DEFAULT_FREEZE_DELAY_SECONDS, ContractStatus, InboxRecord, SettlementContract
 from sequencer.sdk.bridge.journal import PaymentJournal, Signed

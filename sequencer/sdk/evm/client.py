@@ -7,12 +7,12 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
-from typing import Any, Self, TypeAlias
+from typing import Annotated, Any, Self, TypeAlias
 from weakref import WeakValueDictionary
 
 import anyio
 from anyio.abc import AsyncResource
-from msgspec import Struct, structs
+from msgspec import Meta, Struct, structs
 
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.api.encoding import Hex32, from_json, to_hex
@@ -33,6 +33,7 @@ from sequencer.protocol.ethereum.transaction import (
     get_address,
     sign_transaction,
 )
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.bundle import BundleHeader
 from sequencer.protocol.items.evm_bundle import (
     EvmBundle,
@@ -40,8 +41,8 @@ from sequencer.protocol.items.evm_bundle import (
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
 from sequencer.protocol.light import VerifiedReceipt, verify_receipt
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.blocking import BlockingProxy
 from sequencer.sdk.builder import (
@@ -90,6 +91,11 @@ _Sender: TypeAlias = tuple[int, bytes]
 class _TransactionLink(Struct, rename="camel"):
     chain_id: Quantity
     hash: Hex32
+
+
+class _FeeHistory(Struct, rename="camel"):
+    base_fee_per_gas: Annotated[list[Quantity], Meta(min_length=1)]
+    """The last element is that of the next block."""
 
 
 class EvmClient(AsyncResource):
@@ -162,6 +168,19 @@ class EvmClient(AsyncResource):
         """Return a maximum fee per gas that still suffices after the base fee has risen."""
         return FEE_HEADROOM * read_quantity(await self.request(rollup, "eth_gasPrice"), "$")
 
+    async def suggest_fees(self, rollup: str | int, *, has_payer: bool = False) -> tuple[int, int]:
+        """Return a maximum fee and a priority fee in wei per gas, which suffice while prices rise for a few seconds.
+
+        A transaction `has_payer` if its sender pays for its wrapper. The wrapper then pays for a raised price instead
+        of the priority fee.
+        """
+        if has_payer:
+            history = from_json(await self.request(rollup, "eth_feeHistory", "0x1", "latest", []), _FeeHistory)
+            return FEE_HEADROOM * history.base_fee_per_gas[-1], 0
+        priority_fee = read_quantity(await self.request(rollup, "eth_maxPriorityFeePerGas"), "$")
+        max_fee = await self.suggest_max_fee(rollup)
+        return max_fee, min(priority_fee, max_fee)
+
     async def call(self, call: Call) -> bytes:
         """Run a call on the latest state without sending it, and return its output."""
         return read_data(await self.request(call.rollup, "eth_call", self.make_call_object(call), "latest"), "$")
@@ -183,9 +202,12 @@ class EvmClient(AsyncResource):
             raise DecodeError("$.legs", f"must have {len(calls)} elements, not {len(report.legs)}")
         return report
 
-    async def sign_transaction(self, call: Call) -> SignedItem:
-        """Sign a plain transaction. If its gas must be estimated and it reverts, raise `RevertedError`."""
-        (transaction,) = await self._complete([call], [await self._get_gas(call)])
+    async def sign_transaction(self, call: Call, *, has_payer: bool = False) -> SignedItem:
+        """Sign a plain transaction. If its gas must be estimated and it reverts, raise `RevertedError`.
+
+        `suggest_fees` explains `has_payer`.
+        """
+        (transaction,) = await self._complete([call], [await self._get_gas(call)], has_payer=has_payer)
         return SignedItem((sign_transaction(transaction, _require_key(call)),))
 
     async def _get_gas(self, call: Call, extra: int = 0) -> int:
@@ -267,7 +289,7 @@ class EvmClient(AsyncResource):
             report = await self._simulate(calls)
             limits = _choose_limits(calls, report)
             messages = list(map(list_messages, report.legs))
-        transactions = iter(await self._complete(calls, limits))
+        transactions = iter(await self._complete(calls, limits, has_payer=True))
         keys = list(map(_require_key, calls))
         completed = [next(transactions) if isinstance(part, Call) else part for part in parts]
         deadline = await self._choose_deadline(calls) if valid_until is None else valid_until
@@ -619,6 +641,8 @@ class EvmClient(AsyncResource):
             raise LocalError(f"rollup: {problem}", check="rollup.bridge")
         if not self.client.genesis.l1:
             raise LocalError("rollup: a withdrawal needs an L1, which this network does not have")
+        if self.get_rollup(rollup).is_secured and gwei < MIN_WITHDRAWAL_GWEI:
+            raise LocalError(f"gwei: withdraw at least {MIN_WITHDRAWAL_GWEI} from an optimistic rollup")
         if await self.request(rollup, "eth_getCode", "0x" + WITHDRAWALS_ADDRESS.hex(), "latest") == "0x":
             raise LocalError("rollup: its genesis lacks the Withdrawals contract")
         data = encode_call("withdraw(address)", payee or get_address(key))
@@ -672,7 +696,12 @@ class EvmClient(AsyncResource):
         return fields | ({"to": call.to} if call.to else {})
 
     async def _complete(
-        self, calls: Sequence[Call], limits: Sequence[int], nonces: Mapping[_Sender, int] | None = None
+        self,
+        calls: Sequence[Call],
+        limits: Sequence[int],
+        nonces: Mapping[_Sender, int] | None = None,
+        *,
+        has_payer: bool = False,
     ) -> list[Transaction]:
         """Return unsigned transactions with consecutive nonces per sender, starting from `nonces` or the node's."""
         transactions: list[Transaction] = []
@@ -688,10 +717,9 @@ class EvmClient(AsyncResource):
             priority_fee = call.max_priority_fee_per_gas
             if fee is None:
                 if chain_id not in suggested:
-                    suggestion = read_quantity(await self.request(chain_id, "eth_maxPriorityFeePerGas"), "$")
-                    suggested[chain_id] = await self.suggest_max_fee(chain_id), suggestion
+                    suggested[chain_id] = await self.suggest_fees(chain_id, has_payer=has_payer)
                 fee = suggested[chain_id][0] + priority_fee
-                priority_fee = priority_fee or min(fee, suggested[chain_id][1])
+                priority_fee = priority_fee or suggested[chain_id][1]
             transactions.append(
                 Transaction(
                     type=SET_CODE if call.authorizations else DYNAMIC_FEE,

@@ -11,13 +11,14 @@ from collections.abc import Iterable, Iterator
 from sequencer.protocol.codec import convert
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.assets import WITHDRAWN_PREFIX, make_withdrawn_key
 from sequencer.protocol.items.bundle import WITHDRAW, Bundle
 from sequencer.protocol.items.inbox import ETHER, WEI_PER_GWEI
 from sequencer.protocol.items.steps import L1_DESTINATION
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import Address
-from sequencer.protocol.results.claims import NO_PAYEE, WITHDRAWALS_ADDRESS
+from sequencer.protocol.results.claims import NO_PAYEE
 from sequencer.protocol.state.state_tree import Writes
 
 ADDRESS_PADDING = bytes(12)

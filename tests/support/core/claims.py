@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from sequencer.execution.engine.claims import assign_claims
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.genesis.evm_accounts import enable_withdrawals
 from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
@@ -27,7 +28,7 @@ RECOVERY, PAYEE, OTHER_PAYEE = b"\xec" * 20, b"\xa1" * 20, b"\xa2" * 20
 
 
 def _make_genesis() -> Genesis:
-    base, state = add_l1(EXTERNAL_GENESIS), tuple(sorted(make_evm_state(has_public_keys=False).items()))
+    base, state = add_l1(EXTERNAL_GENESIS), enable_withdrawals(make_evm_state(has_public_keys=False).items())
     rollups = (*base.rollups, Rollup(EVM, "evm", EVM_VM, RollupKind.EMBEDDED, state, chain_id=CHAIN_A))
     return replace(base, rollups=tuple(replace(each, recovery_address=RECOVERY) for each in rollups))
 

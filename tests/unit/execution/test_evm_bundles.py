@@ -14,17 +14,17 @@ from sequencer.execution.atomicity.state_quota import LARGE_WITHDRAWAL_GWEI
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
-from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE
+from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE, enable_withdrawals
 from sequencer.node.store.encoding import decode_executed_block, encode_executed_block
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_code, read_head
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.evm_bundle import EvmCondition, EvmConditionKind, encode_evm_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light.receipts import verify_receipt
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.sdk.abi import encode_call
 from tests.support.core.evm import (
@@ -285,6 +285,9 @@ def test_A34_items_are_inadmissible_until_the_gas_budgets_of_their_own_rollups_h
 def make_full_harness() -> EvmHarness:
     """Return a network whose first EVM rollup has no room."""
     genesis, full = make_evm_genesis(CONTRACTS), ROLLUPS[CHAIN_A]
+    state = enable_withdrawals(genesis.get_rollup(full).state)
+    rollups = tuple(replace(each, state=state) if each.id == full else each for each in genesis.rollups)
+    genesis = replace(genesis, rollups=rollups)
     quota = EvmHarness(genesis).engine.get_state_bytes(full)
     rollups = tuple(replace(each, state_quota=quota) if each.id == full else each for each in genesis.rollups)
     return EvmHarness(replace(genesis, rollups=rollups))

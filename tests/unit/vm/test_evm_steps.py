@@ -21,6 +21,7 @@ from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
 from sequencer.protocol.ethereum.block import COINBASE, Header
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.secured_bundle import compute_budgeted_gas
 from sequencer.protocol.items.steps import (
     L1_DESTINATION,
@@ -35,7 +36,6 @@ from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.items.wrapper import make_legs
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import StateValue
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import Writes
 from sequencer.protocol.state.witness import measure_witness

@@ -81,6 +81,6 @@ contract CallProxy {
 /// @notice The code at 0xb0d4. It runs whenever a call to that address does not reach another chain, as on a fork.
 contract CallSwitch {
     fallback() external {
-        revert("Calls: unreachable chain; a fork, as in forge script, reaches none, and a node only the others of its call group");
+        revert("Calls: unreachable chain; a fork, as in forge script, reaches none, and a node only the others of its call group; for any other, send a bundle");
     }
 }

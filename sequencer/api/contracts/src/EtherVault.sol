@@ -12,7 +12,7 @@ import {Withdrawals} from "./Withdrawals.sol";
 contract EtherVault {
     Withdrawals private constant WITHDRAWALS = Withdrawals(payable(address(0xb0d6)));
 
-    /// @notice The genesis sets this on every chain.
+    /// @notice Zero on a chain that takes no part in transfers, as on every chain of a network without an L1.
     uint256 public escrowChainId;
     /// @notice On the escrow chain, the wei that back the ether of another chain. No more can return from it.
     mapping(uint256 chainId => uint256) public backing;
@@ -26,6 +26,7 @@ contract EtherVault {
     /// @param advance The part of the value that the sender gets for the gas of that leg. The rest goes to `to`.
     /// @param id Any number that the sender has not used for a transfer.
     function lock(uint256 advance, uint256 chainId, address to, bytes32 id) external payable {
+        _requireVault();
         if (_admit(chainId, id)) backing[chainId] += msg.value;
         MAILBOX.send(chainId, address(this), _computeTopic(advance, to, id), abi.encode(msg.value));
         emit Locked(chainId, msg.sender, to, msg.value);
@@ -35,6 +36,8 @@ contract EtherVault {
     /// @dev The node has paid `advance` to the sender before this leg. If the leg reverts, its bundle aborts, and that
     /// undoes the payment. Only a leg that calls this function directly gets an advance, so a contract must pass zero.
     function release(uint256 advance, uint256 chainId, address to, bytes32 id) external {
+        _requireVault();
+        require(advance == 0 || msg.sender == tx.origin, "EtherVault: a contract gets no advance; pass zero");
         uint256 value = abi.decode(MAILBOX.take(chainId, address(this), _computeTopic(advance, to, id)), (uint256));
         require(advance <= value, "EtherVault: the advance exceeds the value");
         if (_admit(chainId, id)) {
@@ -45,6 +48,13 @@ contract EtherVault {
             _credit(to, value - advance);
         }
         emit Released(chainId, msg.sender, to, value);
+    }
+
+    function _requireVault() private view {
+        require(
+            escrowChainId != 0,
+            "EtherVault: this chain has no vault; if it has a bridge, use `sequencer bridge deposit` or `bridge withdraw`"
+        );
     }
 
     /// @dev Refuses a transfer that bypasses the escrow chain or has already happened.

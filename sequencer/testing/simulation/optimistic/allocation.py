@@ -11,8 +11,8 @@ from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, R
 from sequencer.protocol.chain.kinds import EVM_VM, MIN_GAS_PER_SECOND, Security, find_kind
 from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.primitives import Address, RollupId, StateValue
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.testing.simulation.allocation import FEE_BALANCE, make_state
 from sequencer.testing.simulation.evm.allocation import BALANCE
 from sequencer.testing.simulation.reference import PLUGIN_VM

@@ -9,6 +9,7 @@ from eth_hash.auto import keccak
 
 from sequencer_spec.encoding import U32_MAX, encode
 from sequencer_spec.ethereum import EvmTerms
+from sequencer_spec.execution.claims import WITHDRAWALS_ENABLED_KEY
 from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.generators.execution.network import (
     ALICE,
@@ -42,6 +43,7 @@ CONTRACT = bytes(19) + b"\x01"
 STANDARD_STATE = (
     (f"a/{CONTRACT.hex()}", (1).to_bytes(8) + bytes(32) + keccak(b"\x00")),
     (f"c/{keccak(bytes(1)).hex()}/0", b"\x00"),
+    (WITHDRAWALS_ENABLED_KEY, b"\x01"),
 )
 
 

@@ -57,6 +57,7 @@ CONTRACTS = {
 }  # fmt: skip
 UNREACHABLE = (
     "Calls: unreachable chain; a fork, as in forge script, reaches none, and a node only the others of its call group"
+    "; for any other, send a bundle"
 )
 COMMITTED = "committed"
 FORGED_CROSSING = CHAIN_B.to_bytes(32) + BOB + WRITER

@@ -17,9 +17,10 @@ from sequencer.protocol.chain.block import FLAG_CLOSING
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, read_account
 from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.bundle import Operation
 from sequencer.protocol.items.inbox import WEI_PER_GWEI, AcceptedCheckpoint, Deposit, Freeze
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS, ClaimKind
+from sequencer.protocol.results.claims import ClaimKind
 from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.solvency_proof import iterate_payable
 from sequencer.protocol.state.state_tree import StateTree

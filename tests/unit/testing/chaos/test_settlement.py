@@ -10,9 +10,9 @@ from msgspec import structs
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.l1 import L1Config
 from sequencer.protocol.ethereum.state import Account, make_account_key, make_storage_key
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.assets import make_withdrawn_key
 from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, WEI_PER_GWEI, Deposit, Entry, Freeze, compute_entry_id
-from sequencer.protocol.results.claims import WITHDRAWALS_ADDRESS
 from sequencer.testing.chaos import settlement
 from sequencer.testing.chaos.settlement import CHECKPOINT_TOPIC, PAYMENT_TOPIC, SettlementAudit
 from sequencer.testing.devnet.network import DevnetConfig, generate_network

@@ -36,7 +36,7 @@ contract TestSwitch {
         }
         require(
             msg.sender == CALLS && areLinked[source][chainId],
-            "Calls: unreachable chain; a fork, as in forge script, reaches none, and a node only the others of its call group"
+            "Calls: unreachable chain; a fork, as in forge script, reaches none, and a node only the others of its call group; for any other, send a bundle"
         );
         _refuseSharedContract(address(bytes20(input[52:])));
         address origin = _findOrigin(source, chainId);
