@@ -189,7 +189,8 @@ export class Client {
   }): Promise<Bundle> {
     const requests = request.legs.filter((leg) => isTransaction<EvmLegRequest>(leg)) as EvmLegRequest[];
     const { legs, validUntil: deadline } = await this.prepareEvmBundle({
-      legs: requests,
+      // The payer pays for a raised price, so the transactions need no tip.
+      legs: requests.map((leg) => ({ ...leg, maxPriorityFeePerGas: leg.maxPriorityFeePerGas ?? 0n })),
       validUntil: request.deadline,
     });
     const txs = legs.map(({ rollup, account, to, data, value = 0n, gas }) => {

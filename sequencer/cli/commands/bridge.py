@@ -67,6 +67,10 @@ DIRECTORY_SECONDS = 5
 
 GenesisFile = Annotated[Path | None, Option("--genesis", metavar="FILE", help="Use this genesis, not a node's.")]
 Payee = Annotated[str | None, Option("--to", metavar="ADDRESS", help="L1 address to pay. Defaults to the key's.")]
+Payer = Annotated[
+    str | None,
+    Option(metavar="ACCOUNT", help="Key or devnet account that pays the sequencer's fee instead of a gateway."),
+]
 Wait = Annotated[float, Option(metavar="SECONDS", min=0, help="How long to wait before reporting `pending`.")]
 _AMOUNT_HELP = "As for cast, such as 1.5ether or 20gwei."
 
@@ -83,6 +87,7 @@ def deposit(
         str | None,
         Option(metavar="ACCOUNT", help="Address, key or devnet account. On an EVM rollup it defaults to the sender."),
     ] = None,
+    payer: Payer = None,
     wait: Wait = 60,
     private_key: PrivateKey = None,
     passphrase_file: PassphraseFile = None,
@@ -96,10 +101,11 @@ def deposit(
 
     If --to names a key that has no exit address yet, the sender's address is registered as that first.
 
-    A deposit for a geth or attested EVM rollup costs 0.001 ether more, for the gas of a second step after the L1's
-    finality. If that takes longer than --wait, the exit code is 3, and the same command finishes the deposit later.
+    A deposit for a geth or attested EVM rollup costs at least 0.001 ether more, for the gas of a second step after
+    the L1's finality. If that takes longer than --wait, the exit code is 3, and the same command finishes the deposit
+    later, with or without --payer.
     """
-    from sequencer.cli.sending.wallet import open_wallet
+    from sequencer.cli.sending.wallet import open_payer, open_wallet
 
     gwei = parse_gwei("AMOUNT", amount)
 
@@ -107,18 +113,20 @@ def deposit(
         key = _choose_key(bridge, private_key)
         if wait:
             await bridge.check_trust()
+        paying = await open_payer(bridge.client, payer, passphrase_file) if payer else None
         if to is None or is_ethereum_address(to):
             target = bridge.client.genesis.get_rollup_by_name(rollup)
             if not target.chain_id:
                 raise CommandError(f"--to: {rollup} needs an account such as alice, or an address of 64 hex digits")
-            record = await bridge.deposit(key, rollup, _choose_payee(to, key), gwei, wait)
+            record = await bridge.deposit(key, rollup, _choose_payee(to, key), gwei, wait, payer=paying)
             if target.has_vault:
                 return {"status": "committed", **_describe_entry(bridge, record)}
         else:
             wallet = await open_wallet(bridge.client, [to], read_passphrase(passphrase_file))
             if to not in wallet.accounts and await bridge.get_exit(wallet.get_address(to)) is None:
                 print_diagnostic("warning: the recipient cannot exit until it registers an exit address", "yellow")
-            record = await bridge.deposit(key, rollup, wallet.accounts.get(to) or wallet.get_address(to), gwei)
+            recipient = wallet.accounts.get(to) or wallet.get_address(to)
+            record = await bridge.deposit(key, rollup, recipient, gwei, payer=paying)
         return await _follow_entry(bridge, record, wait)
 
     _run(run, url, l1, genesis, as_json, trust, payment=("deposit", private_key, rollup, gwei, to))
@@ -134,6 +142,7 @@ def withdraw(
     to: Payee = None,
     collect: Annotated[bool, Option(help="With --no-collect, stop after the step on the rollup.")] = True,
     escape: Annotated[bool, Option("--escape", help="Leave a secured rollup without its executors' verdict.")] = False,
+    payer: Payer = None,
     wait: Wait = 60,
     private_key: PrivateKey = None,
     passphrase_file: PassphraseFile = None,
@@ -147,7 +156,7 @@ def withdraw(
 
     Without ROLLUP and AMOUNT, this only collects earlier withdrawals.
     """
-    from sequencer.cli.sending.wallet import open_wallet
+    from sequencer.cli.sending.wallet import open_payer, open_wallet
     from sequencer.protocol.ethereum.transaction import get_address
     from sequencer.sdk.bridge import L1Error
 
@@ -172,7 +181,9 @@ def withdraw(
                 problem = f"0x{get_address(key).hex()} has no ether to collect with on the L1"
                 raise CommandError(f"{problem}; fund it or pass --no-collect", "insufficient_funds")
             signer = key if owner is None else wallet.accounts[owner]
-            height = await bridge.start_withdrawal(signer, rollup, payee, parse_gwei("AMOUNT", amount), escape=escape)
+            paying = await open_payer(bridge.client, payer, passphrase_file) if payer else None
+            gwei = parse_gwei("AMOUNT", amount)
+            height = await bridge.start_withdrawal(signer, rollup, payee, gwei, escape=escape, payer=paying)
             command = f"`sequencer bridge withdraw --to 0x{payee.hex()}`"
             next_step = f"once this epoch's checkpoint is on the L1, collect the ether with {command}"
             if not collect:

@@ -65,8 +65,7 @@ def send_legs(
     as_json: bool,
 ) -> None:
     """Send a bundle and print its outcome. The `payer` pays for its encryption or for its wrapper."""
-    from sequencer.api.keys import read_passphrase
-    from sequencer.cli.sending.wallet import open_wallet
+    from sequencer.cli.sending.wallet import open_payer
 
     calls = [leg.call for leg in legs]
 
@@ -77,10 +76,8 @@ def send_legs(
             await _check_targets(client, legs)
         if payer is None:
             return await client.send_bundle(calls)
-        wallet = await open_wallet(client.client, [payer], read_passphrase(passphrase_file))
-        if payer not in wallet.accounts:
-            raise CommandError("--payer: must sign, so pass a key name or key file", "unknown_key")
-        return await client.send_bundle(calls, encrypt=encrypt, payer=wallet.accounts[payer])
+        account = await open_payer(client.client, payer, passphrase_file)
+        return await client.send_bundle(calls, encrypt=encrypt, payer=account)
 
     _run_and_print(url, calls, send, as_json, trusted)
 

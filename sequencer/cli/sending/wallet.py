@@ -355,6 +355,14 @@ async def _fetch_dev_accounts(client: Client) -> Sequence[DevAccount]:
     return []
 
 
+async def open_payer(client: Client, name: str, passphrase_file: Path | None) -> Account:
+    """Return the account that `--payer` names, or raise `CommandError` if it cannot sign."""
+    wallet = await open_wallet(client, [name], read_passphrase(passphrase_file))
+    if name not in wallet.accounts:
+        raise CommandError("--payer: must sign, so pass a key name or key file", "unknown_key")
+    return wallet.accounts[name]
+
+
 async def open_wallet(client: Client, keys: Sequence[str], passphrase: bytes | None) -> Wallet:
     """Return a wallet with `keys` and the node's devnet accounts. The client must have a genesis."""
     served = await _fetch_dev_accounts(client)

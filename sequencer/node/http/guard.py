@@ -48,6 +48,7 @@ class HttpError(RpcError):
         message = f"{problem} (rpc.limits.{limit})"
         if http_status not in _RETRYABLE:
             return cls(http_status, message, data={"limit": limit})
+        message += f"; retry in {retry_after_seconds} s"
         data = {"limit": limit, "retry_after_seconds": retry_after_seconds}
         return cls(http_status, message, _RETRYABLE[http_status], data, {"retry-after": str(retry_after_seconds)})
 

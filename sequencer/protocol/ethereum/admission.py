@@ -22,7 +22,8 @@ def check_fee(max_fee: int, base_fee: int) -> Problem | None:
     """Refuse a maximum fee below the base fee. Both are in wei per gas (EIP-1559)."""
     if max_fee >= base_fee:
         return None
-    return "UNDERPRICED", f"max fee per gas less than block base fee: maxFeePerGas: {max_fee}, baseFee: {base_fee}"
+    problem = f"max fee per gas less than block base fee: maxFeePerGas: {max_fee}, baseFee: {base_fee}"
+    return "UNDERPRICED", f"{problem}; offer at least eth_gasPrice"
 
 
 def check_nonce(nonce: int, expected: int, *, may_be_ahead: bool = False) -> Problem | None:

@@ -16,11 +16,12 @@ from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError, SequencerError
-from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, decode_transaction, get_address
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction, decode_transaction, get_address
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, INBOX_COUNT_KEY, ForcedItem, compute_entry_id
 from sequencer.protocol.items.item import SignedBundle, check_forced_item, check_item, compute_item_id
 from sequencer.protocol.items.outcome import Rejection, Status
+from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.protocol.primitives import SYSTEM_NAME, Address, Digest, Epoch, Height
 from sequencer.protocol.results.claims import EXIT_PREFIX, ClaimKind, ClaimProof
@@ -105,7 +106,14 @@ class Bridge:
         self.client.light.check_trust(get_time_ms())
 
     async def deposit(
-        self, key: bytes, rollup: str, recipient: Account | bytes, gwei: int, seconds: float = math.inf
+        self,
+        key: bytes,
+        rollup: str,
+        recipient: Account | bytes,
+        gwei: int,
+        seconds: float = math.inf,
+        *,
+        payer: Account | None = None,
     ) -> InboxRecord:
         """Send ether to a rollup (B5). Pass the result to `wait_for_entry`.
 
@@ -113,10 +121,11 @@ class Bridge:
         ether of a plain address without one would go to the rollup's recovery address instead.
 
         A deposit for an attested Ethereum rollup first reaches the sender's account on the escrow chain, together with
-        `GAS_ALLOWANCE_GWEI`. This call waits up to `seconds` for that, and then transfers it to the recipient (A57).
+        an allowance for gas. This call waits up to `seconds` for that, and then transfers it to the recipient (A57). A
+        gateway pays the sequencer's fee for that transfer, unless there is a `payer`.
 
         Raises:
-            LocalError: The rollup cannot credit such an address.
+            LocalError: The rollup cannot credit such an address, or a deposit into it needs no payer.
             NotFinalError: The ether has not reached the attested rollup. Repeat the call with the same journal.
         """
         target = self._get_rollup(rollup)
@@ -124,16 +133,18 @@ class Bridge:
         if len(address) != (size := ADDRESS_BYTES if target.is_ethereum else 32):
             raise LocalError(f"recipient: an address on {rollup} has {size} bytes, not {len(address)}")
         if target.has_vault:
-            return await self._deposit_through_vault(key, target, address, gwei, seconds)
+            return await self._deposit_through_vault(key, target, address, gwei, seconds, payer)
+        if payer is not None:
+            raise LocalError(f"payer: a deposit into {rollup} needs none, because the L1 credits it directly")
         if isinstance(recipient, Account) and await self.get_exit(address) is None:
             await self.contract.prepare_deposit(key, target.id, address, gwei)  # Registering may cost a fee.
             await self.set_exit(key, recipient, get_address(key))
         return await self.contract.deposit(key, target.id, address, gwei)
 
     async def _deposit_through_vault(
-        self, key: bytes, rollup: Rollup, recipient: bytes, gwei: int, seconds: float
+        self, key: bytes, rollup: Rollup, recipient: bytes, gwei: int, seconds: float, payer: Account | None
     ) -> InboxRecord:
-        vault = VaultClient.for_rollup(self.client, rollup, self.journal)
+        vault = VaultClient.for_rollup(self.client, rollup, self.journal, payer)
         if not 0 < gwei < 2**64 - GAS_ALLOWANCE_GWEI or not any(recipient):
             raise LocalError("a deposit needs a positive amount below 2^64 gwei, and a recipient that is not zero")
         await self.check_trust()
@@ -142,7 +153,7 @@ class Bridge:
             key,
             vault.escrow.id,
             get_address(key),
-            gwei + GAS_ALLOWANCE_GWEI,
+            gwei + await vault.estimate_allowance(),
             action=f"deposit/{rollup.id}/{recipient.hex()}/{gwei}",
         )
         await self._wait_until_executed(record, seconds)
@@ -233,12 +244,21 @@ class Bridge:
         return await self.client.wait_for_final(self.get_entry_id(record), seconds)
 
     async def start_withdrawal(
-        self, owner: Account | bytes, rollup: str, payee: bytes, gwei: int, *, escape: bool = False
+        self,
+        owner: Account | bytes,
+        rollup: str,
+        payee: bytes,
+        gwei: int,
+        *,
+        escape: bool = False,
+        payer: Account | None = None,
     ) -> Height:
         """Withdraw on a rollup, and return the height to pass to `wait_until_anchored` with the rollup (B6).
 
         On an EVM rollup, `owner` is a secp256k1 private key. With `escape`, a withdrawal from a secured rollup needs no
         executor, and is void if the owner lacks the ether (W3). One from an EVM rollup is an escape anyway.
+
+        A gateway pays the sequencer's fee for a withdrawal from an external Ethereum rollup, unless there is a `payer`.
 
         Raises:
             L1Error: The contract is frozen, so the ether could not be collected.
@@ -250,6 +270,8 @@ class Bridge:
             raise LocalError(f"owner: a withdrawal from {rollup} needs {needed}")
         if escape:
             target.require("escapes")
+        if payer is not None and not target.is_external_ethereum:
+            raise LocalError(f"payer: a withdrawal from {rollup} needs none, because it passes no gateway")
         journal = self.journal
         sender = owner.address if isinstance(owner, Account) else get_address(owner)
         action = f"withdraw/{rollup}/{sender.hex()}/{payee.hex()}/{gwei}"
@@ -260,14 +282,17 @@ class Bridge:
                     "the settlement contract is frozen, so a withdrawal would be void; exit instead", "Frozen"
                 )
         if target.has_vault and not isinstance(owner, Account):
-            return await VaultClient.for_rollup(self.client, target, journal).withdraw(owner, payee, gwei, action)
+            vault = VaultClient.for_rollup(self.client, target, journal, payer)
+            return await vault.withdraw(owner, payee, gwei, action)
         try:
             if isinstance(owner, Account):
                 receipt = await self._withdraw_asset(
                     journal=journal, action=action, owner=owner, rollup=rollup, payee=payee, gwei=gwei, escape=escape
                 )
             else:
-                return await self._withdraw_from_evm(journal, action, owner, rollup, payee, gwei)
+                return await self._withdraw_from_evm(
+                    journal=journal, action=action, key=owner, rollup=rollup, payee=payee, gwei=gwei, payer=payer
+                )
         except (RejectedError, DroppedError, RevertedError):
             journal.discard(action)
             raise
@@ -308,18 +333,29 @@ class Bridge:
             return await self.client.send_and_wait(signed)
 
     async def _withdraw_from_evm(
-        self, journal: PaymentJournal, action: str, key: bytes, rollup: str, payee: bytes, gwei: int
+        self,
+        journal: PaymentJournal,
+        action: str,
+        key: bytes,
+        rollup: str,
+        payee: bytes,
+        gwei: int,
+        payer: Account | None,
     ) -> Height:
         evm = EvmClient(self.client)
         is_resumed = bool(journal.get(action))
 
         async def sign() -> Signed:
-            item = await evm.sign_transaction(await evm.make_withdrawal(rollup, gwei, key=key, payee=payee))
+            call = await evm.make_withdrawal(rollup, gwei, key=key, payee=payee)
+            item = await evm.sign_transaction(call, has_payer=payer is not None)
             return Signed(item.id, item.transactions[0].raw)
 
         item = SignedItem((decode_transaction(await journal.remember(action, sign)),))
         try:
-            await evm.submit(item)
+            if payer is None:
+                await evm.submit(item)
+            elif not is_resumed or await evm.request(rollup, "eth_getTransactionReceipt", item.id) is None:
+                await self._send_escape(self._get_rollup(rollup), item.transactions[0], payer)
         except ResponseError as error:
             if error.is_retryable or error.code == ErrorCode.INTERNAL_ERROR:  # The node may have it nevertheless.
                 raise
@@ -335,6 +371,17 @@ class Bridge:
         if outcome.wrapper_id is None:
             return outcome.height or 0
         return (await self.client.wait_for_final(outcome.wrapper_id)).decided_height
+
+    async def _send_escape(self, rollup: Rollup, transaction: Transaction, payer: Account) -> None:
+        """Publish a transaction for a secured rollup in a plain wrapper, as a gateway would (W3)."""
+        leg = make_plain_leg(rollup.id, [transaction], payer.address)
+        builder = BundleBuilder(self.client.genesis).add_legs([leg])
+
+        async def sign(account: AccountResponse) -> SignedBundle:
+            wrapper = builder.build(payer, account.pending_sequences[0], account.height, decide_within=0)
+            return sign_bundle(with_suggested_price(wrapper, self.client.genesis, account.prices), [payer])
+
+        _require_commit(await self.client.transact_with(sign, payer.address))
 
     async def _is_known(self, item_id: Digest) -> bool:
         return (await self.client.get_receipt(item_id)).status not in ("unknown", *DROPPED_STATUSES)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import secrets
 from dataclasses import dataclass
+from functools import partial
 from typing import Self
 
 import anyio
@@ -12,6 +13,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.state import make_storage_key, read_account, read_storage, sum_balances
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.ethereum.vault import (
@@ -27,6 +29,7 @@ from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.bridge.l1 import L1Error, Poller
+from sequencer.sdk.builder import Account
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ClientError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
@@ -34,7 +37,7 @@ from sequencer.sdk.evm import Call, EvmClient, SignedItem
 LEG_GAS = 150_000
 """The gas limit of both legs. They run no code of the recipient, so their cost is bounded."""
 GAS_ALLOWANCE_GWEI = 1_000_000
-"""What a deposit adds for the gas of both legs. The unspent part stays in the sender's accounts."""
+"""The least that a deposit adds for the gas of both legs. The unspent part stays in the sender's accounts."""
 RETRY_SECONDS = 15.0
 """A transfer is retried for this long, because the bundle of an interrupted call may still hold its nonces."""
 
@@ -74,20 +77,23 @@ class _Transfer:
 
 
 class VaultClient:
-    """Sends the transfers of one rollup through a gateway.
+    """Sends the transfers of one rollup through a gateway, or in wrappers for which `payer` pays.
 
     The escrow chain accepts each id of a sender once. A transfer whose outcome is unknown is therefore signed again.
     """
 
-    def __init__(self, client: Client, rollup: Rollup, escrow: Rollup, journal: PaymentJournal) -> None:
+    def __init__(
+        self, client: Client, rollup: Rollup, escrow: Rollup, journal: PaymentJournal, payer: Account | None
+    ) -> None:
         self.rollup = rollup
         self.escrow = escrow
         self._client = client
         self._evm = EvmClient(client)
         self._journal = journal
+        self._payer = payer
 
     @classmethod
-    def for_rollup(cls, client: Client, rollup: Rollup, journal: PaymentJournal) -> Self:
+    def for_rollup(cls, client: Client, rollup: Rollup, journal: PaymentJournal, payer: Account | None = None) -> Self:
         """Return the client of an attested Ethereum rollup, or raise `LocalError` if it cannot hold L1 ether."""
         escrow = find_escrow_chain(client.genesis)
         if escrow is None:
@@ -98,7 +104,7 @@ class VaultClient:
         if rollup not in list_backed_rollups(client.genesis):
             problem = f"{rollup.name} has no bridge, because it started with ether that could drain the deposits"
             raise LocalError(f"rollup: {problem}; use one without --fund or --alloc", check="rollup.bridge")
-        return cls(client, rollup, escrow, journal)
+        return cls(client, rollup, escrow, journal, payer)
 
     async def check_executor(self) -> None:
         """Raise `LocalError` if none of the client's nodes executes the rollup or relays to an executor."""
@@ -108,6 +114,17 @@ class VaultClient:
             if error.code != ErrorCode.NOT_EXECUTED:
                 raise
             raise LocalError(f"--rpc: this node does not serve {self.rollup.name}; pass an executor's URL") from None
+
+    async def estimate_allowance(self) -> int:
+        """Return the gwei that a deposit adds for gas. It leaves room for fees that rise until the L1 is final."""
+        wei = 0
+        for rollup in (self.escrow, self.rollup):
+            max_fee, _ = await self._suggest_fees(rollup)
+            wei += LEG_GAS * max_fee
+        return max(GAS_ALLOWANCE_GWEI, 3 * wei // (2 * WEI_PER_GWEI))
+
+    async def _suggest_fees(self, rollup: Rollup) -> tuple[int, int]:
+        return await self._evm.suggest_fees(rollup.name, has_payer=self._payer is not None)
 
     async def deposit(self, key: bytes, recipient: bytes, gwei: int, entry_id: Digest) -> Height:
         """Pass on the ether that an inbox entry has credited on the escrow chain, and return a height after that."""
@@ -151,8 +168,8 @@ class VaultClient:
         sender = get_address(key)
         source = transfer.source
         destination = transfer.destination
-        lock_fee = await self._evm.suggest_max_fee(source.name)
-        release_fee = await self._evm.suggest_max_fee(destination.name)
+        lock_fee, lock_tip = await self._suggest_fees(source)
+        release_fee, release_tip = await self._suggest_fees(destination)
         advance = max(0, LEG_GAS * release_fee - await self._evm.get_balance(destination.name, sender))
         value = transfer.gwei * WEI_PER_GWEI + advance
         needed = value + LEG_GAS * lock_fee
@@ -162,12 +179,22 @@ class VaultClient:
                 remedy = "withdraw less"
             else:
                 remedy = "wait for lower fees, or deposit the difference there"
+            if self._payer is None and (lock_tip or release_tip):
+                remedy += ", or pay for the raised price in fee units with --payer"
             raise L1Error(f"{problem}; {remedy}", "insufficient_funds")
         lock = encode_call(LOCK_SIGNATURE, advance, destination.chain_id, transfer.recipient, transfer.id)
         release = encode_call(RELEASE_SIGNATURE, advance, source.chain_id, transfer.recipient, transfer.id)
-        return await self._evm.sign_bundle(
-            [
-                Call(source.name, VAULT_ADDRESS, lock, key=key, value=value, gas=LEG_GAS, max_fee_per_gas=lock_fee),
-                Call(destination.name, VAULT_ADDRESS, release, key=key, gas=LEG_GAS, max_fee_per_gas=release_fee),
-            ]
-        )
+        # A payer's marker is added to the gas limit, and the advance must cover it too.
+        gas = LEG_GAS if self._payer is None else LEG_GAS - MARKER_GAS
+        call_vault = partial(Call, to=VAULT_ADDRESS, key=key, gas=gas)
+        calls = [
+            call_vault(
+                source.name, data=lock, value=value, max_fee_per_gas=lock_fee, max_priority_fee_per_gas=lock_tip
+            ),
+            call_vault(
+                destination.name, data=release, max_fee_per_gas=release_fee, max_priority_fee_per_gas=release_tip
+            ),
+        ]
+        if self._payer is None:
+            return await self._evm.sign_bundle(calls)
+        return await self._evm.sign_wrapper(calls, self._payer)

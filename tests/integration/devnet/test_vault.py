@@ -5,24 +5,31 @@ from __future__ import annotations
 import secrets
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import pytest
+import trio
 
 from examples.bridge import ONE_ETHER, WAIT_SECONDS, connect
 from sequencer.api.encoding import to_hex
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
+from sequencer.api.results.state import AccountResponse
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE, VAULT_ADDRESS
+from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
+from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.inbox import WEI_PER_GWEI
-from sequencer.sdk import Account
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
+from sequencer.sdk import Account, BundleBuilder, Client, SyncClient, sign_bundle
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge import PaymentJournal
 from sequencer.sdk.bridge.vault import GAS_ALLOWANCE_GWEI, LEG_GAS
-from sequencer.sdk.evm import Call, EvmClient, SignedItem
+from sequencer.sdk.evm import Call, EvmClient, RevertedError, SignedItem
 from sequencer.testing.chaos.backing import BackingAudit
 from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.rpc import CallError, call
@@ -46,7 +53,9 @@ def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Devnet]:
         patch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("vault")))
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         rollups = "escrow:evm,on-geth:geth:executors=1,on-evm:evm:executors=1"
-        with Devnet(1, rollups, options=["--l1", "anvil", "--epoch-seconds", "2"]) as running:
+        rollups += ",optimistic:evm:executors=1:security=optimistic"
+        options = ["--l1", "anvil", "--epoch-seconds", "2", "--param", "max_price_exponent=22"]
+        with Devnet(1, rollups, options=options) as running:
             yield running
 
 
@@ -150,6 +159,82 @@ async def test_A57_executors_refuse_an_advance_that_the_escrow_chain_has_not_loc
             await evm.submit(item)
             assert ":REVERT@" in (await evm.wait(item)).reason
         assert await evm.get_balance(rollup, sender) == balance
+
+
+@pytest.mark.parametrize("rollup", ROLLUPS)
+async def test_S10_withdrawal_contract_of_an_attested_rollup_reverts(devnet: Devnet, rollup: str) -> None:
+    call = Call(rollup, WITHDRAWALS_ADDRESS, key=derive_key(4), value=10**18)
+    async with EvmClient(devnet.get_url("val0")) as evm:
+        with pytest.raises(RevertedError, match="sequencer bridge withdraw"):
+            await evm.transact(call)
+        with pytest.raises(RevertedError):
+            await evm.transact(replace(call, gas=100_000))
+        assert await evm.get_balance(rollup, WITHDRAWALS_ADDRESS) == 0
+
+
+@pytest.mark.parametrize("rollup", [*ROLLUPS, "optimistic"])
+def test_A57_payer_deposits_and_withdraws_in_its_own_wrappers(
+    devnet: Devnet, rollup: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cli = JsonCli(capsys)
+    url = devnet.get_url("val0")
+    key = secrets.token_bytes(32)
+    owner = to_hex(get_address(key))
+    options = ("--rpc", url, "--l1", devnet.ready["l1"]["rpc"])
+    with SyncClient(url) as client:
+        payer = next(to_hex(account.address) for account in client.get_dev_accounts() if account.name == "carol")
+
+    def count_wrappers() -> int:
+        return int(call(url, "seq_getAccount", address=payer)["sequences"][0])
+
+    def get_balance() -> int:
+        return int(call(f"{url}/evm/{rollup}", "eth_getBalance", owner, "latest"), 16)
+
+    earlier_wrappers = count_wrappers()
+    deposit_payer = ("--payer", "carol") if rollup in ROLLUPS else ()
+    cli("bridge", "deposit", rollup, "2ether", "--to", owner, *deposit_payer, *options)
+    wait_until(lambda: get_balance() == 2 * 10**18, WAIT_SECONDS, "the deposit")
+    withdrawal = ("--private-key", key.hex(), "--no-collect", "--payer", "carol")
+    assert cli("bridge", "withdraw", rollup, "1ether", *withdrawal, *options)["status"] == "withdrawn"
+    wait_until(lambda: 0.99 * 10**18 < get_balance() < 10**18, WAIT_SECONDS, "the withdrawal")
+    assert count_wrappers() - earlier_wrappers == (2 if rollup in ROLLUPS else 1)
+
+
+async def test_A57_account_without_gas_deposits_and_withdraws_through_a_gateway_at_a_raised_price(
+    devnet: Devnet,
+) -> None:
+    key = secrets.token_bytes(32)
+    owner = get_address(key)
+    is_raised = trio.Event()
+
+    async def keep_price_raised(client: Client) -> None:
+        """Publish junk whenever the price of gas is below twice the lowest."""
+        attacker = Account((await client.get_dev_accounts())[1].seed)
+        rollup = client.genesis.get_rollup_by_name("on-geth")
+        leg = Leg(rollup.id, attacker.address, (), (Operation("transact", (MAX_WRAPPER_GAS,)),), None, (b"x",))
+        builder = BundleBuilder(client.genesis).add_legs([leg])
+
+        async def sign(account: AccountResponse) -> SignedBundle:
+            wrapper = builder.build(attacker, account.pending_sequences[0], account.height, decide_within=0)
+            return sign_bundle(wrapper, [attacker])
+
+        while True:
+            if (await client.get_status()).prices.get(rollup.name, {}).get("gas", 1) > 2:
+                is_raised.set()
+                await trio.sleep(0.2)
+            else:
+                await client.transact_with(sign, attacker.address)
+
+    async with connect(devnet, "val0") as bridge, trio.open_nursery() as nursery:
+        await bridge.contract.l1.call("anvil_setBalance", [owner, hex(10**20)])
+        await bridge.contract.l1.call("evm_mine", [])
+        nursery.start_soon(keep_price_raised, bridge.client)
+        await is_raised.wait()
+        await bridge.deposit(key, "on-geth", owner, 2 * ONE_ETHER)
+        await bridge.wait_until_anchored(await bridge.start_withdrawal(key, "on-geth", owner, ONE_ETHER), WAIT_SECONDS)
+        nursery.cancel_scope.cancel()
+    async with connect(devnet, "val0") as bridge:
+        assert await bridge.collect(key, owner) == ONE_ETHER
 
 
 def test_A57_audit_reports_ether_without_backing(devnet: Devnet, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,10 +11,13 @@ import pytest
 import trio
 
 from examples.mixed import HOLDER, KEY, OTHER_KEY, SUPPLY, deploy_token
+from sequencer.execution.atomicity.meters import Meters
 from sequencer.node.home.home import change_setting
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import COURIER_KEY
+from sequencer.protocol.pricing import MIN_PRICE, Resource
+from sequencer.protocol.primitives import RollupId
 from sequencer.sdk import BundleBuilder, operation
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError
@@ -151,17 +154,35 @@ async def test_A39_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_
     )
     monkeypatch.setattr("sequencer.protocol.ethereum.chain_settings.compute_next_base_fee", lambda *_: 10**9)
     call = Call("left", RECIPIENT, key=KEY, gas=100_000)
-    for underpriced in (replace(call, max_fee_per_gas=10**10), replace(call, gas=8_000_000)):
-        with pytest.raises(ResponseError, match="transaction underpriced: left is congested"):
-            await evm.transact(underpriced)
-    with pytest.raises(ResponseError, match="pay for the wrapper yourself"):
-        await evm.send_bundle([call, replace(call, rollup="right")])
+    underpriced = replace(call, max_fee_per_gas=10**10, max_priority_fee_per_gas=9 * 10**9)
+    with pytest.raises(ResponseError, match="transaction underpriced: left is congested"):
+        await evm.transact(underpriced)
+    with pytest.raises(ResponseError, match=r"right is congested.*--payer"):
+        await evm.send_bundle([call, replace(underpriced, rollup="right")])
     # viem takes its fees from the first method, and cast from the second.
     filled = await evm.request("left", "eth_fillTransaction", {"from": HOLDER, "to": RECIPIENT})
     history = await evm.request("left", "eth_feeHistory", "0xa", "latest", [20])
     tip = await evm.request("left", "eth_maxPriorityFeePerGas")
     assert (filled["tx"]["maxPriorityFeePerGas"], history["reward"]) == (tip, [[tip]])
-    assert (await evm.transact(call, seconds=SECONDS)).is_committed
+    for gas in (100_000, 8_000_000):
+        assert (await evm.transact(replace(call, gas=gas), seconds=SECONDS)).is_committed
+    assert (await evm.send_bundle([call, replace(call, rollup="right")], seconds=SECONDS)).is_committed
+
+
+async def test_A39_gateway_sends_bundles_while_the_prices_of_slots_and_keys_are_raised(
+    cluster: NodeCluster, evm: EvmClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def get_price(meters: Meters, namespace: RollupId, resource: Resource) -> int:
+        return 200 * MIN_PRICE if resource in (Resource.SLOTS, Resource.KEYS) else MIN_PRICE
+
+    def list_raised_prices(meters: Meters) -> list[tuple[RollupId, Resource, int]]:
+        return [(rollup.id, Resource.SLOTS, 200 * MIN_PRICE) for rollup in cluster.genesis.rollups]
+
+    calls = [Call(name, RECIPIENT, key=KEY, value=1, gas=100_000) for name in ("left", "inner")]
+    monkeypatch.setattr(Meters, "get_price", get_price)
+    monkeypatch.setattr(Meters, "list_raised_prices", list_raised_prices)
+    await evm.transact(replace(calls[1], key=OTHER_KEY), seconds=SECONDS)  # A new block reports the new prices.
+    assert (await evm.send_bundle(calls, seconds=SECONDS)).is_committed
 
 
 async def test_O5_transaction_that_waits_in_a_gateway_survives_its_restart(cluster: NodeCluster) -> None:

@@ -23,7 +23,10 @@ export async function sendBundle(legs, { validSeconds = 120 } = {}) {
     const nonce =
       nextNonces.get(sender) ?? (await client.getTransactionCount({ address: account.address, blockTag: "pending" }));
     nextNonces.set(sender, nonce + 1);
-    txs.push({ chainId, from: account.address, nonce, to, data, value, gas });
+    // Each chain has its own price, which can rise before the bundle runs.
+    const maxFeePerGas = 2n * (await client.getGasPrice());
+    const maxPriorityFeePerGas = await client.estimateMaxPriorityFeePerGas();
+    txs.push({ chainId, from: account.address, nonce, to, data, value, gas, maxFeePerGas, maxPriorityFeePerGas });
   }
 
   // eth_estimateGas would run each leg alone, without the effects and messages of the earlier legs.
@@ -39,14 +42,13 @@ export async function sendBundle(legs, { validSeconds = 120 } = {}) {
   }
 
   // Every leg signs a hash of the whole bundle, which makes it invalid anywhere else.
-  const { timestamp, baseFeePerGas } = await legs[0].client.getBlock();
+  const { timestamp } = await legs[0].client.getBlock();
   const now = BigInt(Math.floor(Date.now() / 1000)); // The latest block of an idle devnet can be much older.
   const validUntil = (timestamp > now ? timestamp : now) + BigInt(validSeconds);
   const bound = txs.map((tx) => ({ ...tx, to: tx.to ?? "0x", dataHash: keccak256(tx.data) }));
   const binding = keccak256(encodeAbiParameters(BINDING, [await request("seq_networkId"), validUntil, zeroHash, bound]));
   const accessList = [{ address: MARKER, storageKeys: [binding] }];
-  const fees = { maxFeePerGas: baseFeePerGas, maxPriorityFeePerGas: 0n };
-  const signed = await Promise.all(txs.map((tx, i) => legs[i].account.signTransaction({ ...tx, ...fees, accessList })));
+  const signed = await Promise.all(txs.map((tx, i) => legs[i].account.signTransaction({ ...tx, accessList })));
 
   const { bundleHash } = await request("seq_sendRawBundle", { txs: signed, validUntil: toHex(validUntil) });
   for (const deadline = Date.now() + 1000 * (validSeconds + 10); Date.now() < deadline; ) {

@@ -134,7 +134,7 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
         len(numbers) > MAX_BLOCK_RANGE
         and await count_blocks(chain.rollup.id, numbers, MAX_BLOCK_RANGE + 1) > MAX_BLOCK_RANGE
     ):
-        message = f"exceed maximum block range: {MAX_BLOCK_RANGE}"
+        message = f"exceed maximum block range: {MAX_BLOCK_RANGE}; split the range into several queries"
         raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
     found, end = await search_logs(chain, matcher, numbers)
     if end <= last:

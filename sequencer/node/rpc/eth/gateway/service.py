@@ -22,7 +22,6 @@ from sequencer.node.rpc.eth.gateway.transactions import (
     MAX_PAYLOAD_BYTES,
     Entry,
     TransactionPool,
-    compute_min_gas_price,
 )
 from sequencer.node.rpc.eth.scheduling import run_sliced
 from sequencer.node.rpc.eth.simulation.external import SourceFinder
@@ -75,7 +74,7 @@ class Gateway:
         self.rollup = rollup
         self._node = node
         self._slots = backend.slots
-        self._payer = Payer(node, backend, rollup, signer)
+        self._payer = Payer(node, backend, signer)
         self.bundles = BundleTable(node, self._payer, find_source)
         self._pool = TransactionPool()
         self._journal = open_journal(self._add_again, self._list_waiting)
@@ -104,15 +103,15 @@ class Gateway:
         return self._pool.list_arrivals(seen)
 
     def suggest_tip(self) -> int:
-        return self._payer.suggest_tip()
+        return self._payer.suggest_tip(self.rollup)
 
     async def get_priority_fee(self, params: NoParams) -> str:
         """Return a priority fee that this gateway accepts."""
-        return hex(self._payer.suggest_tip())
+        return hex(self.suggest_tip())
 
     async def get_gas_price(self, params: NoParams) -> str:
         """Return the base fee of the next block plus that priority fee."""
-        return hex(await self.source.get_base_fee() + self._payer.suggest_tip())
+        return hex(await self.source.get_base_fee() + self.suggest_tip())
 
     async def send_transaction(self, params: api.DataParams) -> bytes:
         """Accept a signed transaction and return its hash."""
@@ -177,11 +176,7 @@ class Gateway:
             await self._check_step(self._payer.build(legs, PLAIN_NONCE_KEY))
         base_fee = await self.source.get_base_fee()
         account = await self.source.read_account(transaction.sender)
-        if transaction.get_gas_price(base_fee) < (
-            price := compute_min_gas_price(transaction, self._payer.get_surcharge())
-        ):
-            problem = f"transaction underpriced: {self.rollup.name} is congested, so this needs {price} wei per gas"
-            raise make_error(f"{problem}; raise the priority fee, lower the gas limit or retry later")
+        self._payer.check_price(self.rollup, transaction, base_fee)
         self._pool.add(transaction, account, base_fee, trio.current_time())
         self._wakeup.set()
         return transaction.hash
@@ -250,7 +245,7 @@ class Gateway:
                 for sender in self._pool.list_stale(trio.current_time(), seconds)[:MAX_ACCOUNT_READS]:
                     account = await self.source.read_account(sender)
                     base_fee = await self.source.get_base_fee()
-                    surcharge = self._payer.get_surcharge()
+                    surcharge = self._payer.get_surcharge(self.rollup)
                     self._pool.update(sender, account.nonce, base_fee, trio.current_time(), surcharge)
                     self._wakeup.set()
                     await trio.lowlevel.checkpoint()
@@ -276,7 +271,7 @@ class Gateway:
     async def _send_wrapper(self) -> bool:
         base_fee = await self.source.get_base_fee()
         is_single = self.rollup.is_secured
-        entries = self._pool.take(base_fee, self._payer.get_surcharge(), is_single)
+        entries = self._pool.take(base_fee, self._payer.get_surcharge(self.rollup), is_single)
         if not entries:
             return False
         leg = make_plain_leg(self.rollup.id, [entry.transaction for entry in entries], self._payer.address)

@@ -35,11 +35,16 @@ MAX_PARKED_SECONDS = 120.0
 SKIP_SECONDS = 3.0
 """A transaction that is in no block this long after its wrapper's commit counts as skipped."""
 MAX_ATTEMPTS = 3
+MAX_SURCHARGE_FACTOR = 8
+"""No transaction needs a gas price above this multiple of the surcharge, so one suggested fee suffices for all."""
 
 
 def compute_min_gas_price(transaction: Transaction, surcharge: int) -> int:
-    """Return the wei per gas at which a transaction pays the surcharge on its whole limit, however little it uses."""
-    return surcharge * transaction.gas // transaction.min_gas
+    """Return the wei per gas that a gateway asks of a transaction.
+
+    A wrapper pays the surcharge on the whole gas limit, whereas the sender may pay for as little as the minimum gas.
+    """
+    return min(surcharge * transaction.gas // transaction.min_gas, MAX_SURCHARGE_FACTOR * surcharge)
 
 
 def _is_payable(transaction: Transaction, base_fee: int, surcharge: int) -> bool:
@@ -98,7 +103,8 @@ class TransactionPool:
         share = PARKED_SHARE if is_gapped or transaction.max_fee_per_gas < base_fee else 1
         is_full = len(self.entries) * share >= MAX_TRANSACTIONS or self._bytes * share >= MAX_BYTES
         if is_full or len(others) >= MAX_PER_SENDER:
-            raise RpcError(ErrorCode.LIMIT_EXCEEDED, "txpool is full: retry later", {"limit": "gateway"})
+            remedy = "send the sender's earlier nonces first" if is_gapped else "retry later"
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, f"txpool is full: {remedy}", {"limit": "gateway"})
         if replaced is not None:
             self._remove(replaced, BundleStatus.REPLACED)
         self._queues[transaction.sender] = queue

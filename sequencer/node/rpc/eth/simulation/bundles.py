@@ -51,6 +51,7 @@ from sequencer.protocol.ethereum.transaction import (
     recover_sender,
     set_sender,
 )
+from sequencer.protocol.ethereum.vault import read_advance
 from sequencer.protocol.items.evm_bundle import EvmBundle, EvmTerms, hash_conditions, make_evm_bundle
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Rejection
@@ -188,7 +189,9 @@ class Draft:
 
     def _charge(self, sender: _Sender, leg: Transaction) -> Problem | None:
         nonce, balance, code_hash = sender.account
-        sender.account = sender.account._replace(nonce=leg.nonce + 1)
+        if self.needs_wrapper:  # The leg's own simulation finds out whether the vault grants this (A57).
+            balance += read_advance(leg.to, leg.data)
+        sender.account = sender.account._replace(nonce=leg.nonce + 1, balance=balance)
         sender.fees += leg.gas * leg.max_fee_per_gas
         sender.value += leg.value
         return (

@@ -171,7 +171,7 @@ class GethSource(ForwardedSource):
             first = _resolve_bound(criteria.from_block, head)
             last = _resolve_bound(criteria.to_block, head)
             if last - first >= MAX_LOG_BLOCKS:
-                message = f"exceed maximum block range: {MAX_LOG_BLOCKS}"
+                message = f"exceed maximum block range: {MAX_LOG_BLOCKS}; split the range into several queries"
                 raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "block_range"})
             criteria = structs.replace(criteria, from_block=first, to_block=last)
         return await super().get_logs(criteria)
@@ -194,7 +194,8 @@ class GethSource(ForwardedSource):
         advances = await self._list_advances(legs)
         if problem := await self._check_admission(legs, advances):
             return api.LegCallResult(*problem)
-        calls = list[Json]()
+        # A simulation finds the messages that a wrapper must declare, so it permits any number of them.
+        calls: list[Json] = [{"from": COURIER, "to": MAILBOX_ADDRESS, "input": encode_call("permit(uint256)", 2**64)}]
         delivered = set[bytes]()
         for leg, advance in zip(legs, advances, strict=True):
             for key, payload in leg.inbox:
