@@ -105,11 +105,13 @@ def test_F8_star_decrypts_bundles_and_ends_epochs_on_the_l1() -> None:
     assert result.epoch_changes >= 3
 
 
+@pytest.mark.slow
 def test_F9_validator_that_reaches_only_executors_follows_the_chain_and_gets_its_transactions_ordered() -> None:
     result = run_seed(1, make_options(VAL3_DOWN, external="always"))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
 
+@pytest.mark.slow
 def test_F9_validator_that_gets_only_headers_from_executors_fetches_the_batches_from_them() -> None:
     result = run_seed(5, make_options(VAL3_DOWN, external="always", backward_sync="always"))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)

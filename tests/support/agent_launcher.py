@@ -45,11 +45,11 @@ async def run_agent(url: str, path: Path, fatal_point: str, remaining: int) -> N
         reach("stored")
 
     class ObservedClient(Client):
-        async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+        async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
             is_send = method == methods.SEND_TRANSACTION.name
             if is_send:
                 print(f"sending {parameters}", flush=True)
-            result = await super().call(method, parameters, path)
+            result = await super().call(method, parameters, path, rollup=rollup)
             reach("sent" if is_send else "response")
             return result
 

@@ -52,6 +52,7 @@ def test_quick_start_works_while_any_one_validator_is_dead_or_paused(terminal: T
 
 @needs_engine
 @pytest.mark.guide("README", "Cross-chain calls")
+@pytest.mark.slow
 def test_cross_chain_calls_print_what_the_readme_shows_without_foundry(terminal: Terminal) -> None:
     terminal.enter(f"PATH='{Path(sys.executable).parent}{os.pathsep}{os.defpath}'")
     terminal.run("sequencer devnet", "--validators 1")

@@ -18,6 +18,8 @@ from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ports import find_free_addresses
 
+pytestmark = pytest.mark.slow
+
 MAX_SECONDS = 60
 LAG_BLOCKS = 6
 KILL = {"jsonrpc": "2.0", "id": 1, "method": "fault_kill", "params": {"node": "val0"}}
@@ -71,7 +73,6 @@ def test_paused_node_does_not_respond_and_gets_the_faults_that_it_missed(pair: D
     wait_until(lambda: int(pair.call("full0", "seq_status")["clock_skew_ms"] or 0) < -3_500_000, MAX_SECONDS, "skew")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "inject",
     [
@@ -159,7 +160,6 @@ def test_same_origin_request_is_served_on_loopback_and_nodes_have_no_fault_metho
         pair.call("val0", "fault_list")
 
 
-@pytest.mark.slow
 @pytest.mark.devnet(rollups="alpha")
 def test_partition_stalls_the_chain_across_a_restart_until_healed(devnet: Devnet) -> None:
     wait_until(lambda: count_peers(devnet) == [3] * 4, MAX_SECONDS, "all connections")
@@ -174,7 +174,6 @@ def test_partition_stalls_the_chain_across_a_restart_until_healed(devnet: Devnet
     devnet.pause("val3")  # The devnet must still shut down cleanly.
 
 
-@pytest.mark.slow
 def test_pytest_plugin_loads_nothing_else() -> None:
     program = "import sys, sequencer.testing.devnet.pytest_plugin; print(*sys.modules)"
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
@@ -187,7 +186,6 @@ def test_pytest_plugin_loads_nothing_else() -> None:
     }
 
 
-@pytest.mark.slow
 def test_added_full_node_serves_as_the_seed_of_another() -> None:
     with Devnet(validators=1, rollups="alpha") as devnet:
         devnet.add_full_node("first", find_free_addresses(1)[0].port)
@@ -195,7 +193,6 @@ def test_added_full_node_serves_as_the_seed_of_another() -> None:
         devnet.wait_until_synced("second", ["val0"], 90)
 
 
-@pytest.mark.slow
 def test_added_nodes_are_supervised_and_take_every_fault() -> None:
     with Devnet(validators=1, rollups="alpha") as devnet:
         devnet.add_full_node("late", find_free_addresses(1)[0].port)

@@ -24,6 +24,8 @@ from sequencer.testing import Devnet
 from sequencer.testing.rpc import call
 from tests.support.devnet import DevnetProcess, start_devnet
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:
@@ -94,7 +96,6 @@ def test_trace_of_a_bundle_sent_to_the_executor_shows_its_whole_path(devnet: Dev
     assert re.search(r"operation 0: swap\(.*\n +failed: .*below its minimum; expected", text)
 
 
-@pytest.mark.slow
 def test_executor_follows_test_controls_and_samples_can_be_mined_by_hand(devnet: DevnetProcess) -> None:
     chain = f"{devnet.ready['rpc']}/evm/evm-a"
     snapshot = call(chain, "evm_snapshot")

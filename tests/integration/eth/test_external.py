@@ -52,6 +52,7 @@ async def evm(cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch) -> AsyncIte
         yield client
 
 
+@pytest.mark.slow
 async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_rollups(
     cluster: NodeCluster, evm: EvmClient
 ) -> None:

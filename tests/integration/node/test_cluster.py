@@ -35,6 +35,7 @@ async def test_all_nodes_execute_a_transaction_with_the_same_result(nursery: tri
     nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_R1_nodes_killed_together_resume_the_same_chain_without_equivocating(
     nursery: trio.Nursery, tmp_path: Path
 ) -> None:

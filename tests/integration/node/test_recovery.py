@@ -33,6 +33,7 @@ from tests.support.upgrades import Operators, commit_transfer
 
 
 @pytest.mark.guide("upgrades", "init --home e ")
+@pytest.mark.slow
 async def test_U2_network_that_lost_its_quorum_continues_with_one_old_validator_and_one_new(
     tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str], terminal: Terminal
 ) -> None:

@@ -46,6 +46,7 @@ async def plan_next_release(operators: Operators, last_epoch: int) -> Path:
     return plan
 
 
+@pytest.mark.slow
 async def test_U1_every_role_upgrades_twice_in_place_and_keeps_its_settings_and_blocks(
     tmp_path: Path, nursery: trio.Nursery, capsys: Capture
 ) -> None:

@@ -19,6 +19,7 @@ from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS
 from tests.integration.rpc.conftest import serve
 from tests.integration.sdk.test_client import DEAD_URL, producing_blocks, survey_once
 from tests.support.rpc_backend import InMemoryBackend, make_transfer
+from tests.support.waiting import wait_until
 
 
 class Node(InMemoryBackend):
@@ -141,8 +142,7 @@ async def test_sequence_number_that_is_pending_on_another_node_is_not_signed_aga
     builder = BundleBuilder(first.genesis).add_leg("alpha", alice, [operation("transfer", "gold", alice.address, 1)])
     async with await connect(nursery, first, second) as client, trio.open_nursery() as tasks:
         tasks.start_soon(client.transact, builder, alice)
-        while not first.submissions:  # noqa: ASYNC110 # The backend has no event for this.
-            await trio.sleep(0.01)
+        await wait_until(lambda: bool(first.submissions))
         client.switch_endpoint()
 
         async def sign(account: AccountResponse) -> NoReturn:

@@ -91,6 +91,7 @@ ACCOUNT = {
     "sequences": [0] * 16,
     "pending_sequences": [0] * 16,
     "prices": {},
+    "time_ms": 1_000,
 }
 STATE = {"height": 1, "resolved_height": 1, "is_resolved": True, "value": "0x01"}
 NOT_FOUND = {"code": -32001, "message": "", "data": {"reason": "pruned"}}

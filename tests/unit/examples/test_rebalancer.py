@@ -48,7 +48,7 @@ class EngineClient(Client):
         self.ms_per_call = 0
         super().__init__("http://unused", self.market.genesis, max_age_seconds=math.inf)
 
-    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+    async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
         harness, request = self.market.harness, methods.GET_PROOF.read_params(parameters)
         if self.ms_per_call:
             harness.execute(step_ms=self.ms_per_call)

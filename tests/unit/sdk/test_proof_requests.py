@@ -32,7 +32,7 @@ class FixedProofClient(Client):
         super().__init__("http://unused", EXTERNAL_GENESIS if b"ssq-certificate" in proof else GENESIS)
         self._proof = proof
 
-    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+    async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
         return {"proof": to_hex(self._proof)}
 
 

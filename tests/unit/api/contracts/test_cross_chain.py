@@ -207,6 +207,7 @@ def test_gateway_reverts_if_the_destination_has_none() -> None:
 
 
 @needs_node
+@pytest.mark.slow
 def test_openzeppelin_bridge_runs_on_the_gateway_and_accepts_no_forged_delivery(
     chains: Chains, bridgeable_initcode: bytes
 ) -> None:
