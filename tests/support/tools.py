@@ -47,3 +47,11 @@ needs_prover = pytest.mark.skipif(
     "true" not in (os.environ.get("SEQUENCER_TEST_PROVER"), os.environ.get("CI")),
     reason="compiles the prover, which takes minutes; set SEQUENCER_TEST_PROVER=true",
 )
+
+
+def make_empty_cache(directory: Path) -> None:
+    """Prepare a value for XDG_CACHE_HOME that holds nothing but the compiled EVM engine."""
+    engine = native.locate_engine()
+    cache = directory / engine.parent.name
+    cache.mkdir(parents=True)
+    (cache / engine.name).symlink_to(engine)

@@ -32,7 +32,7 @@ ROTATION_SECONDS = 10.0
 REPLAY_ITEMS = 128
 """The number of transactions per submission after a restart."""
 RETRY_SECONDS = 0.5
-MAX_RETRY_SECONDS = 60.0
+MAX_RETRY_SECONDS = 4.0
 
 Resubmit: TypeAlias = Callable[[Sequence[bytes]], Awaitable[Collection[bytes]]]
 """Passes transactions to their pool, and returns those that should be retried later."""

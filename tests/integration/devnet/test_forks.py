@@ -55,7 +55,7 @@ from sequencer.testing.rpc import CallError, call_batch
 from tests.support.devnet import start_devnet
 from tests.support.geth import needs_geth
 from tests.support.terminal import Terminal
-from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
+from tests.support.tools import TOOL_PATH, make_empty_cache, needs_engine, needs_foundry
 
 pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
 STORE, READER, HASHES, POINTER, HOLDER = (f"0x{digit * 40}" for digit in "abcde")
@@ -271,6 +271,7 @@ def test_commands_of_the_guide_spend_a_holders_tokens_from_the_other_chain(
     upstreams: list[Chain], terminal: Terminal
 ) -> None:
     a, b = upstreams
+    make_empty_cache(Path("cache"))
     terminal.enter("export XDG_CACHE_HOME=$PWD/cache")
     terminal.enter(f"OP_URL='{a.proxy.url}' BASE_URL='{b.proxy.url}' TOKEN={b.exchange.tokens[0]} HOLDER={HOLDER}")
     terminal.run("sequencer devnet", "--validators 1", {"30000000": b.pin})
@@ -437,6 +438,7 @@ def test_fork_of_geth_reuses_the_cache_of_its_block(tmp_path: Path, monkeypatch:
             return bool(ask(url, "eth_accounts"))
         return False
 
+    make_empty_cache(tmp_path)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     url = f"http://127.0.0.1:{(port := find_free_addresses(1)[0].port)}"
     with ExitStack() as stack:

@@ -17,6 +17,7 @@ from trio.testing import wait_all_tasks_blocked
 from examples.mixed import KEY
 from sequencer.api.errors import ErrorCode
 from sequencer.node.rpc.eth.gateway.payer import Payer
+from sequencer.node.rpc.eth.sources.local import LocalSource
 from sequencer.node.runtime import group_commit, transaction_journal
 from sequencer.node.runtime.group_commit import GroupCommit
 from sequencer.node.runtime.transaction_journal import GATEWAY_JOURNAL_FILE
@@ -24,6 +25,7 @@ from sequencer.node.store.disk import AppendFile
 from sequencer.node.store.interface import StoreEffect
 from sequencer.node.store.node_store import JOURNAL_FILE, NodeStore
 from sequencer.protocol.errors import StoreError
+from sequencer.protocol.ethereum.state import Account as EthereumAccount
 from sequencer.protocol.host.effects import Effect, PersistBatch, PersistBlock
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
@@ -223,8 +225,34 @@ async def test_O5_gateway_acknowledges_only_what_it_has_written_and_keeps_it_at_
         nursery.start_soon(send_unwritten)  # This one must not get "already known".
     await wait_for_failure(cluster, "left-0")
 
-    monkeypatch.setattr(Payer, "get_surcharge", lambda payer: 10**18)
+    monkeypatch.setattr(Payer, "get_surcharge", lambda payer, rollup: 10**18)
     await cluster.start("left-0")
     with trio.fail_after(20):
         while await call_gateway("eth_getTransactionByHash", written.hashes[0]) is None:
+            await trio.lowlevel.checkpoint()
+
+
+async def test_O5_gateway_keeps_a_transaction_that_its_state_refuses_until_it_has_caught_up(
+    cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a crash, geth can lack the block that funded the sender."""
+    was_read = trio.Event()
+
+    async def read_unfunded_account(source: LocalSource, address: bytes) -> EthereumAccount:
+        was_read.set()
+        return EthereumAccount()
+
+    await cluster.start("left-0")
+    async with EvmClient(cluster.nodes["left-0"].client) as evm:
+        held = await evm.sign_transaction(Call("left", bytes(20), key=KEY, gas=100_000, nonce=1))
+        await evm.submit(held)
+    await cluster.kill("left-0")
+
+    with trio.fail_after(60):
+        with monkeypatch.context() as patch:
+            patch.setattr(LocalSource, "read_account", read_unfunded_account)
+            await cluster.start("left-0")
+            await was_read.wait()
+        parameters = ["0x" + held.hashes[0].hex()]
+        while await call(cluster, "eth_getTransactionByHash", parameters, node="left-0", path="/evm/left") is None:
             await trio.lowlevel.checkpoint()

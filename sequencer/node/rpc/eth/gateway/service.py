@@ -9,6 +9,7 @@ import trio
 
 from sequencer.api import ethereum as api
 from sequencer.api.errors import RpcError
+from sequencer.api.health import is_ready
 from sequencer.api.methods import NoParams
 from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.rpc.backend import NOT_WRITTEN_MESSAGE, RpcBackend, UnavailableError
@@ -136,8 +137,12 @@ class Gateway:
     async def _add_again(self, transactions: Sequence[bytes]) -> Sequence[bytes]:
         """Accept the transactions of the previous run that are still valid, and return those to retry.
 
-        They were acknowledged, so a raised price or a lack of funds delays them like any others in the pool.
+        They were acknowledged, so a raised price or the gateway's lack of funds only delays them. geth can lose its
+        latest blocks in a crash, so a refusal by the pool counts only once the executor has caught up.
         """
+        status = await self._node.get_status()
+        has_caught_up = is_ready(status.problems, status.height)
+        refused = []
         for index, raw in enumerate(transactions):
             await trio.lowlevel.checkpoint()
             try:
@@ -148,11 +153,14 @@ class Gateway:
                 base_fee = await self.source.get_base_fee()
                 account = await self.source.read_account(transaction.sender)
             except _FAILURES:
-                return transactions[index:]
-            with suppress(RpcError):
+                return [*refused, *transactions[index:]]
+            try:
                 self._pool.add(transaction, account, base_fee, trio.current_time())
                 self._wakeup.set()
-        return ()
+            except RpcError:
+                if not has_caught_up:
+                    refused.append(raw)
+        return refused
 
     def _decode(self, raw: bytes) -> Transaction:
         """Return a transaction that passes the checks that need no state, or raise `RpcError`."""
