@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -73,7 +74,7 @@ class Team(OpenNetwork):
         assert self.engine.get_decided_status(bundle.id) is Status.COMMIT
 
     def _sign_bundle(self) -> SignedBundle:
-        terms = {"decide_within": DECIDE_WITHIN if self.rollup.is_external else 0}
+        terms: dict[str, Any] = {"decide_within": DECIDE_WITHIN if self.rollup.is_external else 0}
         if self.rollup.is_data:
             return self.bundle(self.user, Leg(NEW, self.user.public_key, (), (), None, (b"news",)))
         if self.rollup.is_ethereum:

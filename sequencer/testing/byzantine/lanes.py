@@ -176,7 +176,8 @@ class WithholdingLane(Behaviour):
         """Count the behaviour as fired when a victim reports that it has delivered a withheld batch."""
         if isinstance(event, MessageReceived) and isinstance(event.message, Have):
             position = self._withheld.get(event.peer)
-            if position is not None and event.message.delivered[self.index] >= position:
+            delivered = event.message.delivered  # Another Byzantine validator can send one that is too short.
+            if position is not None and self.index < len(delivered) and delivered[self.index] >= position:
                 del self._withheld[event.peer]
                 if self.is_correct(event.peer):
                     self.record_fired()

@@ -93,7 +93,7 @@ def sign_payment(cluster: NodeCluster, sequence: int) -> SignedBundle:
     return sign_bundle(builder.build(alice, sequence, 0, valid_until=2**62), [alice])
 
 
-async def call(cluster: NodeCluster, method: str, params: object, *, node: str = "val0", path: str = "") -> Any:
+async def call(cluster: NodeCluster, method: str, params: Any, *, node: str = "val0", path: str = "") -> Any:
     """Return a result or an error code, without retrying."""
     async with cluster.nodes[node].client as client:
         try:

@@ -232,8 +232,9 @@ def test_pruning_keeps_a_file_until_it_can_read_its_unordered_batch(
     batch = make_batch(3, 1)
     position = VoteLogPosition(0, 0)
     with closing(BlockStore(tmp_path, Disk(), max_file_bytes=1)) as store:
-        for value in (batch, *ChainBuilder().grow(3)):
-            store.write([value], position, sync=True)
+        store.write([batch], position, sync=True)
+        for block in ChainBuilder().grow(3):
+            store.write([block], position, sync=True)
         with monkeypatch.context() as patch:
             fail_block_reads(patch)
             store.prune(3, 3)

@@ -142,7 +142,7 @@ class Gateway:
         """
         status = await self._node.get_status()
         has_caught_up = is_ready(status.problems, status.height)
-        refused = []
+        refused: list[bytes] = []
         for index, raw in enumerate(transactions):
             await trio.lowlevel.checkpoint()
             try:
