@@ -52,7 +52,7 @@ _AGREEMENT = (
         "parent_too_low",
         "P1",
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
-        seed=8,
+        seed=11,
     ),
     Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=1),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
@@ -60,7 +60,7 @@ _AGREEMENT = (
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
     ),
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
-    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=5),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=9),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
     Mutant("non_leader_proposal", "V2", (NEVER, NEVER), options=_byzantine("field_mutator"), seed=4),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
@@ -70,12 +70,12 @@ _AGREEMENT = (
         NEVER,
         options=_byzantine("field_mutator"),
         scenario=scenarios.skipped_view,
-        seed=3,
+        seed=1,
     ),
     Mutant(
         "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=0
     ),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=4),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=8),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded",
@@ -106,7 +106,7 @@ _AGREEMENT = (
         scenario=scenarios.late_notarization,
         scenario_only=True,
     ),
-    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=6),
+    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
 
@@ -262,7 +262,7 @@ _LIVENESS = (
         killed_by=("T2", "T3"),
         options=_byzantine("silent_leader"),
     ),
-    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=3),
+    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=4),
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
     Mutant("store_forgets_votes", "R1", Edit("$_", "()"), killed_by=("F5", "D3"), seed=4),
@@ -282,7 +282,7 @@ _LIVENESS = (
         scenario=scenarios.log_of_another_epoch,
         scenario_only=True,
     ),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=2),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=10),
 )
 
 _EXECUTION = (
@@ -394,7 +394,7 @@ _DEADLINES = (
         "A55",
         Edit("min($ELAPSED + $_, $LIMIT)", "min($ELAPSED, $LIMIT)"),
         options=_WITH_EXECUTORS,
-        seed=8,
+        seed=1,
     ),
     Mutant(
         "old_blocking_limit_kept",
@@ -408,7 +408,7 @@ _DEADLINES = (
 
 _WITH_EPOCHS = SimulationOptions(epochs="always")
 _EPOCHS = (
-    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=7),
+    Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=3),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=10),
     Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
