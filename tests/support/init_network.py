@@ -5,6 +5,7 @@ from __future__ import annotations
 import tempfile
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -52,7 +53,8 @@ def run_init(*options: str) -> tuple[Genesis, Mapping[str, Ed25519Signer], bytes
     with tempfile.TemporaryDirectory() as directory:
         home = Path(directory) / "network"
         command = ["init", "--home", str(home), "--validators", "val0=127.0.0.1:9000", "--open-registration"]
-        assert main([*command, *options]) == 0
+        with ThreadPoolExecutor() as thread:  # The command may call `trio.run`, and the test may be inside one.
+            assert thread.submit(main, [*command, *options]).result() == 0
         paths = {path.stem: path for path in home.glob("accounts/*.pem")}
         paths |= {path.parts[-3]: path for path in home.glob("*/keys/executor.pem")}
         paths["val0"] = home / "val0/keys/consensus.pem"

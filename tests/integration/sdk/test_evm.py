@@ -271,4 +271,4 @@ def test_devnet_reports_the_endpoints_and_a_bundle_from_the_command_line(devnet:
     assert "fee " not in devnet.run("bundle", "trace", result["id"]).stdout
     while (block := devnet.wait_for_event("block"))["height"] < result["height"]:
         pass
-    assert block["bundles"] == [f"{result['id'][2:8]}… evm-a+evm-b committed"]
+    assert block["bundles"] == [f"{result['id'][:10]} evm-a+evm-b committed"]
