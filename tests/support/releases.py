@@ -24,7 +24,8 @@ CHANGES = {
 def make_release(directory: Path, *changes: str) -> str:
     """Copy the package with some of the `CHANGES`, and return the value of PYTHONPATH that selects the copy."""
     shutil.copytree(ROOT / "sequencer", directory / "sequencer")
-    (directory / "p2p").symlink_to(ROOT / "p2p")
+    for name in ("p2p", "native"):  # The program finds its engine by the hash of the sources in native/.
+        (directory / name).symlink_to(ROOT / name)
     for change in changes:
         name, pattern, replacement = CHANGES[change]
         path = directory / "sequencer" / name
