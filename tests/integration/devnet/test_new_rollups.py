@@ -198,4 +198,9 @@ def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp
         send = operation("send", 4, "gold", alice.address, 7)
         client.transact(BundleBuilder(client.genesis).add_leg("alpha", alice, [send]), alice)
         height = client.get_status().height
-        wait_until(lambda: (client.get_status().rollups[-1].final_height or 0) >= height, 60, "a final step")
+
+        def is_step_final() -> bool:
+            (safe,) = (rollup for rollup in client.get_status().rollups if rollup.name == "safe")
+            return (safe.final_height or 0) >= height
+
+        wait_until(is_step_final, 60, "a final step")
