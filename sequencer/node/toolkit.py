@@ -4,11 +4,11 @@
 examples/markets/solver_server.py is a complete service.
 """
 
-from sequencer.node.cargo import build_prover
+from sequencer.node.cargo import BuildError, build_prover
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.json_server import JsonRpcServer
 from sequencer.node.http.jsonrpc import Params
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.store.disk import Disk, Durability
 
-__all__ = ["Disk", "Durability", "JsonRpcServer", "Params", "RpcConfig", "RpcLimits", "build_prover"]
+__all__ = ["BuildError", "Disk", "Durability", "JsonRpcServer", "Params", "RpcConfig", "RpcLimits", "build_prover"]
