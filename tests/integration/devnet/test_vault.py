@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -219,9 +219,11 @@ async def test_A57_account_without_gas_deposits_and_withdraws_through_a_gateway_
             return sign_bundle(wrapper, [attacker])
 
         while True:
-            if (await client.get_status()).prices.get(rollup.name, {}).get("gas", 1) > 2:
+            status = await client.get_status()
+            if status.prices.get(rollup.name, {}).get("gas", 1) > 2:
                 is_raised.set()
-                await trio.sleep(0.2)
+                async with aclosing(client.follow_final(status.height + 1)) as blocks:
+                    await anext(blocks)
             else:
                 await client.transact_with(sign, attacker.address)
 

@@ -175,9 +175,12 @@ async def test_O5_held_transaction_survives_while_its_batch_waits_for_a_slow_dis
     writes.hangs = lambda effect: True
     await wait_until(lambda: writes.is_hanging)
     nursery.start_soon(send_until_stopped, cluster, 0)
-    await wait_until(lambda: sign_payment(cluster, 1).item_bytes in writes.batched)
-    await trio.sleep(5 * transaction_journal.ROTATION_SECONDS)
+    held = sign_payment(cluster, 1).item_bytes
+    await wait_until(lambda: held in writes.batched)
     journal = cluster.get_home("val0") / JOURNAL_FILE
+    with trio.move_on_after(5 * transaction_journal.ROTATION_SECONDS) as watching:
+        await wait_until(lambda: held not in journal.read_bytes())
+    assert watching.cancelled_caught, "a rotation dropped the transaction before its batch was written"
     before_stop = journal.read_bytes()
 
     cluster.nodes["val0"].scope.cancel()
