@@ -38,7 +38,11 @@ class DevnetProcess:
             start_new_session=True,
             text=True,
         )
-        self.ready = self.wait_for_event("ready")
+        try:
+            self.ready = self.wait_for_event("ready")
+        except BaseException:
+            self.close()
+            raise
         entries = (*self.ready["validators"], *self.ready["executors"], *self.ready["full_nodes"])
         self.nodes = [psutil.Process(entry["pid"]) for entry in entries]
 
@@ -47,6 +51,7 @@ class DevnetProcess:
         assert self.process.stdout is not None
         for line in self.process.stdout:
             event = dict(json.loads(line))
+            assert "event" in event, f"the devnet reported an error instead of {name!r}: {line}"
             if event["event"] == name:
                 return event
         raise AssertionError(f"ended without {name!r}: {self.read_errors()}")
