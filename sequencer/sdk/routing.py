@@ -94,7 +94,7 @@ class Router(RpcCaller):
             raise LocalError("a client needs at least one URL")
         self._routes: dict[str | None, _Route] = {}
         self._abandoned: Endpoint | None = None
-        """The node that `switch` has left last. It cannot win the client back by overstating its height."""
+        """The node that `switch` or `use` has left last. It cannot win the client back by overstating its height."""
 
     async def aclose(self) -> None:
         """Close all connections."""

@@ -8,7 +8,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -38,11 +38,10 @@ class DevnetProcess:
             start_new_session=True,
             text=True,
         )
-        try:
+        with ExitStack() as on_failure:
+            on_failure.callback(self.close)
             self.ready = self.wait_for_event("ready")
-        except BaseException:
-            self.close()
-            raise
+            on_failure.pop_all()
         entries = (*self.ready["validators"], *self.ready["executors"], *self.ready["full_nodes"])
         self.nodes = [psutil.Process(entry["pid"]) for entry in entries]
 
