@@ -2,6 +2,9 @@
 
 Consensus adds every header that it receives and calls `finalize` once a finalized block's ancestors are all known.
 Recent finalized headers are retained to serve peers.
+
+A node that misses older headers gets them from block sync. That does not work for the blocks that become final through
+a suffix block, which no store holds. Their headers therefore stay here until the epoch ends (E4).
 """
 
 from __future__ import annotations
@@ -69,11 +72,16 @@ class BlockTree:
         return tuple(headers)
 
     def find_missing_ancestor(self, digest: Digest) -> Digest | None:
-        """Return the first digest without a header on the path from `digest` down to the head, or None."""
+        """Return the first digest without a header on the path from `digest` down to the head, or None.
+
+        The block `digest` must be final. The suffix blocks on its path are pinned.
+        """
         header = self.get(digest)
         while header is not None:
             if header.height <= self.head.height:
                 return None
+            if header.is_suffix:
+                self.pin(digest)
             digest = header.parent_digest
             header = self.get(digest)
         return digest
@@ -102,7 +110,10 @@ class BlockTree:
         chain.reverse()
         for newer in chain:
             self._unfinalized.pop(newer.digest, None)
-            self._pinned.pop(newer.digest, None)
+            if chain[-1].is_suffix:
+                self._pinned[newer.digest] = newer
+            else:
+                self._pinned.pop(newer.digest, None)
             self._finalized[newer.digest] = newer
         while len(self._finalized) > self._max_finalized:
             self._finalized.popitem(last=False)

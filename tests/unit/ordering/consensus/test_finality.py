@@ -197,3 +197,25 @@ def test_E4_headers_below_the_closing_block_stay_available_after_a_restart_and_a
     suffix = replace(SIGNERS.child(closing), flags=FLAG_SUFFIX)
     assert advance(finality, suffix) == []
     assert finality.tree.get_ancestors(suffix.digest, 3) == (suffix, closing, MIDDLE)
+
+
+@pytest.mark.parametrize("suffix_length", [10, MAX_UNFINALIZED_HEADERS + 100])
+def test_E4_lagging_validator_fetches_a_suffix_that_is_longer_than_the_retention(suffix_length: int) -> None:
+    closing = replace(CHILD, flags=FLAG_CLOSING)
+    chain = [closing]
+    for _ in range(suffix_length):
+        child = SIGNERS.child(chain[-1], chain[-1].view + 1)
+        chain.append(replace(child, flags=FLAG_SUFFIX))
+    peer = FinalityTracker(Anchor(HEAD, HEAD, None, tuple(chain)), retain_heights=6)
+    assert advance(peer, chain[-1]) == [closing.height]
+    assert peer.closing_proof is not None
+
+    lagging = FinalityTracker(Anchor(HEAD, HEAD, None), retain_heights=6)
+    lagging.advance(peer.closing_proof)
+    for _ in range(suffix_length // MAX_SYNC_BLOCKS + 2):
+        missing = lagging.extend_chain()
+        if missing is None:
+            break
+        for header in peer.tree.get_ancestors(missing, MAX_SYNC_BLOCKS):
+            lagging.tree.add(header)
+    assert lagging.closing == closing
