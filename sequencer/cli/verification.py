@@ -20,7 +20,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, UnknownEpochError, VerificationError
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
-from sequencer.protocol.items.attestation import RootAttestation, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, RootAttestation, VerdictList
 from sequencer.protocol.light import (
     EvidenceSummary,
     ForkError,
@@ -309,19 +309,25 @@ def _describe_certificate(proof: VerifiedCertificate, genesis: Genesis) -> dict[
         "attestation": attestation.KIND.name,
         "rollup": _rollup_name(attestation.rollup, genesis),
     }
-    if isinstance(attestation, VerdictAttestation):
-        fields |= {
-            "id": "0x" + attestation.bundle_id.hex(),
-            "verdict": attestation.verdict.name,
-            "reason": attestation.reason,
-            "outputs": [f"legs[{leg}].{name} = {amount}" for leg, name, amount in attestation.outputs],
-            "assumption": "0x" + attestation.assumption.hex(),
-        }
-    else:
+    if not isinstance(attestation, VerdictList):
         fields["height"] = attestation.height
+    elif len(attestation.verdicts) == 1:
+        fields |= _describe_verdict(attestation.verdicts[0])
+    else:
+        fields["verdicts"] = [_describe_verdict(verdict) for verdict in attestation.verdicts]
     if isinstance(attestation, RootAttestation):
         fields |= {"resolved_height": attestation.resolved_height, "state_root": "0x" + attestation.state_root.hex()}
     return {**fields, "executors": list(proof.executors)}
+
+
+def _describe_verdict(verdict: BundleVerdict) -> dict[str, object]:
+    return {
+        "id": "0x" + verdict.bundle_id.hex(),
+        "verdict": verdict.verdict.name,
+        "reason": verdict.reason,
+        "outputs": [f"legs[{leg}].{name} = {amount}" for leg, name, amount in verdict.outputs],
+        "assumption": "0x" + verdict.assumption.hex(),
+    }
 
 
 def _describe_evidence(proof: EvidenceSummary) -> dict[str, object]:

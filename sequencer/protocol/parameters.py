@@ -99,10 +99,8 @@ class Parameters(WireStruct, frozen=True):
     """The fee per byte by which a bundle grows the state (A28)."""
     system_state_quota: Annotated[int, Meta(ge=1, le=MAX_STATE_QUOTA)] = 64 << 20
     """The size in bytes at which the system state stops growing. Each rollup has a quota of its own (A28)."""
-    max_joint_bundles_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 256
-    """Limit on a rollup's undecided bundles that touch several rollups, at least one of them external (A3)."""
     max_pending_items_per_rollup: Annotated[int, Meta(ge=1, le=MAX_UNDECIDED_PER_ROLLUP)] = 4_096
-    """Limit on all undecided items of a rollup (A3)."""
+    """Limit on the undecided items of a rollup (A3)."""
     max_blocking_ticks: Annotated[int, Meta(ge=1, le=256)] = 10
     """How long a bundle may stay pending once it blocks an item. The minimum timeout applies if it is longer (A25)."""
     max_price_exponent: Annotated[int, Meta(ge=0, le=22)] = 22
@@ -144,8 +142,6 @@ class Parameters(WireStruct, frozen=True):
         if self.pace_ms > 2 * self.view_timeout_base_ms:
             # A view times out after three times the base, and the leader must be allowed to propose before that.
             raise DecodeError("pace_ms", "must be at most twice view_timeout_base_ms")
-        if self.max_pending_items_per_rollup < self.max_joint_bundles_per_rollup:
-            raise DecodeError("max_pending_items_per_rollup", "must be at least max_joint_bundles_per_rollup")
         if self.max_view_timeout_ms < self.view_timeout_base_ms:
             raise DecodeError("max_view_timeout_ms", "must be at least view_timeout_base_ms")
 

@@ -7,7 +7,7 @@ from sequencer.api.transactions import read_rollup
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.assets import make_fee_balance_key, make_sequence_key
-from sequencer.protocol.items.attestation import VerdictAttestation
+from sequencer.protocol.items.attestation import VerdictList
 from sequencer.protocol.light import (
     VerifiedAbsence,
     VerifiedCertificate,
@@ -46,7 +46,7 @@ def check_matches_request(proven: VerifiedFile, request: methods.ProofParams, ge
             matches = {"rollup": namespace == rollup}
         case methods.ListProofParams(), VerifiedAbsence(namespaces=namespaces):
             matches = {"rollup": rollup in namespaces}
-        case methods.VerdictProofParams(id=item_id), VerifiedCertificate(VerdictAttestation() as verdict):
+        case methods.VerdictProofParams(id=item_id), VerifiedCertificate(VerdictList(verdicts=[verdict])):
             matches = {"rollup": verdict.rollup == rollup, "id": verdict.bundle_id == item_id}
         case methods.SolvencyProofParams(address, asset, epoch), VerifiedSolvency() as solvency:
             matches = {"address": solvency.account == address, "asset": solvency.asset == asset}

@@ -12,7 +12,7 @@ from sequencer.node.state_usage import describe_state_usage, find_state_warnings
 from sequencer.protocol.chain.directory import QUOTA_UNIT, RollupRequest
 from sequencer.protocol.chain.genesis import Plugin
 from sequencer.protocol.chain.kinds import KINDS, Security
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
@@ -67,7 +67,7 @@ class Team(OpenNetwork):
         bundle = self._sign_bundle()
         if self.rollup.is_external:
             assert self.run(bundle) == ["PENDING"]
-            verdict = VerdictAttestation(NEW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
+            verdict = BundleVerdict(NEW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
             self.run(self.certify(verdict, get_seat(NEW)))
         else:
             self.run(bundle)

@@ -7,7 +7,7 @@ from msgspec import structs
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import AccessMode, BundleHeader
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk.evm.wrappers import draft_wrapper
@@ -20,8 +20,8 @@ ALPHA, EVM, ATTESTED, EXTERNAL_EVM = range(1, 5)
 OPTIONS = "--rollups", "alpha,evm:evm,attested:transfer:executors=1,external:evm:executors=1"
 
 
-def make_verdict(rollup: int, bundle: SignedBundle, reason: str = "") -> VerdictAttestation:
-    return VerdictAttestation(
+def make_verdict(rollup: int, bundle: SignedBundle, reason: str = "") -> BundleVerdict:
+    return BundleVerdict(
         rollup, bundle.id, Verdict.NO if reason else Verdict.YES, reason, (), compute_assumption((), ())
     )
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+from sequencer.replica.attestation.attestation_pool import IDLE_HEIGHTS, AttestationPool
+
 from sequencer.api.errors import explain_abort
 from sequencer.node.executor.geth_genesis import make_geth_genesis
 from sequencer.protocol.chain.directory import RollupRequest
@@ -12,14 +14,13 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.attestation import (
+    BundleVerdict,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
 )
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN
-from sequencer.replica.attestation.attestation_pool import IDLE_HEIGHTS, AttestationPool
 from sequencer.replica.attestation.early_votes import EARLY_HEIGHTS
 from tests.support.init_network import HONEST, OTHER, sign
 from tests.support.registration import (
@@ -100,7 +101,7 @@ def test_unsolicited_verdicts_are_never_verified_cost_a_block_nothing_and_expire
         assert list(pool.get_candidates()) == []
 
     before, ids = count_calls(follow_block), (os.urandom(32) for _ in range(8_192))
-    pool.on_votes(network.vote(VerdictAttestation(NEW, each, Verdict.YES, "", (), each)) for each in ids)
+    pool.on_votes(network.vote(BundleVerdict(NEW, each, Verdict.YES, "", (), each)) for each in ids)
     assert (pool.counters.stored, pool.get_bounds()["early_votes"][0]) == (0, 8_192)
     assert count_calls(follow_block) < before + 10
     for _ in range(EARLY_HEIGHTS):

@@ -15,7 +15,7 @@ from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE, VAULT_ADDRESS
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.host.execution_api import GethAccount
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.inbox import Deposit, encode_inbox_item
 from sequencer.protocol.items.wrapper import COURIER, read_wrapper
 from sequencer.protocol.primitives import RollupId
@@ -80,9 +80,7 @@ class Network(InitNetwork):
         )
         assert self.run(wrapper) == ["PENDING"]
         attested = destination if source == ESCROW else source
-        self.run(
-            self.certify(VerdictAttestation(attested, wrapper.id, Verdict.YES, "", (), compute_assumption((), ())))
-        )
+        self.run(self.certify(BundleVerdict(attested, wrapper.id, Verdict.YES, "", (), compute_assumption((), ()))))
         (decision,) = self.block.decisions
         return decision.reason or decision.status.name
 

@@ -7,6 +7,7 @@ import sys
 from random import Random
 
 import pytest
+from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR
 
 from scripts.benchmarks import contention
 from scripts.benchmarks.contention import (
@@ -21,7 +22,6 @@ from scripts.benchmarks.contention import (
 from scripts.benchmarks.harness import ASSET, ExecutionHarness, get_address, make_balance_key, make_genesis
 from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
-from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR
 
 pytestmark = pytest.mark.slow
 ATTACKERS, OFFLINE = range(1, 3), 3

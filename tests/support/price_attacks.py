@@ -16,7 +16,7 @@ from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import ANY_PRICE, AccessMode, Argument, Bundle, Leg, Operation, OutputReference
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.wrapper import make_plain_leg
@@ -115,7 +115,7 @@ class Network(InitNetwork):
 
     def _refuse(self, bundle: Bundle) -> bytes:
         verdict = Verdict.NO, "REVERT@legs[1]", (), compute_assumption((), ())
-        return self.certify(VerdictAttestation(ATTESTED, bundle.id, *verdict))
+        return self.certify(BundleVerdict(ATTESTED, bundle.id, *verdict))
 
 
 def burn_gas(net: Network) -> Items:

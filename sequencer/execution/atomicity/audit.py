@@ -11,18 +11,16 @@ from msgspec import structs
 
 from sequencer.execution.security.step_log import StepLog, StepLogRecord
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.codec import WireStruct, cached_property
+from sequencer.protocol.codec import WireStruct, cached_property, peek_first_field
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.attestation import (
-    Assertion,
+    BundleVerdict,
     ExecutorCertificate,
-    HeartbeatAttestation,
     RootAttestation,
-    VerdictAttestation,
 )
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.primitives import Digest, Height
-from sequencer.protocol.results.proofs import decode_certificate_file, encode_certificate_file
+from sequencer.protocol.results.proofs import CERTIFICATE_FORMAT, decode_certificate_file, encode_certificate_file
 from sequencer.vm.evaluation import RollupResult
 
 AUDITED_HEIGHTS = 1_024
@@ -37,6 +35,7 @@ class Dispute(WireStruct, frozen=True, dict=True):
     """A certificate that took effect although this executor computed another result."""
 
     certificate_file: bytes
+    """Of a list of verdicts, it shows only the false one."""
     offence: str
     """What was certified, such as "a false YES"."""
 
@@ -52,9 +51,9 @@ class Dispute(WireStruct, frozen=True, dict=True):
     def describe(self, genesis: Genesis) -> str:
         """Return a sentence that names the signers, the rollup and the bundle or height."""
         attestation = self.certificate.attestation
-        subject = f"height {attestation.number}"
-        if isinstance(attestation, VerdictAttestation):
-            subject = f"bundle 0x{attestation.bundle_id.hex()}"
+        subject = f"height {attestation.height}"
+        if self.certificate.verdicts:
+            subject = f"bundle 0x{self.certificate.verdicts[0].bundle_id.hex()}"
         signers = ", ".join(self.list_signers(genesis))
         rollup = genesis.get_rollup(attestation.rollup).name
         return f"{signers} certified {self.offence} for {subject} on rollup {rollup} (A12)"
@@ -65,7 +64,7 @@ class AuditRecord(WireStruct, frozen=True):
 
     disputes: tuple[Dispute, ...] = ()
     verdicts: tuple[tuple[bytes, ...], ...] = ()
-    """The certificate files of each undecided bundle."""
+    """Each certificate file that has a stored verdict, followed by the ids of the bundles for which it has one."""
     roots: tuple[tuple[Height, Digest], ...] = ()
     steps: StepLogRecord = StepLogRecord()
 
@@ -74,24 +73,32 @@ class Auditor:
     """Checks the certificates of one external rollup that this node executes."""
 
     def __init__(self, record: AuditRecord) -> None:
-        self.disputes = list(record.disputes)
+        self.disputes = [dispute for dispute in record.disputes if _is_readable(dispute.certificate_file)]
         self.steps = StepLog(record.steps)
         """Empty unless the rollup is secured."""
         self._roots = dict(record.roots)
         """The digest of the correct root attestation at each recent height."""
-        self._verdicts: dict[Digest, dict[Digest, ExecutorCertificate]] = {}
+        self._verdicts: dict[tuple[Digest, Digest], ExecutorCertificate] = {}
         """Certificates by bundle id and assumption. The pending table bounds them, but does not keep signatures."""
         self.kept: dict[Digest, ExecutorCertificate] = {}
         """Recent certificates that only an execution client can check. A YES is under its bundle's id, and roots are
         under their block's hash. Snapshots omit them.
         """
-        for files in record.verdicts:
-            for file in files:
-                self.on_certificate(decode_certificate_file(file))
+        for file, *bundle_ids in record.verdicts:
+            if _is_readable(file):
+                certificate = decode_certificate_file(file)
+                for verdict in certificate.verdicts:
+                    if verdict.bundle_id in bundle_ids:
+                        self.add_verdict(verdict, certificate)
 
     def make_record(self) -> AuditRecord:
         """Return an immutable copy of the current state."""
-        verdicts = tuple(tuple(map(encode_certificate_file, verdict.values())) for verdict in self._verdicts.values())
+        groups: dict[bytes, list[bytes]] = {}
+        for (bundle_id, _), certificate in self._verdicts.items():
+            if certificate.item_bytes not in groups:
+                groups[certificate.item_bytes] = [encode_certificate_file(certificate)]
+            groups[certificate.item_bytes].append(bundle_id)
+        verdicts = tuple(sorted((file, *sorted(bundle_ids)) for file, *bundle_ids in groups.values()))
         return AuditRecord(tuple(self.disputes), verdicts, tuple(self._roots.items()), self.steps.make_record())
 
     def on_executed(self, height: Height, entry: ExecutionEntry) -> None:
@@ -102,24 +109,26 @@ class Auditor:
         self._roots[height] = attestation.digest
         self._roots.pop(height - AUDITED_HEIGHTS, None)
 
-    def on_certificate(self, certificate: ExecutorCertificate, has_geth: bool = False) -> None:
-        """Compare certified roots with this node's own, or keep a certified verdict until its bundle is decided.
+    def check_roots(self, roots: RootAttestation, certificate: ExecutorCertificate, has_geth: bool = False) -> None:
+        """Record a dispute if certified roots differ from this node's own.
 
         If the rollup has an execution client, the receipt root is a block hash that the engine does not know (A38).
         """
-        match attestation := certificate.attestation:
-            case VerdictAttestation():
-                self._verdicts.setdefault(attestation.bundle_id, {})[attestation.assumption] = certificate
-            case RootAttestation():
-                if has_geth:
-                    self._keep(attestation.receipt_root, certificate)
-                    attestation = structs.replace(attestation, receipt_root=ZERO_DIGEST)
-                if self._roots.get(attestation.height) not in (None, attestation.digest):
-                    self._report(certificate, "false roots", freezes=False)
-            case HeartbeatAttestation() | Assertion():
-                pass
+        if has_geth:
+            self._keep(roots.receipt_root, certificate)
+            roots = structs.replace(roots, receipt_root=ZERO_DIGEST)
+        if self._roots.get(roots.height) not in (None, roots.digest):
+            self._report(certificate, "false roots", freezes=False)
 
-    def check_verdict(self, certified: VerdictAttestation, result: RollupResult, freezes: bool) -> bool:
+    def add_verdict(self, verdict: BundleVerdict, certificate: ExecutorCertificate) -> None:
+        """Keep the certificate of a verdict for as long as the pending table stores that verdict."""
+        self._verdicts[verdict.bundle_id, verdict.assumption] = certificate
+
+    def remove_verdict(self, verdict: BundleVerdict) -> None:
+        """Discard the certificate of a verdict."""
+        self._verdicts.pop((verdict.bundle_id, verdict.assumption), None)
+
+    def check_verdict(self, certified: BundleVerdict, result: RollupResult, freezes: bool) -> bool:
         """Return whether a verdict under the final assumption equals the local result. If not, record a dispute."""
         if certified.verdict is not result.verdict:
             offence = f"a false {certified.verdict.name}"
@@ -129,13 +138,14 @@ class Auditor:
             offence = "a false reason"
         else:
             return True
-        if certificate := self._verdicts.get(certified.bundle_id, {}).get(certified.assumption):
-            self._report(certificate, offence, freezes)  # State sync skips the certificates of its blocks.
+        certificate = self._verdicts.get((certified.bundle_id, certified.assumption))
+        if certificate is not None:  # State sync skips the certificates of its blocks.
+            self._report(certificate.select([certified.bundle_id]), offence, freezes)
         return False
 
     def keep_certificate(self, bundle_id: Digest, assumption: Digest) -> None:
         """Keep the certificate with which a bundle commits, if it has one."""
-        if (certificate := self._verdicts.get(bundle_id, {}).get(assumption)) is not None:
+        if (certificate := self._verdicts.get((bundle_id, assumption))) is not None:
             self._keep(bundle_id, certificate)
 
     def _keep(self, subject: Digest, certificate: ExecutorCertificate) -> None:
@@ -143,12 +153,13 @@ class Auditor:
         if len(self.kept) > MAX_KEPT_CERTIFICATES:
             del self.kept[next(iter(self.kept))]
 
-    def on_decided(self, bundle_id: Digest) -> None:
-        """Discard a bundle's certificates."""
-        self._verdicts.pop(bundle_id, None)
-
     def _report(self, certificate: ExecutorCertificate, offence: str, freezes: bool) -> None:
         named = {signer for dispute in self.disputes for signer in dispute.certificate.signers}
         repeats = sum(dispute.offence == offence for dispute in self.disputes)
         if freezes or repeats < MAX_REPEATED_DISPUTES or not named.issuperset(certificate.signers):
             self.disputes.append(Dispute(encode_certificate_file(certificate), offence))
+
+
+def _is_readable(certificate_file: bytes) -> bool:
+    """Return whether a file has the current format. An executor of release 0.3.0 has stored another one."""
+    return peek_first_field(certificate_file) == CERTIFICATE_FORMAT

@@ -19,7 +19,7 @@ from sequencer.execution.security import bonds
 from sequencer.execution.security.step_log import LoggedStep
 from sequencer.execution.security.supervisor import Supervisor
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.items.attestation import ExecutorCertificate, RootAttestation, Verdict
+from sequencer.protocol.items.attestation import BundleVerdict, ExecutorCertificate, RootAttestation, Verdict
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.lazy_map import LazyMap
@@ -51,10 +51,20 @@ class ExternalRollup(Generic[_VM]):
     def on_admitted(self, item: PendingItem, bundle: Bundle) -> None:
         """Handle a newly admitted bundle that commits or starts to wait. By default, this does nothing."""
 
-    def on_certificate(self, certificate: ExecutorCertificate) -> None:
-        """Audit an admitted certificate."""
+    def on_roots(self, roots: RootAttestation, certificate: ExecutorCertificate) -> None:
+        """Audit the roots of an admitted certificate."""
         if self.vm:
-            self.auditors[self.id].on_certificate(certificate)
+            self.auditors[self.id].check_roots(roots, certificate)
+
+    def on_verdict_stored(self, verdict: BundleVerdict, certificate: ExecutorCertificate) -> None:
+        """Remember who has signed a verdict, because the pending table keeps no signatures."""
+        if self.vm:
+            self.auditors[self.id].add_verdict(verdict, certificate)
+
+    def on_verdict_dropped(self, verdict: BundleVerdict) -> None:
+        """Forget the signers of a verdict that was evicted, or whose bundle is decided."""
+        if self.id in self.auditors:
+            self.auditors[self.id].remove_verdict(verdict)
 
     def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:
         """Apply an item that has committed and add its legs' `outputs`, or audit the verdict on an aborted one."""
@@ -69,8 +79,8 @@ class ExternalRollup(Generic[_VM]):
             if result.verdict is not None and self._audit(participant, result, freezes=False):
                 participant.failure = result.failure
             run.revert()
-        if self.id in self.auditors:
-            self.auditors[self.id].on_decided(item.id)
+        for verdict in participant.certificates.values():
+            self.on_verdict_dropped(verdict)
 
     def _commit(self, participant: Participant, outputs: list[Outputs | None]) -> None:
         item = participant.item
@@ -109,11 +119,10 @@ class GethRollup(ExternalRollup[GethVM]):
         if self.vm:
             self.vm.on_admitted(bundle, item.position)
 
-    def on_certificate(self, certificate: ExecutorCertificate) -> None:
+    def on_roots(self, roots: RootAttestation, certificate: ExecutorCertificate) -> None:
         if self.vm:
-            self.auditors[self.id].on_certificate(certificate, has_geth=True)
-            if isinstance(certificate.attestation, RootAttestation):
-                self.vm.on_certified(certificate.attestation)
+            self.auditors[self.id].check_roots(roots, certificate, has_geth=True)
+            self.vm.on_certified(roots)
 
     def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:
         super().on_decided(participant, outputs, has_waited)
@@ -133,10 +142,13 @@ class SecuredRollup(ExternalRollup[StepVM]):
     A false YES makes its step void, and freezes nothing (W2).
     """
 
-    def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:
-        super().on_decided(participant, outputs, has_waited)
-        for attestation in participant.certificates.values():
-            bonds.pop_signers(self.system, attestation)
+    def on_verdict_stored(self, verdict: BundleVerdict, certificate: ExecutorCertificate) -> None:
+        super().on_verdict_stored(verdict, certificate)
+        bonds.record_signers(self.supervisor.contexts[self.id], verdict, certificate.signers)
+
+    def on_verdict_dropped(self, verdict: BundleVerdict) -> None:
+        super().on_verdict_dropped(verdict)
+        bonds.pop_signers(self.system, verdict)
 
     def _commit(self, participant: Participant, outputs: list[Outputs | None]) -> None:
         step = participant.make_step()

@@ -9,9 +9,10 @@ A native bundle pays at up to three moments:
 Each part has a lowest fee, and a *surcharge* for every resource whose price is raised (A54). While a bundle waits, a
 *deposit* for its keys and its state is withheld, so its payer cannot abort it by spending.
 
-For example, a swap at the lowest prices holds four keys on an embedded rollup while it waits five ticks for executors.
-The first three ticks are free, so its keys cost 4 * 2 * `fee_base`. If it then aborts, it has paid that and the fee for
-admission, and the rest of its deposit returns to the payer.
+For example, a swap at the lowest prices holds four keys on an embedded rollup while it waits for slow executors, which
+take 40 blocks and five ticks. The first three ticks are free, so its keys cost 4 * 2 * `fee_base`. If it then aborts,
+it has paid that and the fee for admission, and the rest of its deposit returns to the payer. On a distant network, five
+ticks are only five blocks. The protocol itself needs that many, so the keys are free there.
 
 All fees are burned, except those for the steps of secured rollups (W15). A forced bundle pays nothing (B8).
 """
@@ -42,6 +43,8 @@ from sequencer.vm.plugin import compute_max_growth
 
 FREE_TICKS = 3
 """The number of ticks that responsive executors need to get a verdict ordered (A21)."""
+FREE_HEIGHTS = 9
+"""The blocks within which a decision is free. It takes five at any distance, and one more for each revised verdict."""
 FREE_KEYS = 8
 """The number of keys that a bundle holds for free while other bundles delay it. It covers two swaps."""
 
@@ -95,7 +98,7 @@ def quote_waiting(block: OpenBlock, item: PendingItem, bundle: Bundle) -> tuple[
         if not config.is_external[leg.rollup]:
             size = compute_max_growth(leg) if leg.rollup in config.plugin_rollups else leg.max_growth
             growth[leg.rollup] = Growth(growth.get(leg.rollup, Growth()).total + size)
-    keys = _quote_keys(block, item, bundle, config.blocking_ticks)
+    keys = _quote_keys(block, item, bundle, dict.fromkeys(_list_holders(item), config.blocking_ticks))
     deposit = keys.fee + quote_growth(block, bundle, item.origin, growth).fee
     return Quote(slots.fee, slots.refusal or keys.refusal), deposit
 
@@ -120,19 +123,44 @@ def hold_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
 
 def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None:
     """Give the payer back the deposit of a bundle that has waited, minus the fee for the keys that it held."""
-    slow_ticks = max(block.tick - item.tick - FREE_TICKS, 0)
-    ticks = min(slow_ticks, block.config.blocking_ticks)
+    ticks = {holder: _count_paid_ticks(block, holder, bundle) for holder in _list_holders(item)}
     key_fee = min(_quote_keys(block, item, bundle, ticks).fee, item.deposit)
     # mutant: no_refund
     system_state.hold(block.system, bundle.payer, -item.deposit)
     system_state.burn(block.system, bundle.payer, key_fee)
     item.fee += key_fee
     item.deposit = 0
-    if not key_fee or not ticks:
+    if not key_fee:
         return
-    for holder in item.participants.values():
-        if holder.waits_elsewhere and holder.dependents:
-            block.meters.add_duration(holder.rollup, Resource.KEYS, 1, ticks * block.config.parameters.idle_ms)
+    for holder, count in ticks.items():
+        if count and holder.dependents:
+            block.meters.add_duration(holder.rollup, Resource.KEYS, 1, count * block.config.parameters.idle_ms)
+
+
+def is_prompt(block: OpenBlock, item: PendingItem) -> bool:
+    """Return whether a bundle that is decided now has waited for no more blocks than the protocol needs (A25).
+
+    On a geth rollup, it may first have to wait for the decisions of the rollup's previous block (A38).
+    """
+    rounds = 1 if block.config.geth_rollups.isdisjoint(item.participants) else 2
+    return not item.has_expired and block.context.height - item.context.height <= rounds * FREE_HEIGHTS
+
+
+def _list_holders(item: PendingItem) -> list[Participant]:
+    return [participant for participant in item.participants.values() if participant.waits_elsewhere]
+
+
+def _count_paid_ticks(block: OpenBlock, holder: Participant, bundle: Bundle) -> int:
+    """Return the ticks for which a bundle that is decided now pays for its keys on one rollup (A25)."""
+    item = holder.item
+    ticks = block.tick - item.tick - FREE_TICKS
+    if ticks <= 0 or is_prompt(block, item):
+        return 0
+    if holder.is_external and not bundle.inputs.get(holder.rollup):
+        # The bundle has not caused the time that it spent behind its ancestors, but it has caused a reversal.
+        ticks_at_front = 0 if holder.known_tick is None else block.tick - holder.known_tick
+        ticks = max(ticks_at_front - FREE_TICKS, int(item.is_reversed))
+    return min(ticks, block.config.blocking_ticks)
 
 
 def release_unused_bytes(meters: Meters, transfer: Transfer, growth: int) -> None:
@@ -150,7 +178,6 @@ def _measure_slots(config: ExecutionConfig, participant: Participant, bundle: Bu
     slots = count_slots(
         config.parameters,
         items=1,
-        joint_bundles=participant.item.is_joint,
         work=bundle.work,
         excess_bytes=bundle.excess_bytes,
         sends=participant.send_count,
@@ -163,20 +190,23 @@ def _measure_slots(config: ExecutionConfig, participant: Participant, bundle: Bu
     return Usage(participant.rollup, Resource.SLOTS, slots * periods)
 
 
-def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: int) -> Quote:
-    """Return the fee for holding the bundle's keys for `ticks` beyond the free ones (A25)."""
+def _quote_keys(block: OpenBlock, item: PendingItem, bundle: Bundle, ticks: Mapping[Participant, int]) -> Quote:
+    """Return the fee for holding the bundle's keys, given the paid `ticks` on each rollup where it holds them (A25)."""
     config = block.config
-    holders = [participant for participant in item.participants.values() if participant.waits_elsewhere]
-    keys = sum(MAX_ACCESS_KEYS_PER_LEG if holder.access is None else len(holder.access) for holder in holders)
-    first_keys = min(keys, FREE_KEYS) if item.can_time_out or item.has_deps else 0
+    keys = {holder: MAX_ACCESS_KEYS_PER_LEG if holder.access is None else len(holder.access) for holder in ticks}
+    external_amount = sum(keys[holder] * ticks[holder] for holder in ticks if holder.is_external)
+    embedded = [holder for holder in ticks if not holder.is_external]
+    embedded_keys = sum(keys[holder] for holder in embedded)
+    embedded_ticks = max((ticks[holder] for holder in embedded), default=0)
+    first_keys = min(embedded_keys, FREE_KEYS) if item.can_time_out or item.has_deps else 0
     # A bundle that aborts behind an unresolved ancestor goes on holding its keys, so it pays for them in advance.
-    if any(holder.unresolved_ancestors for holder in holders):
+    if any(holder.unresolved_ancestors for holder in embedded):
         excess_ticks = config.blocking_ticks
     else:
-        excess_ticks = ticks
+        excess_ticks = embedded_ticks
     # mutant: held_keys_free
-    amount = first_keys * ticks + max(keys - FREE_KEYS, 0) * excess_ticks
-    usage = [Usage(holder.rollup, Resource.KEYS, amount) for holder in holders if amount]
+    amount = external_amount + first_keys * embedded_ticks + max(embedded_keys - FREE_KEYS, 0) * excess_ticks
+    usage = [Usage(holder.rollup, Resource.KEYS, amount) for holder in ticks if amount]
     return _add_surcharges(block.meters, config, bundle, config.parameters.fee_base * amount, usage)
 
 

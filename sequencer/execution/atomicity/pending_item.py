@@ -18,7 +18,7 @@ from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRe
 from sequencer.execution.atomicity.state_quota import Growth
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.attestation import AncestorOutcome, Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.attestation import AncestorOutcome, BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import AccessMode, Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.steps import Step
@@ -78,7 +78,7 @@ class Participant:
         self.dependents: list[Participant] = []
         """The later participants that have this one as a direct ancestor."""
         self.is_resolved = False
-        self.certificates: dict[Digest, VerdictAttestation] = {}
+        self.certificates: dict[Digest, BundleVerdict] = {}
         """The certified verdicts by assumption, in log order."""
         self.final_assumption: Digest | None = None
         """The assumption that a certificate must carry to count, once all ancestors and inputs are known."""
@@ -95,6 +95,13 @@ class Participant:
     def runs_operations(self) -> bool:
         """Whether the rollup is embedded and has no EVM, so that its legs run once the ancestors are resolved."""
         return not self.is_external and not self.runs_last
+
+    @property
+    def is_reversed(self) -> bool:
+        """Whether the executors have also certified the opposite of the verdict that counts (A25)."""
+        if self.verdict is None:
+            return False
+        return any(certified.verdict is not self.verdict for certified in self.certificates.values())
 
     def record_verdict(self, evaluation: Evaluation) -> None:
         """Set the verdict from a local run."""
@@ -164,7 +171,7 @@ class Participant:
                 for item_id, outcome in self.ancestors.items()
             ]
         )
-        certificates = tuple([verdict.to_fields() for verdict in self.certificates.values()])
+        certificates = tuple(self.certificates.values())
         return ParticipantRecord(self.rollup, self.horizon, ancestors, self.known_tick, certificates)
 
 
@@ -181,9 +188,9 @@ class PendingItem:
         "deps",
         "excess_bytes",
         "fee",
+        "has_expired",
         "has_references",
         "id",
-        "is_joint",
         "is_mixed",
         "is_queued",
         "needs_no_verdict",
@@ -209,11 +216,11 @@ class PendingItem:
         decide_within = 0 if bundle is None else bundle.decide_within
         self.can_time_out = decide_within > 0
         """Whether the item touches an external rollup and so has a deadline of its own (A21)."""
-        self.is_joint = self.can_time_out and bundle is not None and len(bundle.rollups) > 1
-        """Whether the bundle touches an external rollup and at least one other rollup (A3)."""
         self.tick = tick
         """When the item was ordered, on the clock that its deadline and horizons refer to (A55)."""
         self.deadline = tick + decide_within
+        self.has_expired = False
+        """Whether the item was still undecided at its deadline."""
         self.status = Status.PENDING
         self.participants: dict[RollupId, Participant] = {}
         """Sorted by rollup."""
@@ -247,6 +254,11 @@ class PendingItem:
     def is_ready(self) -> bool:
         """Whether the item's ancestors on all rollups are resolved."""
         return all(participant.unresolved_ancestors == 0 for participant in self.participants.values())
+
+    @property
+    def is_reversed(self) -> bool:
+        """Whether a verdict on the bundle changed with the outcome of an earlier one, which took an exchange (A25)."""
+        return any(participant.is_reversed for participant in self.participants.values())
 
     @property
     def has_deps(self) -> bool:

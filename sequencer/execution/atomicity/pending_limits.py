@@ -1,10 +1,10 @@
 """Count the unresolved items of one rollup, and limit how many more may wait there (A3).
 
-A *slot* is the room for one ordinary item. A bundle is *joint* if it touches an external rollup and at least one other
-rollup. On each of its rollups, its *partner* is the other external rollup that it touches.
+A *slot* is the room for one ordinary item. On each of its rollups, a bundle's *partner* is the other external rollup
+that it touches.
 
-For example, `alpha` admits 100 joint bundles, and the executors of `gamma` are down. Swaps between the two pile up on
-`alpha` with the partner `gamma`. The 76th is rejected, which leaves 25 slots for swaps with other partners.
+For example, `alpha` has 100 slots, and the executors of `gamma` are down. Swaps between the two pile up on
+`alpha` with the partner `gamma`. The 76th is rejected, which leaves 25 slots for all other items.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections import Counter
 from enum import StrEnum
 
 from sequencer.execution.atomicity.access_index import AccessIndex
-from sequencer.execution.atomicity.pending_item import MULTIPLE_PARTNERS, Participant, PendingItem
+from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.transfers.queues import MAX_IN_FLIGHT
 from sequencer.protocol.items.bundle import GAS_PER_WORK
 from sequencer.protocol.items.outcome import Status
@@ -29,17 +29,15 @@ EXCESS_BYTES_PER_SLOT = 2_048
 DELIVERY_DIVISOR = 4
 """This part of `max_pending_items_per_rollup` is open to deliveries even if bundles fill the rollup (A19)."""
 PARTNER_SHARE = 3
-"""The number of joint bundles that one partner may have per free slot, which gives it three quarters of the slots."""
+"""The number of bundles that one partner may have per free slot, which gives it three quarters of the slots."""
 
 
 class PendingLimit(StrEnum):
-    """The six limits on a rollup's unresolved items, in the order in which they are checked (A3)."""
+    """The five limits on a rollup's unresolved items, in the order in which they are checked (A3)."""
 
     ITEMS = "items"
-    JOINT_BUNDLES = "joint_bundles"
-    """Bounds the bundles that touch an external rollup and at least one other rollup."""
     PARTNER_SHARE = "partner_share"
-    """Prevents the joint bundles shared with one unresponsive external rollup, the partner, from taking all slots."""
+    """Prevents the bundles shared with one unresponsive external rollup, the partner, from taking all slots."""
     WORK = "work"
     """Bounds the execution that a single certificate can release."""
     DEPENDENCY_EDGES = "dependency_edges"
@@ -52,7 +50,6 @@ def count_slots(
     parameters: Parameters,
     *,
     items: int,
-    joint_bundles: int,
     work: int,
     excess_bytes: int,
     edges: int = 0,
@@ -68,7 +65,6 @@ def count_slots(
     capacity = parameters.max_pending_items_per_rollup
     return max(
         items,
-        joint_bundles * capacity // parameters.max_joint_bundles_per_rollup,
         work // WORK_PER_SLOT,
         excess_bytes // EXCESS_BYTES_PER_SLOT,
         edges // EDGES_PER_SLOT,
@@ -88,8 +84,7 @@ class RollupLoad:
         self.item_count = 0
         """Includes aborted items that still have an unresolved ancestor."""
         self.delivery_count = 0
-        self.joint_count = 0
-        self.joint_count_by_partner: Counter[RollupId | None] = Counter()
+        self.count_by_partner: Counter[RollupId | None] = Counter()
         self.edge_count = 0
         self.work = 0
         self.excess_bytes = 0
@@ -99,8 +94,7 @@ class RollupLoad:
         self.index.add(participant)
         self.item_count += 1
         self.delivery_count += participant.item.transfer is not None
-        self.joint_count += participant.item.is_joint
-        self.joint_count_by_partner[participant.find_partner()] += participant.item.is_joint
+        self.count_by_partner[participant.find_partner()] += 1
         self.edge_count += len(participant.ancestors)
         self.work += participant.item.work
         self.excess_bytes += participant.item.excess_bytes
@@ -112,20 +106,14 @@ class RollupLoad:
         self.index.remove(participant)
         self.item_count -= 1
         self.delivery_count -= participant.item.transfer is not None
-        self.joint_count -= participant.item.is_joint
-        self.joint_count_by_partner[participant.find_partner()] -= participant.item.is_joint
+        self.count_by_partner[participant.find_partner()] -= 1
         self.edge_count -= len(participant.ancestors)
         self.work -= participant.item.work
         self.excess_bytes -= participant.item.excess_bytes
         self.send_count -= participant.send_count
 
-    def is_congested(self, participant: Participant, parameters: Parameters) -> bool:
+    def is_congested(self, parameters: Parameters) -> bool:
         """Return whether capacity is too scarce to let a new item keep its whole deadline (A25)."""
-        item = participant.item
-        # Such a bundle can wait for a dead rollup while it uses up the partner share of live ones (A3).
-        evades_share = item.get_pending_dep() is not None or participant.find_partner() == MULTIPLE_PARTNERS
-        if item.is_joint and evades_share and 4 * self.joint_count >= parameters.max_joint_bundles_per_rollup:
-            return True
         slots = max(
             self.item_count,
             self.work // WORK_PER_SLOT,
@@ -142,13 +130,9 @@ class RollupLoad:
             return None
         if self.item_count >= max_items:
             return PendingLimit.ITEMS
-        if participant.item.is_joint:
-            free_slots = parameters.max_joint_bundles_per_rollup - self.joint_count
-            if free_slots <= 0:
-                return PendingLimit.JOINT_BUNDLES
-            partner = participant.find_partner()
-            if partner is not None and self.joint_count_by_partner[partner] >= PARTNER_SHARE * free_slots:
-                return PendingLimit.PARTNER_SHARE
+        partner = participant.find_partner()
+        if partner is not None and self.count_by_partner[partner] >= PARTNER_SHARE * (max_items - self.item_count):
+            return PendingLimit.PARTNER_SHARE
         if participant.item.work > WORK_PER_SLOT and self.work >= WORK_PER_SLOT * max_items:
             return PendingLimit.WORK
         if participant.runs_last and self.work * GAS_PER_WORK >= parameters.evm_gas_burst:

@@ -10,7 +10,7 @@ a block.
 
 from __future__ import annotations
 
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, NamedTuple
 
 from msgspec import Meta, structs
 
@@ -28,7 +28,7 @@ from sequencer.protocol.codec import (
 from sequencer.protocol.codec.stream import MAX_SCALAR_BYTES, ValueStream
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.items.attestation import AttestationKind, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.transfer import Transfer
@@ -36,7 +36,7 @@ from sequencer.protocol.parameters import MAX_ITEM_BYTES, MAX_LEGS
 from sequencer.protocol.primitives import Digest, Height, RollupId
 
 MAX_CERTIFICATES_PER_PARTICIPANT = 8
-"""The number of verdicts stored per bundle and rollup while the final assumption is unknown."""
+"""The number of verdicts stored per bundle and rollup. A further one evicts the oldest."""
 
 _ARRAY_HEADER = encode((None,) * 11)[:1]
 """The msgpack header of the eleven-element array that `PendingRecord.digest` hashes."""
@@ -58,7 +58,7 @@ class Ancestor(NamedTuple):
             raise DecodeError("assumption", "must be present if and only if the status is")
 
 
-class ParticipantRecord(WireStruct, frozen=True, dict=True):
+class ParticipantRecord(WireStruct, frozen=True):
     """An item's dependencies and certified verdicts on one rollup."""
 
     rollup: RollupId
@@ -68,20 +68,8 @@ class ParticipantRecord(WireStruct, frozen=True, dict=True):
     """In log order."""
     known_tick: U64 | None
     """The tick at which an external rollup's final assumption became known, which starts its grace period (A13)."""
-    certificate_fields: Annotated[tuple[tuple[Any, ...], ...], Meta(max_length=MAX_CERTIFICATES_PER_PARTICIPANT + 1)]
-    """The encoded form of `certificates`, which omits their tags."""
-
-    @cached_property
-    def certificates(self) -> tuple[VerdictAttestation, ...]:
-        """The certified verdicts in log order. Each has a different assumption."""
-        tagged = [(AttestationKind.VERDICT, *fields) for fields in self.certificate_fields]
-        if tagged:
-            return convert(tagged, tuple[VerdictAttestation, ...], "certificates")
-        return ()
-
-    def validate(self) -> None:
-        # Rebuilding the fields validates them and replaces the decoder's lists with tuples.
-        structs.force_setattr(self, "certificate_fields", tuple(verdict.to_fields() for verdict in self.certificates))
+    certificates: Annotated[tuple[BundleVerdict, ...], Meta(max_length=MAX_CERTIFICATES_PER_PARTICIPANT + 1)]
+    """The certified verdicts in log order. Each has a different assumption. Release 0.3.0 could store one more."""
 
 
 class PendingRecord(WireStruct, frozen=True, dict=True):

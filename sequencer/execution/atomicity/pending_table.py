@@ -66,6 +66,8 @@ from sequencer.vm.interface import BlockContext
 
 MAX_METERED_MS = 1_000
 """The most time that one block counts for occupied slots, so that a stalled network does not raise their price."""
+MAX_BLOCKING_PERIODS = 3
+"""Renewals end this many times `blocking_ticks` after a bundle was ordered, because executors can feign progress."""
 _POSITION = attrgetter("position")
 
 
@@ -124,7 +126,6 @@ class PendingTable:
             slots = count_slots(
                 self._config.parameters,
                 items=load.item_count,
-                joint_bundles=load.joint_count,
                 work=load.work,
                 excess_bytes=load.excess_bytes,
                 edges=load.edge_count,
@@ -149,7 +150,7 @@ class PendingTable:
             if max(meters.get_price(rollup, Resource.SLOTS), meters.get_price(rollup, Resource.KEYS)) > MIN_PRICE:
                 for item in load.undecided.values():
                     if item.deadline > limit and item.bundle is not None and item.participants[rollup].waits_elsewhere:
-                        self._shorten_deadline(item, limit)
+                        self._move_deadline(item, limit)
 
     def get_records(self) -> Mapping[Digest, PendingRecord]:
         """Return the records by id, which later changes do not affect. It is the same object until an item changes."""
@@ -205,8 +206,8 @@ class PendingTable:
             for ancestor in participant.unlinked_ancestors:
                 # mutant: blocking_unbounded
                 if ancestor.item.deadline > limit and ancestor.waits_elsewhere:
-                    self._shorten_deadline(ancestor.item, limit)
-            is_congested = self.rollups[rollup].is_congested(participant, self._config.parameters)
+                    self._move_deadline(ancestor.item, limit)
+            is_congested = self.rollups[rollup].is_congested(self._config.parameters)
             if (is_congested or rollup in congested) and participant.waits_elsewhere:
                 item.deadline = min(item.deadline, limit)
         self.add(item)
@@ -220,9 +221,30 @@ class PendingTable:
         for item in self.items.values():
             is_blocking = any(holder.dependents and holder.waits_elsewhere for holder in item.participants.values())
             if is_blocking and item.deadline > limit:
-                self._shorten_deadline(item, limit)
+                self._move_deadline(item, limit)
 
-    def _shorten_deadline(self, item: PendingItem, deadline: int) -> None:
+    def renew_deadlines(self, decided: PendingItem, tick: int, renewed: set[Participant]) -> None:
+        """Restart the blocking limit of the bundles that are queued behind `decided` on its external rollups (A25).
+
+        A bundle with a leg on an embedded rollup keeps its deadline. `renewed` collects the participants that the
+        current block has visited, so that it visits each of them only once.
+        """
+        period = self._config.blocking_ticks
+        unvisited = [participant for participant in decided.participants.values() if participant.is_external]
+        while unvisited:
+            dependents = [dependent for dependent in unvisited.pop().dependents if dependent not in renewed]
+            renewed.update(dependents)
+            unvisited += dependents
+            for dependent in dependents:
+                item = dependent.item
+                if item.bundle is None or not all(other.is_external for other in item.participants.values()):
+                    continue
+                latest = item.tick + min(item.bundle.decide_within, MAX_BLOCKING_PERIODS * period)
+                deadline = min(tick + period, latest)
+                if deadline > item.deadline:
+                    self._move_deadline(item, deadline)
+
+    def _move_deadline(self, item: PendingItem, deadline: int) -> None:
         if item.status is Status.PENDING:
             self._unindex_deadline(item)
             item.deadline = deadline
@@ -275,14 +297,12 @@ class PendingTable:
         max_items = parameters.max_pending_items_per_rollup
         load = self.rollups.created.get(rollup, _NO_LOAD)
         # Each pair has what is left of one limit, and how much of it one such bundle takes.
-        limits = [(max_items - load.item_count, 1), (EDGES_PER_SLOT * max_items - load.edge_count, 1)]
-        if len(bundle.rollups) > 1:
-            free_slots = parameters.max_joint_bundles_per_rollup - load.joint_count
-            limits.append((free_slots, 1))
-            partners = [other for other in bundle.rollups if other != rollup and self._config.is_external.get(other)]
-            if partners:
-                taken = load.joint_count_by_partner[partners[0] if len(partners) == 1 else MULTIPLE_PARTNERS]
-                limits.append((PARTNER_SHARE * free_slots - taken, PARTNER_SHARE + 1))
+        free_slots = max_items - load.item_count
+        limits = [(free_slots, 1), (EDGES_PER_SLOT * max_items - load.edge_count, 1)]
+        partners = [other for other in bundle.rollups if other != rollup and self._config.is_external.get(other)]
+        if partners:
+            taken = load.count_by_partner[partners[0] if len(partners) == 1 else MULTIPLE_PARTNERS]
+            limits.append((PARTNER_SHARE * free_slots - taken, PARTNER_SHARE + 1))
         if bundle.work > WORK_PER_SLOT:
             limits.append((WORK_PER_SLOT * max_items - load.work, bundle.work))
         if rollup in self._config.evm_rollups:
@@ -290,6 +310,10 @@ class PendingTable:
         if bundle.excess_bytes:
             limits.append((EXCESS_BYTES_PER_SLOT * max_items - load.excess_bytes, bundle.excess_bytes))
         return max(0, min(-(-left // usage) for left, usage in limits))
+
+    def count_undecided(self, rollup: RollupId) -> int:
+        """Return the number of undecided items that touch the rollup."""
+        return len(self.rollups.created.get(rollup, _NO_LOAD).undecided)
 
     def is_quarter_full(self, rollup: RollupId) -> bool:
         """Return whether the rollup's items take at least a quarter of one of its limits."""
@@ -300,7 +324,6 @@ class PendingTable:
         slots = count_slots(
             parameters,
             items=load.item_count,
-            joint_bundles=load.joint_count,
             work=load.work,
             excess_bytes=load.excess_bytes,
         )
@@ -441,12 +464,11 @@ def _check_graph(items: Iterable[PendingItem]) -> Mapping[RollupId, Sequence[Par
 def _check_load(rollup: RollupId, load: RollupLoad, participants: Sequence[Participant]) -> None:
     """Check a rollup's counters and indexes against its unresolved participants, which are in log order."""
     items = [participant.item for participant in participants]
-    partners = [participant.find_partner() for participant in participants if participant.item.is_joint]
+    partners = [participant.find_partner() for participant in participants]
     totals = {
         "item_count": len(items),
         "delivery_count": sum(item.transfer is not None for item in items),
-        "joint_count": len(partners),
-        "joint_count_by_partner": Counter(partners),
+        "count_by_partner": Counter(partners),
         "edge_count": sum(len(participant.ancestors) for participant in participants),
         "work": sum(item.work for item in items),
         "excess_bytes": sum(item.excess_bytes for item in items),

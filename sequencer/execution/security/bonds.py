@@ -2,7 +2,7 @@
 
 A bond is ordinary stake (K1). Besides the `liable/` keys, which delay its release, the system state holds:
 
-    signers/<hex attestation digest>   the seats that certified a YES on an undecided bundle, as bits of an integer
+    signers/<hex verdict digest>   the seats that certified a YES on an undecided bundle, as bits of an integer
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from sequencer.execution.security.context import RollupContext
 from sequencer.execution.staking.ledger import read_stake
 from sequencer.execution.staking.slashing import take_stake
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.items.attestation import ExecutorCertificate, Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, ExecutorCertificate, Verdict
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.parameters import MAX_BLOCKS_PER_TICK, MAX_DECIDE_WITHIN, Parameters
 from sequencer.protocol.primitives import Address, ReadState
@@ -47,7 +47,7 @@ def make_liable(context: RollupContext, accounts: Iterable[Address], heights: in
         context.system.set(key, max(context.system.get_amount(key), context.block.height + heights))
 
 
-def record_signers(context: RollupContext, verdict: VerdictAttestation, seats: tuple[int, ...]) -> None:
+def record_signers(context: RollupContext, verdict: BundleVerdict, seats: tuple[int, ...]) -> None:
     """Remember who has certified a verdict if it is a YES, because the pending table keeps no signatures."""
     if verdict.verdict is Verdict.YES:
         context.system.set(_make_signers_key(verdict), sum(1 << seat for seat in seats))
@@ -56,8 +56,8 @@ def record_signers(context: RollupContext, verdict: VerdictAttestation, seats: t
         )
 
 
-def pop_signers(system: Journal, verdict: VerdictAttestation) -> int:
-    """Remove and return the bitmap of the seats that certified a YES, once its bundle is decided."""
+def pop_signers(system: Journal, verdict: BundleVerdict) -> int:
+    """Remove and return the bitmap of the seats that certified a YES, once the log no longer stores it."""
     signers = system.get_amount(key := _make_signers_key(verdict))
     system.set(key, None)
     return signers
@@ -78,5 +78,5 @@ def slash(context: RollupContext, accounts: Iterable[Address], rule: str, accuse
             )
 
 
-def _make_signers_key(verdict: VerdictAttestation) -> str:
+def _make_signers_key(verdict: BundleVerdict) -> str:
     return f"signers/{verdict.digest.hex()}"

@@ -17,9 +17,6 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import (
     Assertion,
     ExecutorCertificate,
-    HeartbeatAttestation,
-    RootAttestation,
-    VerdictAttestation,
 )
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -95,20 +92,15 @@ class Supervisor:
         return assertions.check_assertion(context, assertion)
 
     def admit_certificate(self, certificate: ExecutorCertificate) -> Rejection | None:
-        """Make the signers of a secured rollup's certificate liable for it, or reject it if too few are bonded."""
+        """Reject a secured rollup's certificate if too few signers are bonded, and otherwise record an assertion."""
         attestation = certificate.attestation
         seats = certificate.signers
         if (context := self.contexts.get(attestation.rollup)) is None:
             return None
         if rejection := bonds.check_signers(context, certificate):
             return rejection
-        match attestation:
-            case VerdictAttestation():
-                bonds.record_signers(context, attestation, seats)
-            case Assertion():
-                self._admit_assertion(context, attestation, [context.rollup.seat_accounts[seat] for seat in seats])
-            case HeartbeatAttestation() | RootAttestation():
-                pass
+        if isinstance(attestation, Assertion):
+            self._admit_assertion(context, attestation, [context.rollup.seat_accounts[seat] for seat in seats])
         return None
 
     def _admit_assertion(self, context: RollupContext, assertion: Assertion, accounts: list[Address]) -> None:

@@ -16,7 +16,7 @@ route to `v2` later changes, the replica gets `PeerDisconnected` followed by `Pe
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Hashable
 from dataclasses import dataclass
 from itertools import cycle
 from typing import TYPE_CHECKING, Literal
@@ -69,8 +69,8 @@ from sequencer.protocol.host.peer_messages import (
 )
 from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.primitives import Digest, Height, ValidatorId
-from sequencer.replica.attestation.attestation_pool import concerns_other_rollups
+from sequencer.protocol.primitives import ValidatorId
+from sequencer.replica.attestation.verdict_lists import concerns_other_rollups
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -109,7 +109,7 @@ class MessageRouter:
         is_item_wanted: Callable[[bytes], bool],
         is_item_overdue: Callable[[bytes], bool],
         is_worth_gossiping: Callable[[Collection[CheckedItem]], bool],
-        find_paid_work: Callable[[Attestation], Digest | Height | None],
+        find_paid_work: Callable[[Attestation], Hashable | None],
         followers: FollowerServer,
         log: FilteringBoundLogger,
         recorder: WireRecorder | None,

@@ -1,6 +1,6 @@
 """The gossip topic that carries executor votes between nodes (A14).
 
-An executor vote is one executor's signature on an attestation about its external rollup: a verdict on a bundle, the
+An executor vote is one executor's signature on an attestation about its external rollup: a list of verdicts, the
 rollup's roots, or a heartbeat. Votes are batched into messages. Gossip drops repeated messages, so each message has a
 timestamp that makes a retransmission distinct, even after a restart. The network layer rate-limits each origin.
 """
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from secrets import choice
 from typing import NamedTuple, TypeAlias
 
@@ -19,7 +19,7 @@ from sequencer.protocol.chain.genesis import Genesis, ItemRules
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.items.attestation import Attestation, ExecutorVote
-from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.primitives import RollupId
 
 Votes: TypeAlias = tuple[ExecutorVote, ...]
 VoteTransform: TypeAlias = Callable[[Votes], Votes]
@@ -42,9 +42,9 @@ class PaidVotes:
     such peers share. Their users have paid for these votes, so the network refunds their cost.
     """
 
-    def __init__(self, find_paid_work: Callable[[Attestation], Digest | Height | None]) -> None:
+    def __init__(self, find_paid_work: Callable[[Attestation], Hashable | None]) -> None:
         self._find_paid_work = find_paid_work
-        self._claimed: OrderedDict[tuple[RollupId, int, Digest | Height], None] = OrderedDict()
+        self._claimed: OrderedDict[tuple[RollupId, int, Hashable], None] = OrderedDict()
 
     def claim(self, vote: ExecutorVote) -> bool:
         """Record a verified vote, and return whether it is the executor's first on work that has paid a fee.

@@ -15,7 +15,7 @@ from sequencer.execution.engine.explanations import AncestorWait
 from sequencer.ordering.mempool.tables import DroppedTx, DropReason
 from sequencer.protocol.chain.batch import BatchHeader
 from sequencer.protocol.ethereum.block import IncludedTransaction
-from sequencer.protocol.items.attestation import ExecutorCertificate
+from sequencer.protocol.items.attestation import BundleVerdict, ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import EvmBundle
 from sequencer.protocol.items.leaves import ExecutionEntry
@@ -33,6 +33,8 @@ class OrderedCertificate:
     index: int
     item_id: Digest
     certificate: ExecutorCertificate
+    verdict: BundleVerdict
+    """The certificate's verdict on the traced bundle."""
     result: ItemResult
 
 

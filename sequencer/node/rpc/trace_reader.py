@@ -24,7 +24,7 @@ from sequencer.protocol.ethereum.transaction import (
     InvalidTransactionError,
     parse_transaction,
 )
-from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
+from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.encrypted_bundle import compute_payer_marker
 from sequencer.protocol.items.evm_bundle import PAYER_MARKER_ADDRESS, EvmBundle, EvmItem, get_payer_markers
@@ -178,15 +178,12 @@ def _read_certificates(
         return
     items = reader.list_items(block)
     for index in indices:
+        if bundle_id not in items[index]:
+            continue  # Most lists are on other blocks, and need not be decoded.
         checked = _check_item(items[index], genesis.item_rules)
-        if isinstance(checked, ExecutorCertificate) and _is_verdict_on(checked, bundle_id):
+        if isinstance(checked, ExecutorCertificate) and (verdict := checked.find_verdict(bundle_id)):
             result = executed.results[index]
-            yield OrderedCertificate(height, index, result.item_id, checked, result)
-
-
-def _is_verdict_on(certificate: ExecutorCertificate, bundle_id: Digest) -> bool:
-    attestation = certificate.attestation
-    return isinstance(attestation, VerdictAttestation) and attestation.bundle_id == bundle_id
+            yield OrderedCertificate(height, index, result.item_id, checked, verdict, result)
 
 
 def _list_certificate_indices(executed: ExecutedBlock) -> list[int]:

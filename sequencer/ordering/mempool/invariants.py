@@ -27,6 +27,7 @@ from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.gas_pacing import estimate_likely_gas
 from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.queues import follows_gap, has_predecessors
+from sequencer.ordering.mempool.slot_pacing import get_window_key
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.items.evm_bundle import EvmBundle
@@ -117,6 +118,9 @@ def _compare_backlog(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[
     yield "the encrypted backlog", mempool.decryption_pacer.backlog, sum(entry.signed.is_encrypted for entry in backlog)
     slots = Counter(rollup for entry in backlog if entry.slot_pacer for rollup in entry.bundle.rollups)
     yield "the backlog of slots", mempool.slot_pacer.backlog, slots
+    under_way = Counter(get_window_key(entry.bundle) for entry in backlog if entry.slot_pacer)
+    under_way.update(mempool.slot_pacer.undecided.values())
+    yield "the bundles under way", mempool.slot_pacer.under_way, under_way
 
 
 def _compare_sizes(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:

@@ -325,6 +325,8 @@ class Mempool:
         passed = (entry for key in keys for entry in self.queues.advance(key, self.accounts.get_sequence(*key)))
         consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
+        paced = [entry.bundle for entry in consumed if entry.slot_pacer is not None and entry.is_in_backlog]
+        self.slot_pacer.on_executed(paced, self.accounts.time_ms)
         for done in consumed:
             self._drop_consumed(done, consumers)
         for item_id in own_delivered:

@@ -1,27 +1,49 @@
 """Release bundles no faster than their rollups' executors decide them (A3, O12).
 
-A bundle that waits for a verdict occupies a *slot* on each of its rollups, and a block rejects a bundle for which no
-slot is free. A node therefore orders only as many bundles as there are free slots. It holds a few more, and tells any
-further client to retry, so that overload delays the acceptance of a bundle instead of losing it afterwards.
+Two limits decide whether a bundle that needs a verdict may enter the backlog.
 
-For example, if slots are scarce and 10 are free, each of four validators puts at most 3 bundles into its backlog.
+* The *window* keeps the queue for the executors short, so that overload does not end in timeouts. A node lets as many
+  bundles be under way as were recently decided, so the window grows with the rate and with the delay of the network.
+  While a rollup has few undecided items, a burst may exceed the window.
+* A waiting bundle occupies a *slot* on each of its rollups, and a block rejects a bundle for which no slot is free. A
+  node therefore orders only its share of the free slots.
+
+A node holds a few more bundles, and tells any further client to retry, so that overload delays the acceptance of a
+bundle instead of losing it afterwards.
+
+For example, 300 of a node's bundles on two rollups were decided in the last 12 blocks, and 180 others are ordered but
+undecided. The node then puts at most 120 more into its backlog.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable
+from collections import Counter, deque
+from collections.abc import Callable, Iterable
 from typing import Protocol, TypeAlias
 
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.primitives import QueueKey, RollupId
+from sequencer.protocol.primitives import Digest, QueueKey, RollupId
 
+WINDOW_HEIGHTS = 12
+"""The window counts the decisions of at least this many blocks. A bundle is under way for about eight."""
+WINDOW_MS = 1_500
+"""It also covers at least this much block time, because executors can be more distant than validators."""
+MIN_WINDOW = 16
+BURST_ITEMS = 256
+"""The undecided items that a rollup may have before the window applies."""
 MAX_HELD_BUNDLES = 64
-"""The number of its clients' bundles on the same rollups that a node holds beyond the free slots."""
+"""The number of its clients' bundles on the same rollups that a node holds beyond those that it may order."""
 MAX_SLOT_MISSES = 4
 """A bundle is dropped once this many blocks have rejected it for lack of a slot, because a rejection pays no fee."""
 
 Rollups: TypeAlias = tuple[RollupId, ...]
+WindowKey: TypeAlias = tuple[Rollups, bool]
+"""A bundle's rollups, and whether it lists a dep, through which it could wait for any other rollup."""
+
+
+def get_window_key(bundle: Bundle) -> WindowKey:
+    """Return what the bundles that share a window have in common."""
+    return bundle.rollups, bool(bundle.deps)
 
 
 class SlotState(Protocol):
@@ -31,9 +53,13 @@ class SlotState(Protocol):
 
     def are_slots_scarce(self, rollup: RollupId) -> bool: ...
 
+    def count_undecided(self, rollup: RollupId) -> int: ...
+
+    def get_pending(self, item_id: Digest) -> object | None: ...
+
 
 class SlotPacer:
-    """Limits the bundles in a node's backlog to its share of each rollup's free slots."""
+    """Limits the bundles in a node's backlog to their window and to the node's share of each rollup's free slots."""
 
     def __init__(self, committee_size: int, state: SlotState) -> None:
         self.committee_size = committee_size
@@ -43,11 +69,34 @@ class SlotPacer:
         self.backlog: Counter[RollupId] = Counter()
         self.submitted: Counter[Rollups] = Counter()
         """The clients' bundles that are not gapped. Those that wait for one slow rollup must not shut out others."""
+        self.under_way: Counter[WindowKey] = Counter()
+        """The bundles that are in the backlog or in `undecided`."""
+        self.undecided: dict[Digest, WindowKey] = {}
+        """The bundles from the backlog that wait in the pending table, which bounds their number."""
+        self._decided: Counter[WindowKey] = Counter()
+        self._recent: deque[tuple[int, Counter[WindowKey]]] = deque()
+        """The time and the decisions of each block that `_decided` counts."""
+
+    def on_executed(self, ordered: Iterable[Bundle], time_ms: int) -> None:
+        """Update the windows after a block with the timestamp `time_ms` has taken `ordered` from the backlog."""
+        for bundle in ordered:
+            if bundle.id not in self.undecided and self.state.get_pending(bundle.id) is not None:
+                self.undecided[bundle.id] = get_window_key(bundle)
+                self.under_way[get_window_key(bundle)] += 1
+        decided_ids = [bundle_id for bundle_id in self.undecided if self.state.get_pending(bundle_id) is None]
+        decided = Counter(map(self.undecided.pop, decided_ids))
+        self.under_way -= decided
+        self._decided += decided
+        self._recent.append((time_ms, decided))
+        while len(self._recent) > WINDOW_HEIGHTS and self._recent[0][0] <= time_ms - WINDOW_MS:
+            _, expired = self._recent.popleft()
+            self._decided -= expired
 
     def add_backlog(self, bundle: Bundle, sign: int) -> None:
         """Record that a bundle has entered the backlog (`sign` is 1) or left it (-1)."""
         for rollup in bundle.rollups:
             self.backlog[rollup] += sign
+        self.under_way[get_window_key(bundle)] += sign
 
     def add_submitted(self, bundle: Bundle, sign: int) -> None:
         """Record that a client's bundle has entered the mempool (`sign` is 1) or left it (-1)."""
@@ -57,7 +106,12 @@ class SlotPacer:
 
     def admits(self, bundle: Bundle) -> bool:
         """Return whether the bundle may enter the backlog."""
-        return all(self.backlog[rollup] < self._get_share(bundle, rollup) for rollup in bundle.rollups)
+        if any(self.backlog[rollup] >= self._get_share(bundle, rollup) for rollup in bundle.rollups):
+            return False
+        key = get_window_key(bundle)
+        if self.under_way[key] < max(MIN_WINDOW, self._decided[key]):
+            return True
+        return all(self.backlog[rollup] < self._get_burst(rollup) for rollup in bundle.rollups)
 
     def is_busy(self, bundle: Bundle) -> bool:
         """Return whether the bundle's rollups are close enough to overload that a client may just have been refused."""
@@ -69,16 +123,23 @@ class SlotPacer:
         excess = self.submitted[bundle.rollups] - MAX_HELD_BUNDLES
         if excess < 0 or self.admits(bundle):
             return False  # Bundles that wait for something else, such as a lower price, must not shut this one out.
-        return any(excess >= self._get_share(bundle, rollup) for rollup in bundle.rollups)
+        return any(excess >= min(self.backlog[rollup], self._get_share(bundle, rollup)) for rollup in bundle.rollups)
 
     def serve(self, promote: Callable[[QueueKey], None]) -> None:
-        """Call `promote` for the waiting nonce keys in turn, as far as their rollups have free slots."""
-        full: set[Rollups] = set()
+        """Call `promote` for the waiting nonce keys in turn, as far as their bundles may enter the backlog."""
+        full: set[WindowKey] = set()
         for key, bundle in list(self.waiting.items()):
-            if bundle.rollups not in full and self.admits(bundle):
+            if get_window_key(bundle) not in full and self.admits(bundle):
                 promote(key)
             else:
-                full.add(bundle.rollups)
+                full.add(get_window_key(bundle))
+
+    def _get_burst(self, rollup: RollupId) -> int:
+        """Return how many bundles the backlog may have whatever their window. Busy validators divide that number."""
+        undecided = self.state.count_undecided(rollup)
+        if 4 * undecided >= BURST_ITEMS:
+            return (BURST_ITEMS - undecided) // self.committee_size
+        return BURST_ITEMS - undecided
 
     def _get_share(self, bundle: Bundle, rollup: RollupId) -> int:
         """Return how many such bundles the backlog may have. Validators divide the slots only once they are scarce."""

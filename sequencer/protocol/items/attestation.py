@@ -3,22 +3,27 @@
 Validators do not execute an external rollup. Each of its executors gossips signed attestations as `ExecutorVote`s.
 Enough matching votes to include an honest executor form an `ExecutorCertificate`, which takes effect once it is
 ordered in the log like any other item.
+
+An executor signs its verdicts on the bundles of one block together, as a `VerdictList`. Correct executors can have
+different lists, because they predict the other rollups at different moments. A certificate therefore holds the verdicts
+that its signers have in common, and only the digests of the others. For example, if one executor has signed A and B,
+and another has signed A and C, their two signatures certify A.
 """
 
 from __future__ import annotations
 
 import enum
 import re
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, replace
 from itertools import pairwise
-from typing import Annotated, ClassVar, TypeAlias
+from typing import Annotated, ClassVar, NamedTuple, TypeAlias
 
 from msgspec import Meta, structs
 
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import MAX_EXECUTORS
-from sequencer.protocol.codec import U64, WireStruct, cached_property, convert, encode
+from sequencer.protocol.codec import U32, U64, WireStruct, cached_property, convert, encode
 from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import DecodeError, LocalError, PeerError
@@ -33,6 +38,8 @@ from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, enc
 MAX_VERDICT_REASON_BYTES = 128
 MAX_OUTPUTS = MAX_LEGS * MAX_OPERATIONS_PER_LEG
 """Limit on the outputs of a verdict. An operation produces at most one."""
+MAX_LISTED_VERDICTS = 128
+"""Limit on the verdicts in one list, so that its certificate fits into an item even if all signers' lists differ."""
 EXECUTOR_EPOCH: Epoch = 0
 """The epoch in every executor signature, so that a vote stays valid for as long as its key holds the seat (A52)."""
 
@@ -49,7 +56,7 @@ ExecutorSignatures: TypeAlias = Annotated[tuple[Signature, ...], Meta(max_length
 class AttestationKind(enum.IntEnum):
     """The tag of an attestation, which is also the kind of the item that certifies it."""
 
-    VERDICT = 2
+    VERDICTS = 2
     HEARTBEAT = 3
     ROOT = 4
     ASSERTION = 10
@@ -65,26 +72,22 @@ class Verdict(enum.IntEnum):
 class _Attestation(WireStruct, frozen=True, dict=True, tag_field="kind"):
     KIND: ClassVar[AttestationKind]
     rollup: RollupId
+    height: Height
 
     @cached_property
     def digest(self) -> Digest:
         """The hash that executors sign."""
         return hash_tagged(Tag.ATTESTATION, encode(self))
 
-    @property
-    def number(self) -> int:
-        """The number in the signed bytes: the attested height, or 0 for a verdict."""
-        return getattr(self, "height", 0)
-
     def to_fields(self) -> tuple[object, ...]:
         """Return the fields without the tag, for encodings in which the context determines the kind."""
         return structs.astuple(self)
 
 
-class VerdictAttestation(_Attestation, frozen=True, tag=AttestationKind.VERDICT.value):
+class BundleVerdict(WireStruct, frozen=True, dict=True):
     """A rollup's verdict on a bundle. It may be speculative, and counts only if its assumption proves true (A9)."""
 
-    KIND = AttestationKind.VERDICT
+    rollup: RollupId
     bundle_id: Digest
     verdict: Verdict
     reason: Annotated[str, Meta(max_length=MAX_VERDICT_REASON_BYTES)]
@@ -92,6 +95,11 @@ class VerdictAttestation(_Attestation, frozen=True, tag=AttestationKind.VERDICT.
     """The outputs that legs on other rollups refer to (A15)."""
     assumption: Digest
     """The hash of the ancestors' outcomes and the inputs on which the verdict relies (see `compute_assumption`)."""
+
+    @cached_property
+    def digest(self) -> Digest:
+        """The hash that stands for the verdict in the digest of a list."""
+        return hash_tagged(Tag.ATTESTATION, encode((AttestationKind.VERDICTS, *structs.astuple(self))))
 
     def validate(self) -> None:
         if (self.verdict is Verdict.YES) != (self.reason == "") or (self.reason and not _REASON.match(self.reason)):
@@ -102,18 +110,57 @@ class VerdictAttestation(_Attestation, frozen=True, tag=AttestationKind.VERDICT.
             raise DecodeError("outputs", "must be empty for NO")
 
 
+class VerdictList(_Attestation, frozen=True, tag=AttestationKind.VERDICTS.value):
+    """An executor's verdicts on the undecided bundles of the block at `height` (A14).
+
+    The height, the part and the revision tell nodes which list this one replaces. Execution ignores them.
+    """
+
+    KIND = AttestationKind.VERDICTS
+    part: U32
+    """Distinguishes the lists of a block that is too large for one."""
+    revision: U32
+    """The number of lists that the executor has signed for this height and part before."""
+    verdicts: Annotated[tuple[BundleVerdict, ...], Meta(min_length=1, max_length=MAX_LISTED_VERDICTS)]
+
+    @cached_property
+    def digest(self) -> Digest:
+        """The hash that executors sign."""
+        return self.compute_digest(self.revision, ())
+
+    def compute_digest(self, revision: int, omitted: Iterable[Digest]) -> Digest:
+        """Return the digest of a revision that has these verdicts and also those with the `omitted` digests."""
+        digests = sorted([*(verdict.digest for verdict in self.verdicts), *omitted])
+        return hash_tagged(Tag.ATTESTATION, encode((self.KIND, self.rollup, self.height, self.part, revision, digests)))
+
+    def validate(self) -> None:
+        if any(verdict.rollup != self.rollup for verdict in self.verdicts):
+            raise DecodeError("verdicts", "must all be of the list's rollup")
+        if len({verdict.bundle_id for verdict in self.verdicts}) < len(self.verdicts):
+            raise DecodeError("verdicts", "must be on distinct bundles")
+
+
+class ListDifference(NamedTuple):
+    """How the list that one executor has signed differs from the list in a certificate."""
+
+    revision: U32
+    omitted: Annotated[tuple[Digest, ...], Meta(max_length=MAX_LISTED_VERDICTS)]
+    """The digests of the executor's verdicts that the certificate leaves out."""
+
+
+ListDifferences: TypeAlias = Annotated[tuple[ListDifference, ...], Meta(max_length=MAX_EXECUTORS)]
+
+
 class HeartbeatAttestation(_Attestation, frozen=True, tag=AttestationKind.HEARTBEAT.value):
     """Reports that the executors of a rollup that was suspended for timing out have caught up to `height` (A13)."""
 
     KIND = AttestationKind.HEARTBEAT
-    height: Height
 
 
 class RootAttestation(_Attestation, frozen=True, tag=AttestationKind.ROOT.value):
     """A rollup's roots at `height`. Once certified, they anchor its state proofs (A11)."""
 
     KIND = AttestationKind.ROOT
-    height: Height
     resolved_height: Height
     """All items that touch the rollup at or below this height are decided."""
     state_root: Digest
@@ -125,11 +172,12 @@ class RootAttestation(_Attestation, frozen=True, tag=AttestationKind.ROOT.value)
 
 
 class Assertion(_Attestation, frozen=True, tag=AttestationKind.ASSERTION.value):
-    """The results of one segment's steps on an optimistic rollup. A false one costs its signers their stake (W10)."""
+    """The results of one segment's steps on an optimistic rollup. A false one costs its signers their stake (W10).
+
+    Its `height` is that at which it was signed, which lets executors sign it anew. Execution ignores it.
+    """
 
     KIND = AttestationKind.ASSERTION
-    height: Height
-    """The height at which it was signed, which lets executors sign it anew. Execution ignores it."""
     segment: U64
     start_root: Digest
     results: Annotated[tuple[StepResult, ...], Meta(min_length=1, max_length=MAX_SEGMENT_STEPS)]
@@ -140,7 +188,7 @@ class Assertion(_Attestation, frozen=True, tag=AttestationKind.ASSERTION.value):
         return next(roots, self.start_root)
 
 
-Attestation: TypeAlias = VerdictAttestation | HeartbeatAttestation | RootAttestation | Assertion
+Attestation: TypeAlias = VerdictList | HeartbeatAttestation | RootAttestation | Assertion
 
 
 def attestation_from_fields(kind: int, fields: tuple[object, ...], path: str) -> Attestation:
@@ -151,9 +199,11 @@ def attestation_from_fields(kind: int, fields: tuple[object, ...], path: str) ->
 
 def compute_attestation_signing_bytes(genesis_hash: Digest, attestation: Attestation) -> bytes:
     """Return the 85 bytes that an executor signs (G2, A9)."""
-    return compute_signing_bytes(
-        genesis_hash, EXECUTOR_EPOCH, SignatureKind.EXECUTOR, attestation.number, attestation.digest
-    )
+    return _compute_signing_bytes(genesis_hash, attestation.height, attestation.digest)
+
+
+def _compute_signing_bytes(genesis_hash: Digest, height: Height, digest: Digest) -> bytes:
+    return compute_signing_bytes(genesis_hash, EXECUTOR_EPOCH, SignatureKind.EXECUTOR, height, digest)
 
 
 class ExecutorVote(WireStruct, frozen=True):
@@ -188,26 +238,84 @@ class ExecutorCertificate:
     signers: tuple[int, ...]
     """Indices in the rollup's executor set, in ascending order."""
     signatures: tuple[Signature, ...]
+    differences: tuple[ListDifference, ...] = ()
+    """One for each signer of a list of verdicts, or none if all of them have signed exactly `attestation`."""
 
     @cached_property
     def item_bytes(self) -> bytes:
-        """The encoding as an item: [kind, [attestation fields, signer bitmap], signatures]."""
-        body = (self.attestation.to_fields(), encode_signers(self.signers))
+        """The encoding as an item: [kind, [attestation fields, signer bitmap, differences], signatures]."""
+        body = (self.attestation.to_fields(), encode_signers(self.signers), self.differences)
         return encode((self.attestation.KIND, body, self.signatures))
+
+    @property
+    def verdicts(self) -> tuple[BundleVerdict, ...]:
+        """The certified verdicts. Only the certificate of a list has any."""
+        return self.attestation.verdicts if isinstance(self.attestation, VerdictList) else ()
+
+    def find_verdict(self, bundle_id: Digest) -> BundleVerdict | None:
+        """Return the certified verdict on a bundle, if there is one."""
+        return next((verdict for verdict in self.verdicts if verdict.bundle_id == bundle_id), None)
+
+    def check_differences(self, path: str) -> None:
+        """Raise `DecodeError` unless the differences, which are at `path`, fit the attestation and the signers."""
+        if not self.differences:
+            return
+        if not isinstance(self.attestation, VerdictList) or self.attestation.revision:
+            raise DecodeError(path, "must be empty unless the attestation is a list of verdicts with revision 0")
+        if len(self.differences) != len(self.signers):
+            raise DecodeError(path, "must be empty or have one element for each signer")
+        if any(len(self.verdicts) + len(omitted) > MAX_LISTED_VERDICTS for _, omitted in self.differences):
+            raise DecodeError(path, f"must not make a list longer than {MAX_LISTED_VERDICTS} verdicts")
+
+    def list_signing_bytes(self, genesis_hash: Digest) -> list[bytes]:
+        """Return the message that each signer must have signed."""
+        attestation = self.attestation
+        if isinstance(attestation, VerdictList) and self.differences:
+            digests = [attestation.compute_digest(*difference) for difference in self.differences]
+        else:
+            digests = [attestation.digest] * len(self.signers)
+        return [_compute_signing_bytes(genesis_hash, attestation.height, digest) for digest in digests]
+
+    def select(self, bundle_ids: Collection[Digest]) -> ExecutorCertificate:
+        """Return a certificate with the same signatures that shows only the verdicts on these bundles.
+
+        This certificate must have at least one such verdict.
+        """
+        assert isinstance(self.attestation, VerdictList)
+        kept = tuple(verdict for verdict in self.verdicts if verdict.bundle_id in bundle_ids)
+        dropped = [verdict.digest for verdict in self.verdicts if verdict.bundle_id not in bundle_ids]
+        if not dropped:
+            return self
+        previous = self.differences or [ListDifference(self.attestation.revision, ())] * len(self.signers)
+        differences = [ListDifference(revision, tuple(sorted([*omitted, *dropped]))) for revision, omitted in previous]
+        attestation = replace(self.attestation, revision=0, verdicts=kept)
+        return replace(self, attestation=attestation, differences=tuple(differences))
 
 
 def make_executor_certificate(votes: Iterable[ExecutorVote]) -> ExecutorCertificate:
-    """Combine the votes of distinct executors.
+    """Combine the votes of distinct executors. Lists of one height and part certify the verdicts that all contain.
 
     Raises:
-        LocalError: If there are no votes or their attestations differ.
+        LocalError: If there are no votes, or if they have nothing in common.
     """
     ordered = sorted(votes, key=lambda vote: vote.executor)
-    if len({vote.attestation.digest for vote in ordered}) != 1:
-        raise LocalError("a certificate needs votes on exactly one attestation")
     signers = tuple(vote.executor for vote in ordered)
     signatures = tuple(vote.signature for vote in ordered)
-    return ExecutorCertificate(ordered[0].attestation, signers, signatures)
+    if len({vote.attestation.digest for vote in ordered}) == 1:
+        return ExecutorCertificate(ordered[0].attestation, signers, signatures)
+    lists = [vote.attestation for vote in ordered if isinstance(vote.attestation, VerdictList)]
+    if len(lists) < len(ordered) or len({(signed.height, signed.part) for signed in lists}) != 1:
+        raise LocalError("a certificate needs votes on one attestation, or on lists of one height and part")
+    contents = [{verdict.digest for verdict in signed.verdicts} for signed in lists]
+    common = set.intersection(*contents)
+    if not common:
+        raise LocalError("a certificate needs a verdict that all its lists contain")
+    verdicts = tuple(verdict for verdict in lists[0].verdicts if verdict.digest in common)
+    differences = tuple(
+        ListDifference(signed.revision, tuple(sorted(digests - common)))
+        for signed, digests in zip(lists, contents, strict=True)
+    )
+    return ExecutorCertificate(replace(lists[0], revision=0, verdicts=verdicts), signers, signatures, differences)
 
 
 def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[LegOutput]) -> Digest:

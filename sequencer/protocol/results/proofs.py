@@ -15,7 +15,13 @@ from sequencer.protocol.chain.commitment import CertifiedChain
 from sequencer.protocol.codec import MAX_ARRAY_LENGTH, U64, WireStruct, check_size, decode, encode
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.items.attestation import Attestation, ExecutorBitmap, ExecutorCertificate, ExecutorSignatures
+from sequencer.protocol.items.attestation import (
+    Attestation,
+    ExecutorBitmap,
+    ExecutorCertificate,
+    ExecutorSignatures,
+    ListDifferences,
+)
 from sequencer.protocol.items.item import INVALID_ITEM_KIND, ItemKind
 from sequencer.protocol.items.leaves import ExecutionEntry, MerklePath, encode_namespace_entry
 from sequencer.protocol.items.outcome import OutcomeLeaf
@@ -28,7 +34,7 @@ INCLUSION_FORMAT = "ssq-inclusion-1"
 LIST_FORMAT = "ssq-list-1"
 ABSENCE_FORMAT = "ssq-absence-1"
 EFFECTS_FORMAT = "ssq-effects-1"
-CERTIFICATE_FORMAT = "ssq-certificate-1"
+CERTIFICATE_FORMAT = "ssq-certificate-2"
 
 MAX_PROOF_FILE_BYTES = 4 << 20
 MAX_LEAF_BYTES = 128
@@ -166,17 +172,20 @@ class EffectsProof(ProofFile, frozen=True, tag=EFFECTS_FORMAT):
 class _CertificateFile(ProofFile, frozen=True, tag=CERTIFICATE_FORMAT):
     attestation: Attestation
     signers: ExecutorBitmap
+    differences: ListDifferences
     signatures: ExecutorSignatures
 
 
 def encode_certificate_file(certificate: ExecutorCertificate) -> bytes:
     """Return an executor certificate as a file. It needs no chain, because the genesis lists the executors (A9)."""
-    return encode(
-        _CertificateFile(certificate.attestation, encode_signers(certificate.signers), certificate.signatures)
-    )
+    signers = encode_signers(certificate.signers)
+    return encode(_CertificateFile(certificate.attestation, signers, certificate.differences, certificate.signatures))
 
 
 def decode_certificate_file(data: bytes) -> ExecutorCertificate:
     """Decode an executor certificate file without verifying it, or raise `DecodeError`."""
     file = _CertificateFile.from_bytes(data)
-    return ExecutorCertificate(file.attestation, decode_signers(file.signers, "proof.signers"), file.signatures)
+    signers = decode_signers(file.signers, "proof.signers")
+    certificate = ExecutorCertificate(file.attestation, signers, file.signatures, file.differences)
+    certificate.check_differences("proof.differences")
+    return certificate

@@ -2,14 +2,17 @@
 
 A bundle that touches an external rollup stays undecided until the log contains the executors' certified verdict.
 
-An *attestation* is a statement about a rollup, such as its *verdict* (YES or NO) on a bundle. An executor *votes* by
-signing one, and enough matching votes form a *certificate*. A *seat* is one place in a rollup's set of executors. A
-verdict names its *assumption*, a digest of the earlier outcomes and the inputs on which it relies.
+An *attestation* is a statement about a rollup. It is either a *list* of the rollup's *verdicts* (YES or NO) on the
+bundles of one block, or a *report*: the rollup's roots, a heartbeat or an assertion. An executor *votes* by signing
+one, and enough matching votes form a *certificate*. A *seat* is one place in a rollup's set of executors. A verdict
+names its *assumption*, a digest of the earlier outcomes and the inputs on which it relies. The verdict is *final* once
+the log has confirmed that assumption.
 
 * `speculation` predicts the verdicts on undecided bundles, and `attester` signs them.
 * `root_schedule` chooses the heights at which the attester also signs the rollup's roots.
 * `execution_session` obtains the results of a rollup that runs in an execution client.
 * `watcher` asserts the results of an optimistic rollup and challenges false assertions.
-* `attestation_pool` aggregates executor votes into certificates, and `early_votes` holds those on unknown bundles.
-* `attestation_exchange` connects the attester and the pool to the replica.
+* `verdict_lists` says which list holds a verdict, and who needs that list.
+* `verdict_pool` and `report_pool` combine votes into certificates. `early_votes` holds the lists on future blocks.
+* `attestation_exchange` connects the attester and the pools to the replica.
 """

@@ -8,28 +8,43 @@ their lanes. Other full nodes ignore votes.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.crypto.signatures import Verifier
+from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import CallExecutionClient, PublishExecutorVotes, PublishItems
 from sequencer.protocol.host.events import ExecutionClientResponded
-from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote
+from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote, VerdictList
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Instant, RollupId, TableBounds
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool, compute_subject
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity, ExecutorStatus, pack_votes
-from sequencer.replica.attestation.execution_session import ExecutionSession
+from sequencer.replica.attestation.early_votes import MAX_EARLY_WEIGHT, EarlyVotes
+from sequencer.replica.attestation.execution_session import MAX_RESULTS_PER_BUNDLE, ExecutionSession
+from sequencer.replica.attestation.report_pool import ReportPool
+from sequencer.replica.attestation.verdict_lists import compute_subject
+from sequencer.replica.attestation.verdict_pool import VerdictPool
 from sequencer.replica.relays.ranked_inclusion import MAX_CANDIDATES, RankedInclusion
 
 IDLE_AFTER_MS = 2_000
 """A rollup is idle once it has had no work for this much block time, which suffices to certify its last roots."""
 
 
+@dataclass(slots=True)
+class VoteCounters:
+    """Vote counts for the replica's statistics."""
+
+    received: int = 0
+    stored: int = 0
+    rejected: int = 0
+    """Votes with an unknown executor or an invalid signature."""
+    postponed: int = 0
+    """Lists on future blocks for which there was no room."""
+
+
 class AttestationExchange:
-    """Owns the vote pool, the inclusion of certificates and, on an executor, the attester."""
+    """Owns the pools of votes, the inclusion of certificates and, on an executor, the attester."""
 
     def __init__(
         self,
@@ -42,8 +57,12 @@ class AttestationExchange:
         self._genesis = engine.genesis
         self._engine = engine
         self._is_listening = has_validator_keys or identity is not None
-        own_rollup = None if identity is None else identity.rollup
-        self._pool = AttestationPool(engine.genesis, verifier, engine, own_rollup, has_validator_keys)
+        self._has_validator_keys = has_validator_keys
+        self._verifier = verifier
+        self._verdicts = VerdictPool(engine)
+        self._reports = ReportPool(engine)
+        self._early = EarlyVotes()
+        self._counters = VoteCounters()
         self._inclusion = inclusion
         self._identity = identity
         self._attester: Attester | None = None
@@ -58,9 +77,15 @@ class AttestationExchange:
 
     def _follow_directory(self) -> None:
         """Adopt the engine's current rollups and executor keys, and start attesting once this node's rollup exists."""
+        before = self._genesis.item_rules.executor_sets
         self._genesis = self._engine.genesis
+        self._seat_count = sum(len(rollup.executors) for rollup in self._genesis.rollups)
+        for rollup, previous in before.items():
+            if self._genesis.item_rules.executor_sets.get(rollup) != previous:
+                # The votes of a replaced key no longer count, and must not use up its successor's allowance (A52).
+                self._verdicts.forget_votes(rollup)
+                self._reports.forget_votes(rollup)
         identity = self._identity
-        self._pool.set_genesis(self._genesis)
         if identity is None:
             return
         executors = self._genesis.item_rules.executor_sets.get(identity.rollup)
@@ -74,7 +99,8 @@ class AttestationExchange:
         """Continue with `engine` after state sync or in a new epoch, and offer all certificates again (R2, E5)."""
         if engine is not self._engine:
             self._engine = engine
-            self._pool.rebind(engine)
+            self._verdicts = VerdictPool(engine)
+            self._reports = ReportPool(engine)
             if self._attester is not None:
                 self._attester.rebind(engine)
             self._follow_directory()
@@ -99,27 +125,61 @@ class AttestationExchange:
         voted, runs = (0, 0) if self._attester is None else self._attester.sizes
         undecided = self._genesis.parameters.max_pending_items_per_rollup
         return {
-            **self._pool.get_bounds(),
+            "verdict_lists": (self._verdicts.size, undecided * len(self._genesis.rollups)),
+            **self._reports.get_bounds(),
+            "early_votes": (self._early.weight, MAX_EARLY_WEIGHT),
             "certificate_candidates": (self._inclusion.size, MAX_CANDIDATES),
-            "geth_results": (self.geth.cached_results if self.geth else 0, undecided * MAX_VOTES_PER_BUNDLE),
+            "geth_results": (self.geth.cached_results if self.geth else 0, undecided * MAX_RESULTS_PER_BUNDLE),
             "bundles_voted": (voted, undecided),
             "speculative_runs": (runs, undecided * len(self._genesis.rollups)),
         }
 
     def get_counters(self) -> dict[str, int]:
         """Return event counts for the replica's statistics."""
-        withheld = 0 if self._attester is None else self._attester.withheld
         return {
-            **{f"executor_votes_{name}": value for name, value in asdict(self._pool.counters).items()},
-            "executor_votes_withheld": withheld,
+            **{f"executor_votes_{name}": value for name, value in asdict(self._counters).items()},
             "certificates_included": self._inclusion.included,
             "certificates_postponed": self._inclusion.postponed,
         }
 
     def on_votes(self, votes: Iterable[ExecutorVote]) -> None:
-        """Add gossiped votes to the pool if this node has a use for them."""
-        if self._is_listening:
-            self._pool.on_votes(votes)
+        """Add the votes of one gossip message, or this node's own votes, if this node has a use for them.
+
+        The first invalid signature discards the remaining votes, so a message wastes at most one verification.
+        """
+        if not self._is_listening:
+            return
+        for vote in votes:
+            self._counters.received += 1
+            if not self._add(vote):
+                return
+
+    def _add(self, vote: ExecutorVote) -> bool:
+        """Verify and store a vote, hold it until its block is executed, or ignore it. Return False if it is invalid."""
+        attestation = vote.attestation
+        executors = self._genesis.item_rules.executor_sets.get(attestation.rollup)
+        if executors is None or vote.executor >= len(executors.public_keys):
+            self._counters.rejected += 1
+            return False
+        is_list = isinstance(attestation, VerdictList)
+        is_own_rollup = self._identity is not None and attestation.rollup == self._identity.rollup
+        if not self._has_validator_keys and (is_own_rollup or not is_list):
+            return True  # An executor needs only the verdicts of other rollups.
+        if is_list and attestation.height > self._engine.height:
+            if not self._early.add(vote, self._engine.height, self._seat_count):
+                self._counters.postponed += 1
+            return True
+        pool = self._verdicts if is_list else self._reports
+        if self._engine.lacks_bond(attestation.rollup, vote.executor) or not pool.wants(vote):
+            return True
+        try:
+            vote.verify(self._genesis, self._verifier)
+        except PeerError:
+            self._counters.rejected += 1
+            return False
+        pool.add(vote)
+        self._counters.stored += 1
+        return True
 
     def on_batch(self, items: Iterable[CheckedItem]) -> None:
         """Record the certificates in another lane's batch, so that this validator does not duplicate them at once."""
@@ -132,15 +192,17 @@ class AttestationExchange:
             self._attester.on_connected()
 
     def on_executed(self, executed: ExecutedBlock) -> None:
-        """Update the pool and the attester after a block was executed."""
+        """Update the pools and the attester after a block was executed."""
         self._state_changed = True
-        waiting = (result.item_id for result in executed.results if result.status is Status.PENDING)
-        self._pool.on_executed((decision.item_id for decision in executed.decisions), waiting)
+        self._verdicts.on_executed(executed)
+        self._reports.on_executed()
         if self._attester is not None:
             self._attester.on_executed(executed)
             self._update_idleness(self._attester.rollup, executed)
         if self._engine.genesis is not self._genesis:
             self._follow_directory()
+        for vote in self._early.pop(self._engine.height):
+            self._add(vote)
 
     def _update_idleness(self, rollup: RollupId, executed: ExecutedBlock) -> None:
         engine = self._engine
@@ -161,19 +223,24 @@ class AttestationExchange:
         """
         effects: list[PublishExecutorVotes | PublishItems | CallExecutionClient] = []
         if self._attester is not None and is_lag_known and lag <= self._genesis.parameters.max_delivery_lag:
-            votes = self._attester.sign_due_votes(self._pool, self._pool.pop_prediction_changed())
+            votes = self._attester.sign_due_votes(self._verdicts, self._verdicts.pop_has_news())
             if self._is_seated:  # Otherwise the attester republishes them once the key has taken effect.
-                self._pool.on_votes(votes)
+                self.on_votes(votes)
                 effects.extend(pack_votes(votes))
         watcher = None if self._attester is None else self._attester.watcher
         if watcher is not None and self._identity is not None and self._identity.is_watching:
             effects.extend(watcher.poll(self._engine.height + lag))
         if self.geth is not None and (call := self.geth.poll()) is not None:
             effects.append(CallExecutionClient(call))
-        candidates = self._pool.drain_new_candidates()
+        if self._has_validator_keys:
+            self._include_certificates(now)
+        return effects
+
+    def _include_certificates(self, now: Instant) -> None:
+        """Offer all certificates to the lane after a block, and otherwise those that new votes have changed."""
         if self._state_changed:
             self._state_changed = False
-            self._inclusion.include(self._pool.get_candidates(), self._engine.height, now)
-        elif candidates:
+            candidates = self._verdicts.list_candidates() + self._reports.list_candidates()
+            self._inclusion.include(candidates, self._engine.height, now)
+        elif candidates := self._verdicts.drain_new_candidates() + self._reports.drain_new_candidates():
             self._inclusion.include_more(candidates, self._engine.height, now)
-        return effects

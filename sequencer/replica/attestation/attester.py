@@ -2,25 +2,25 @@
 
 `AttestationExchange` drives the attester, which signs four kinds of attestation:
 
-* A verdict (YES or NO) on each undecided bundle, as predicted by `Speculation`.
+* A list of verdicts (YES or NO) on the undecided bundles of each block, as predicted by `Speculation`.
 * The rollup's roots, which make its state provable, at the heights that `find_due_roots` chooses.
 * A heartbeat while the rollup is suspended for missing a deadline, which lifts the suspension.
 * An assertion on each segment of an optimistic rollup, as chosen by the `Watcher`.
 
-An attestation depends only on the log and on its stated assumption. Correct executors therefore sign the same bytes,
+A result depends only on the log and on its stated assumption. Correct executors therefore never contradict each other,
 and they need no vote log to restart safely.
 
 A verdict's assumption is a hash of the earlier outcomes and inputs that it relies on. For example, Alice has 10 coins,
 and the undecided bundles B1 and B2 each spend 8 of them. The attester signs YES on B1, and NO on B2 under the
 assumption that B1 commits. If another rollup then rejects B1, the attester signs YES on B2 under the assumption that B1
-aborts. The two votes on B2 do not conflict, because only one of their assumptions can come true.
+aborts. The two verdicts on B2 do not conflict, because only one of their assumptions can come true.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, field
 
 from msgspec import structs
 
@@ -33,28 +33,26 @@ from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import (
     Attestation,
     AttestationKind,
+    BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
-    VerdictAttestation,
+    VerdictList,
     compute_attestation_signing_bytes,
 )
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.attestation_pool import (
-    MAX_VERIFIED_PER_EXECUTOR,
-    MAX_VOTES_PER_BUNDLE,
-    find_report_height,
-)
 from sequencer.replica.attestation.execution_session import ExecutionSession
+from sequencer.replica.attestation.report_pool import find_report_height
 from sequencer.replica.attestation.root_schedule import find_due_roots
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
+from sequencer.replica.attestation.verdict_lists import ListId, compute_allowance, find_list_id
 from sequencer.replica.attestation.watcher import Watcher
 
 REPUBLISH_HEIGHTS = 4
-"""The minimum number of blocks after which a verdict that is not in the log is published again."""
+"""The minimum number of blocks after which a list is signed again if the log still lacks one of its verdicts."""
 REPUBLISH_TICKS = 2
-"""The minimum block time before a verdict is published again, in multiples of `idle_ms`.
+"""The minimum block time before such a list is signed again, in multiples of `idle_ms`.
 
 While blocks are frequent, their number alone would be shorter than the round trip of a distant executor.
 """
@@ -102,16 +100,19 @@ class ExecutorStatus:
 
 
 @dataclass(slots=True)
-class _LatestVote:
-    """This executor's latest vote on one bundle."""
+class _OwnList:
+    """This executor's verdicts on one part of a block, and when it last signed them."""
 
-    vote: ExecutorVote
-    published: Height
-    """The executed height at which the vote was last published."""
-    published_ms: int
+    tick: int
+    """When the bundles were ordered."""
+    verdicts: dict[Digest, BundleVerdict] = field(default_factory=dict)
+    """The latest verdict on each undecided bundle."""
+    next_revision: int = 0
+    signed_height: Height = 0
+    """The executed height at which the list was last signed."""
+    signed_ms: int = 0
     """The timestamp of that height."""
-    count: int
-    """The number of votes on the bundle published at that height."""
+    has_changed: bool = False
     is_overdue: bool = False
 
 
@@ -130,20 +131,18 @@ class Attester:
         self.watcher = Watcher(identity.rollup, identity.signer) if supports.is_optimistic else None
         self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_AWAITED_ROOTS)
         """Roots that lack the hash of geth's block with this number (A38)."""
-        self._signed: dict[Digest, _LatestVote] = {}
+        self._lists: dict[ListId, _OwnList] = {}
+        self._list_ids: dict[Digest, ListId] = {}
+        """The list of each bundle that has a verdict."""
         self._due: dict[AttestationKind, Attestation] = {}
         """The latest roots, heartbeat and assertion that are waiting to be signed."""
         self._reported: dict[AttestationKind, Height | None] = {}
         """The result of `find_report_height` for the latest roots, heartbeat and assertion."""
         self._state_changed = True
-        self._votes_published = 0
-        """The number of votes published since the last block."""
         self._passes = 0
         """The number of speculation passes since the last block."""
         self._visits = 0
         """The number of pending items visited in those passes."""
-        self.withheld = 0
-        """The number of votes postponed to the next block by a rate limit."""
 
     @property
     def rollup(self) -> RollupId:
@@ -153,15 +152,13 @@ class Attester:
     @property
     def sizes(self) -> tuple[int, int]:
         """The number of undecided bundles voted on, and the number of cached speculative runs."""
-        return len(self._signed), self._speculation.size
+        return len(self._list_ids), self._speculation.size
 
     def get_status(self) -> ExecutorStatus:
         """Return the executor's current status."""
         rollup = self._identity.rollup
         engine = self._engine
-        verdicts = [
-            dispute for dispute in engine.disputes if isinstance(dispute.certificate.attestation, VerdictAttestation)
-        ]
+        verdicts = [dispute for dispute in engine.disputes if dispute.certificate.verdicts]
         disputes = verdicts or engine.disputes
         contradiction = None if self.geth is None else self.geth.contradiction
         return ExecutorStatus(
@@ -186,12 +183,13 @@ class Attester:
         self._speculation = Speculation(engine, self._identity.rollup)
         if self.geth is not None:
             self.geth.rebind(engine)
+        self._forget([bundle_id for bundle_id in self._list_ids if engine.get_pending(bundle_id) is None])
         self._state_changed = True
 
     def on_connected(self) -> None:
         """Republish all outstanding verdicts after the next block, since a new peer may have missed them."""
-        for signed in self._signed.values():
-            signed.is_overdue = True
+        for own in self._lists.values():
+            own.is_overdue = True
 
     def on_execution_response(self, response: ExecutionClientResponded) -> None:
         """Pass on the execution client's response, which may enable further votes."""
@@ -200,17 +198,23 @@ class Attester:
         self._state_changed = True
 
     def on_executed(self, executed: ExecutedBlock) -> None:
-        """Prune the votes on decided bundles and schedule roots or a heartbeat if they are due (A11, A13)."""
-        for decision in executed.decisions:
-            self._signed.pop(decision.item_id, None)
+        """Prune the verdicts on decided bundles and schedule roots or a heartbeat if they are due (A11, A13)."""
+        self._forget(decision.item_id for decision in executed.decisions)
         if self.geth is not None:
             self.geth.on_executed()
         self._state_changed = True
-        self._votes_published = 0
         self._passes = 0
         self._visits = 0
         if self._can_attest():
             self._schedule_reports(executed.header.height)
+
+    def _forget(self, decided: Iterable[Digest]) -> None:
+        for bundle_id in decided:
+            list_id = self._list_ids.pop(bundle_id, None)
+            if list_id is not None:
+                del self._lists[list_id].verdicts[bundle_id]
+                if not self._lists[list_id].verdicts:
+                    del self._lists[list_id]
 
     def _schedule_reports(self, height: Height) -> None:
         """Queue the roots, the heartbeat and the assertion that are due after the block at `height`, if any."""
@@ -241,15 +245,13 @@ class Attester:
         self._passes += 1
         self._visits += len(self._engine.pending)
         votes = self._sign_reports()
-        self._votes_published += len(votes)
         for verdict in self._speculation.predict(certified):
-            vote = self._vote(verdict)
-            if vote is not None:
-                votes.append(vote)
+            self._record(verdict)
         if self.geth is not None:
             self.geth.on_predicted(self._speculation.scratch_vm, self._speculation.statuses)
-        if self._state_changed:
-            votes.extend(self._republish())
+        for list_id, own in self._lists.items():
+            if self._is_due(list_id, own):
+                votes.append(self._sign_list(list_id, own))
         self._state_changed = False
         return votes
 
@@ -285,34 +287,46 @@ class Attester:
             if block_hash is not None:
                 self._due[AttestationKind.ROOT] = structs.replace(roots, receipt_root=block_hash)
 
-    def _vote(self, verdict: VerdictAttestation) -> ExecutorVote | None:
-        """Return a signed verdict, or None if it equals the latest vote on its bundle or a rate limit applies."""
-        signed = self._signed.get(verdict.bundle_id)
-        height = self._engine.height
-        if signed is not None and signed.vote.attestation.digest == verdict.digest:
-            return None
-        count = 0 if signed is None or signed.published < height else signed.count
-        if count >= MAX_VOTES_PER_BUNDLE or self._votes_published >= MAX_VERIFIED_PER_EXECUTOR:
-            self.withheld += 1
-            return None
-        self._votes_published += 1
-        vote = self._sign(verdict)
-        self._signed[verdict.bundle_id] = _LatestVote(vote, height, self._engine.time_ms, count + 1)
-        return vote
+    def _record(self, verdict: BundleVerdict) -> None:
+        """Put a verdict into its list. It stays there if a later pass cannot compute one, since it remains true."""
+        if verdict.bundle_id not in self._list_ids:
+            record = self._engine.get_pending(verdict.bundle_id)
+            assert record is not None
+            list_id = find_list_id(record, self.rollup)
+            self._list_ids[verdict.bundle_id] = list_id
+            self._lists.setdefault(list_id, _OwnList(record.tick))
+        own = self._lists[self._list_ids[verdict.bundle_id]]
+        if own.verdicts.get(verdict.bundle_id) != verdict:
+            own.verdicts[verdict.bundle_id] = verdict
+            own.has_changed = True
 
-    def _republish(self) -> Iterator[ExecutorVote]:
-        """Yield the votes to gossip again: those that have long been missing from the log and would still count."""
-        height = self._engine.height
-        time_ms = self._engine.time_ms
+    def _find_list_id(self, bundle_id: Digest) -> ListId | None:
+        record = self._engine.get_pending(bundle_id)
+        return None if record is None else find_list_id(record, self.rollup)
+
+    def _is_due(self, list_id: ListId, own: _OwnList) -> bool:
+        """Return whether a list has changed or may have been lost, and other nodes would take its next revision."""
+        engine = self._engine
         wait_ms = REPUBLISH_TICKS * self._genesis.parameters.idle_ms
-        for bundle_id, signed in self._signed.items():
-            if height >= signed.published + REPUBLISH_HEIGHTS and time_ms >= signed.published_ms + wait_ms:
-                signed.is_overdue = True
-            if signed.is_overdue and self._votes_published < MAX_VERIFIED_PER_EXECUTOR:
-                self._signed[bundle_id] = _LatestVote(signed.vote, height, time_ms, count=1)
-                if self._engine.check_certificate(signed.vote.attestation) is None:
-                    self._votes_published += 1
-                    yield signed.vote
+        is_old = engine.height >= own.signed_height + REPUBLISH_HEIGHTS and engine.time_ms >= own.signed_ms + wait_ms
+        if not (own.has_changed or own.is_overdue or is_old):
+            return False
+        awaited = None if self.geth is None else self.geth.awaited_bundle
+        if awaited is not None and own.signed_height == engine.height and self._find_list_id(awaited) == list_id:
+            return False  # geth finds one failure per call, and a revision for each would use up the allowance.
+        missing = filter(engine.lacks_verdict, own.verdicts.values())
+        if own.next_revision >= compute_allowance(engine.tick - own.tick):
+            return any(map(engine.is_final, missing))
+        return own.has_changed or any(missing)
+
+    def _sign_list(self, list_id: ListId, own: _OwnList) -> ExecutorVote:
+        vote = self._sign(VerdictList(*list_id, own.next_revision, tuple(own.verdicts.values())))
+        own.next_revision += 1
+        own.signed_height = self._engine.height
+        own.signed_ms = self._engine.time_ms
+        own.has_changed = False
+        own.is_overdue = False
+        return vote
 
     def _sign(self, attestation: Attestation) -> ExecutorVote:
         message = compute_attestation_signing_bytes(self._genesis.hash, attestation)

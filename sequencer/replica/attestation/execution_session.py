@@ -34,12 +34,13 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import Wrapper, read_wrapper
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE
 from sequencer.vm.geth.blocks import Block, Cursor, Item, list_items, read_block, read_bundle, read_cursor
 from sequencer.vm.geth.contents import BlockContents, find_false_yes, judge, list_senders
 from sequencer.vm.geth.vm import GethVM, VerdictCache, extend_history, read_history
 from sequencer.vm.interface import VM, LegFailure
 
+MAX_RESULTS_PER_BUNDLE = 8
+"""The number of histories under which a bundle's verdict is cached."""
 MAX_HELD_BLOCKS = 32
 """The sealed blocks that are held for a slow geth after other executors have certified them."""
 
@@ -98,8 +99,13 @@ class ExecutionSession:
 
     @property
     def cached_results(self) -> int:
-        """The number of cached verdicts. Each undecided bundle has at most `MAX_VOTES_PER_BUNDLE`."""
+        """The number of cached verdicts. Each undecided bundle has at most `MAX_RESULTS_PER_BUNDLE`."""
         return sum(map(len, self._verdicts.values()))
+
+    @property
+    def awaited_bundle(self) -> Digest | None:
+        """The first bundle for which the latest speculation pass lacked geth's verdict."""
+        return self._missing
 
     @property
     def sealed_number(self) -> int:
@@ -187,7 +193,7 @@ class ExecutionSession:
             if self._engine.get_pending(bundle_id) is not None:
                 verdicts = self._verdicts.setdefault(bundle_id, {})
                 verdicts[history] = failure
-                if len(verdicts) > MAX_VOTES_PER_BUNDLE:
+                if len(verdicts) > MAX_RESULTS_PER_BUNDLE:
                     del verdicts[next(iter(verdicts))]
             if failure and not refusal:
                 break  # The later bundles have seen its effects.

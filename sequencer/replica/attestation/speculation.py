@@ -11,20 +11,23 @@ verdict only if the assumption proves true, so a wrong prediction costs another 
 For example, Alice has 10 coins on this rollup, and the undecided bundles B1 and B2 each spend 8. A pass runs B1, finds
 YES and keeps its writes in the scratch state, so B2 gets NO. If another rollup then certifies NO on B1, the next pass
 leaves out B1's writes, and B2 gets YES under a different assumption.
+
+An executor believes the latest verdict of another rollup, whatever that verdict assumes. Most failures do not depend on
+the earlier outcomes, so one exchange of lists reveals all of them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
 from sequencer.execution.atomicity.pending_record import Ancestor, ParticipantRecord, PendingRecord
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.items.attestation import (
     AncestorOutcome,
+    BundleVerdict,
     LegOutput,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
 )
 from sequencer.protocol.items.bundle import Bundle
@@ -41,9 +44,9 @@ BundleRollup: TypeAlias = tuple[Digest, RollupId]
 
 
 class CertifiedVerdicts(Protocol):
-    """A source of verdicts that are certified but may not be in the log yet."""
+    """A source of the verdicts on which other rollups' executors now agree, and which may not be in the log yet."""
 
-    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]: ...
+    def get_latest(self, bundle_id: Digest, rollup: RollupId) -> BundleVerdict | None: ...
 
 
 class SpeculativeRun(NamedTuple):
@@ -113,12 +116,12 @@ class Prediction:
             return None
         return select_outputs(names, self.outputs)
 
-    def add_outputs(self, attestation: VerdictAttestation) -> None:
+    def add_outputs(self, verdict: BundleVerdict) -> None:
         """Record the outputs of a YES verdict. It lists only the outputs that other rollups read."""
         outputs: dict[int, dict[str, int]] = {
-            index: {} for index, leg in enumerate(self.bundle.legs) if leg.rollup == attestation.rollup
+            index: {} for index, leg in enumerate(self.bundle.legs) if leg.rollup == verdict.rollup
         }
-        for index, name, amount in attestation.outputs:
+        for index, name, amount in verdict.outputs:
             if index in outputs:
                 outputs[index][name] = amount
         self.outputs.update(outputs)
@@ -144,9 +147,9 @@ class Speculation:
         """The number of cached runs, at most one per undecided bundle and local rollup."""
         return len(self._runs)
 
-    def predict(self, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
+    def predict(self, certified: CertifiedVerdicts) -> list[BundleVerdict]:
         """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
-        relevant = list_relevant(self._engine.pending, self._rollup)
+        relevant = list_relevant(self._engine.pending, self._rollup, self._engine.local_rollups)
         if not relevant:
             self._runs = {}
             self.scratch_vm = None
@@ -159,7 +162,7 @@ class Speculation:
         verdicts = [self._visit(entry, state) for entry in relevant]
         return [verdict for verdict in verdicts if verdict is not None]
 
-    def _visit(self, entry: PendingRecord, state: SpeculationPass) -> VerdictAttestation | None:
+    def _visit(self, entry: PendingRecord, state: SpeculationPass) -> BundleVerdict | None:
         """Predict an item's outcome, apply its writes if it should commit, and return this rollup's verdict.
 
         The result is None if the item needs no verdict, or if this executor cannot give one.
@@ -173,6 +176,8 @@ class Speculation:
         status = self._predict_status(prediction, state)
         state.statuses[entry.id] = status
         for participant in entry.participants:
+            if participant.rollup not in state.vms:
+                continue
             if status is Status.COMMIT and participant.rollup == self._rollup and self._rollup not in prediction.runs:
                 continue  # Later bundles cannot run until this one's writes are known (A38).
             ancestors = state.get_ancestor_outcomes(participant)
@@ -183,7 +188,7 @@ class Speculation:
             for rollup, run in prediction.runs.items():
                 state.vms[rollup].journal.apply_writes(run.writes)
         needs_verdict = entry.status is Status.PENDING and entry.bundle.decide_within > 0
-        return self._make_attestation(prediction) if needs_verdict else None
+        return self._make_verdict(prediction) if needs_verdict else None
 
     def _find_verdicts(self, prediction: Prediction, state: SpeculationPass) -> None:
         """Find verdicts until no progress is made, since one rollup's outputs can be another's inputs (A15)."""
@@ -197,12 +202,29 @@ class Speculation:
 
     def _find_verdict(self, participant: ParticipantRecord, prediction: Prediction, state: SpeculationPass) -> bool:
         """Try to determine one rollup's verdict. Return whether it is now known."""
+        if participant.rollup not in state.vms:
+            return self._find_remote_verdict(participant, prediction, state.certified)
         ancestors = state.get_ancestor_outcomes(participant)
-        if ancestors is None:
+        return ancestors is not None and self._find_local_verdict(participant.rollup, ancestors, prediction, state)
+
+    def _find_remote_verdict(
+        self, participant: ParticipantRecord, prediction: Prediction, certified: CertifiedVerdicts
+    ) -> bool:
+        """Adopt the verdict of a rollup that this node does not execute. Return whether there is one.
+
+        A verdict that counts in the log comes first, so that lost or false gossip cannot mislead for good.
+        """
+        verdict = next(filter(self._engine.is_final, participant.certificates), None)
+        if verdict is None:
+            verdict = certified.get_latest(prediction.entry.id, participant.rollup)
+        if verdict is None and participant.certificates:
+            verdict = participant.certificates[-1]
+        if verdict is None:
             return False
-        if participant.rollup in state.vms:
-            return self._find_local_verdict(participant.rollup, ancestors, prediction, state)
-        return _find_remote_verdict(participant, ancestors, prediction, state.certified)
+        prediction.verdicts[participant.rollup] = verdict.verdict
+        if verdict.verdict is Verdict.YES:
+            prediction.add_outputs(verdict)
+        return True
 
     def _find_local_verdict(
         self, rollup: RollupId, ancestors: AncestorOutcomes, prediction: Prediction, state: SpeculationPass
@@ -263,13 +285,13 @@ class Speculation:
         deps = [state.statuses.get(dep) for dep in prediction.bundle.deps]
         return Status.ABORT if Status.ABORT in deps else Status.COMMIT
 
-    def _make_attestation(self, prediction: Prediction) -> VerdictAttestation | None:
+    def _make_verdict(self, prediction: Prediction) -> BundleVerdict | None:
         run = prediction.runs.get(self._rollup)
         if run is None or run.result.verdict is None or run.inputs is None:
             return None
         result = run.result
         assumption = compute_assumption(run.ancestors, run.inputs)
-        return VerdictAttestation(
+        return BundleVerdict(
             rollup=self._rollup,
             bundle_id=prediction.entry.id,
             verdict=run.result.verdict,
@@ -279,14 +301,18 @@ class Speculation:
         )
 
 
-def list_relevant(pending: Sequence[PendingRecord], rollup: RollupId) -> list[PendingRecord]:
-    """Return the rollup's pending items and all that their outcomes can depend on, in log order."""
+def list_relevant(
+    pending: Sequence[PendingRecord], rollup: RollupId, local: Container[RollupId]
+) -> list[PendingRecord]:
+    """Return the rollup's pending items, with their deps and their ancestors on the `local` rollups, in log order."""
     needed: set[Digest] = set()
     relevant = []
     for entry in reversed(pending):
         if entry.id in needed or any(participant.rollup == rollup for participant in entry.participants):
             relevant.append(entry)
-            needed.update(ancestor.id for participant in entry.participants for ancestor in participant.ancestors)
+            for participant in entry.participants:
+                if participant.rollup in local:
+                    needed.update(ancestor.id for ancestor in participant.ancestors)
             if entry.bundle is not None:
                 needed.update(entry.bundle.deps)
     return relevant[::-1]
@@ -301,21 +327,3 @@ def _visit_delivery(entry: PendingRecord, state: SpeculationPass) -> None:
             state.outcomes[entry.id, participant.rollup] = (entry.id, Status.COMMIT, compute_assumption(ancestors, ()))
             if participant.rollup in state.vms:
                 state.vms[participant.rollup].credit(entry.transfer)
-
-
-def _find_remote_verdict(
-    participant: ParticipantRecord, ancestors: AncestorOutcomes, prediction: Prediction, certified: CertifiedVerdicts
-) -> bool:
-    """Adopt a remote rollup's certified verdict if its assumption matches. Return whether one did."""
-    attestations = (*participant.certificates, *certified.get_verdicts(prediction.entry.id, participant.rollup))
-    inputs = prediction.get_inputs(participant.rollup) if attestations else None
-    if inputs is None:
-        return False
-    assumption = compute_assumption(ancestors, inputs)
-    for attestation in attestations:
-        if attestation.assumption == assumption:
-            prediction.verdicts[participant.rollup] = attestation.verdict
-            if attestation.verdict is Verdict.YES:
-                prediction.add_outputs(attestation)
-            return True
-    return False

@@ -1,7 +1,7 @@
 """Stagger the inclusion of items that every validator knows, so that usually only one lane carries them (A9, A19).
 
 Any validator can put an executor certificate or an accusation in its lane, but only the first copy in the log
-takes effect. An item's subject is a digest of the matter that it decides, such as a message id or a bundle and rollup.
+takes effect. An item's subject is a digest of the matter that it decides, such as an offence or a rollup's roots.
 Copies with different signers or proofs have the same subject.
 
 Hashing the subject with each validator's index ranks the validators. Rank 0 includes the item immediately. Each further
@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from sequencer.ordering.mempool.interface import AddToLane
 from sequencer.ordering.mempool.ranking import compute_rank
@@ -36,6 +36,12 @@ class InclusionCandidate(NamedTuple):
     item: bytes
     urgent_height: Height | None = None
     """The executed height from which every validator includes the item immediately, if it has a deadline."""
+    since: Height | None = None
+    """The executed height from which the turns count, if it is not that at which the item becomes a candidate."""
+
+
+_TurnKey: TypeAlias = tuple[Digest, Height | None]
+"""A candidate's `item_id` and `since`."""
 
 
 @dataclass(slots=True)
@@ -67,7 +73,7 @@ class RankedInclusion:
         self._add_to_lane = add_to_lane
         self._epoch: Epoch = 0
         """Rotates the ranks. Turns restart in each epoch, which may be too short to get past a faulty rank 0."""
-        self._turns: dict[Digest, _Turn] = {}
+        self._turns: dict[_TurnKey, _Turn] = {}
         self._height: Height = 0
         self._subjects: set[Digest] = set()
         """The subjects included at `_height`."""
@@ -119,15 +125,16 @@ class RankedInclusion:
                 self._track(candidate, self._turns, height, now)
 
     def _track(
-        self, candidate: InclusionCandidate, previous: Mapping[Digest, _Turn], height: Height, now: Instant
+        self, candidate: InclusionCandidate, previous: Mapping[_TurnKey, _Turn], height: Height, now: Instant
     ) -> None:
         if height != self._height:
             self._height = height
             self._subjects.clear()
-        turn = previous.get(candidate.item_id) or self._make_turn(candidate, height, len(self._turns))
+        key = (candidate.item_id, candidate.since)
+        turn = previous.get(key) or self._make_turn(candidate, height, len(self._turns))
         if turn is None or self._add_to_lane is None:
             return
-        self._turns[candidate.item_id] = turn
+        self._turns[key] = turn
         if self._is_due(turn, candidate, height) and self._add_to_lane(candidate.item_id, candidate.item, now):
             turn.is_included = True
             self._subjects.add(candidate.subject)
@@ -149,4 +156,5 @@ class RankedInclusion:
         rank = compute_rank(
             candidate.subject, self._own_index, self._committee_size, rotation=self._epoch, unreachable=self.unreachable
         )
-        return _Turn(height + rank * self._heights_per_rank, is_first=rank == 0)
+        since = height if candidate.since is None else candidate.since
+        return _Turn(since + rank * self._heights_per_rank, is_first=rank == 0)

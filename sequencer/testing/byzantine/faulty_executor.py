@@ -13,10 +13,11 @@ from dataclasses import replace
 from sequencer.protocol.items.attestation import (
     Assertion,
     Attestation,
+    BundleVerdict,
     ExecutorVote,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
+    VerdictList,
     compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.inbox import ETHER
@@ -31,12 +32,17 @@ THIEF = (0xBAD).to_bytes(20)
 STOLEN_GWEI = 10**9
 
 
+def invert(verdict: BundleVerdict) -> BundleVerdict:
+    """Return the opposite verdict under the same assumption."""
+    if verdict.verdict is Verdict.YES:
+        return replace(verdict, verdict=Verdict.NO, reason=FORGED_REASON, outputs=())
+    return replace(verdict, verdict=Verdict.YES, reason="")
+
+
 def falsify(attestation: Attestation) -> Attestation:
-    """Invert a verdict, corrupt a state root, or move a heartbeat to a future height."""
-    if isinstance(attestation, VerdictAttestation):
-        if attestation.verdict is Verdict.YES:
-            return replace(attestation, verdict=Verdict.NO, reason=FORGED_REASON, outputs=())
-        return replace(attestation, verdict=Verdict.YES, reason="")
+    """Invert all verdicts, corrupt a state root, or move a heartbeat to a future height."""
+    if isinstance(attestation, VerdictList):
+        return replace(attestation, verdicts=tuple(map(invert, attestation.verdicts)))
     if isinstance(attestation, RootAttestation):
         return replace(attestation, state_root=bytes(byte ^ 0xFF for byte in attestation.state_root))
     return replace(attestation, height=attestation.height + 1_000)
@@ -44,8 +50,9 @@ def falsify(attestation: Attestation) -> Attestation:
 
 def forge_transfers(attestation: Attestation) -> Attestation:
     """Turn each NO into YES, and assert that each void step has withdrawn `STOLEN_GWEI` to `THIEF`."""
-    if isinstance(attestation, VerdictAttestation):
-        return replace(attestation, verdict=Verdict.YES, reason="")
+    if isinstance(attestation, VerdictList):
+        verdicts = tuple(replace(verdict, verdict=Verdict.YES, reason="") for verdict in attestation.verdicts)
+        return replace(attestation, verdicts=verdicts)
     if not isinstance(attestation, Assertion):
         return attestation
     results = list(attestation.results)

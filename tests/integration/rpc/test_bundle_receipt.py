@@ -8,7 +8,7 @@ from sequencer.api.encoding import to_hex, to_json
 from sequencer.node.rpc.bundle_trace import BundleTrace, OrderedCertificate
 from sequencer.node.rpc.methods.bundles import make_bundle_receipt
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.bundle import AtLeast, Bundle, Leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -65,8 +65,8 @@ def make_external_trace() -> BundleTrace:
     """Return a trace in which alpha votes yes, and delta certifies a yes on a wrong assumption and then a no."""
     legs = (Leg(ALPHA, PAYER, (), (), None), Leg(DELTA, PAYER, (), (), None))
     bundle = Bundle(EXTERNAL_GENESIS.network_id, PAYER, 0, 0, 0, 2**40, 64, (), legs)
-    yes = VerdictAttestation(DELTA, bundle.id, Verdict.YES, "", (), bytes(32))
-    no = VerdictAttestation(DELTA, bundle.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), bytes(31) + b"\x01")
+    yes = BundleVerdict(DELTA, bundle.id, Verdict.YES, "", (), bytes(32))
+    no = BundleVerdict(DELTA, bundle.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), bytes(31) + b"\x01")
     reason = f"NO:delta:{no.reason}"
     verdicts = (
         RollupVerdict(ALPHA, Verdict.YES, "", VerdictSource.EMBEDDED),

@@ -20,9 +20,9 @@ from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.attestation import (
+    BundleVerdict,
     ExecutorCertificate,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
     compute_attestation_signing_bytes,
 )
@@ -382,7 +382,7 @@ async def test_verdict_proof_gives_the_certified_attestation(nursery: trio.Nurse
     bundle = replace(make_transfer(node.genesis, 0).bundle, legs=(leg,), decide_within=9)
     node.pending.append((b"", SignedBundle(bundle, (bytes(64),))))
     node.advance()
-    attestation = VerdictAttestation(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
+    attestation = BundleVerdict(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
     signature = EXECUTOR.sign(compute_attestation_signing_bytes(node.genesis.network_id, attestation))
     certificate = ExecutorCertificate(attestation, (0,), (signature,))
     node.pending.append((certificate.item_bytes, certificate))

@@ -13,9 +13,9 @@ from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.items.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorVote,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
     compute_attestation_signing_bytes,
     make_executor_certificate,
@@ -64,10 +64,10 @@ def make_verdict(
     rollup: int = GAMMA,
     verdict: Verdict = Verdict.YES,
     assumption: Digest = EMPTY_ASSUMPTION,
-) -> VerdictAttestation:
+) -> BundleVerdict:
     """Return a verdict on the bundle whose id is `name_digest(name)`."""
     reason = "" if verdict is Verdict.YES else "TOO_LOW@legs[0].conditions[0]"
-    return VerdictAttestation(rollup, name_digest(name), verdict, reason, (), assumption)
+    return BundleVerdict(rollup, name_digest(name), verdict, reason, (), assumption)
 
 
 def sign_vote(attestation: Attestation, index: int, genesis: Genesis = GENESIS) -> ExecutorVote:

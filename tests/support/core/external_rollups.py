@@ -15,12 +15,12 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, Verifier, verify
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorCertificate,
     ExecutorVote,
     LegOutput,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
     compute_attestation_signing_bytes,
     make_executor_certificate,
@@ -183,17 +183,17 @@ def yes_verdict(
     links: Sequence[Link] = (),
     inputs: Sequence[LegOutput] = (),
     outputs: tuple[LegOutput, ...] = (),
-) -> VerdictAttestation:
+) -> BundleVerdict:
     """Return a YES that assumes the ancestor outcomes `links` and the cross-rollup values `inputs`."""
     assumption = compute_assumption(links, inputs)
-    return VerdictAttestation(rollup, bundle.id, Verdict.YES, "", outputs, assumption)
+    return BundleVerdict(rollup, bundle.id, Verdict.YES, "", outputs, assumption)
 
 
 def no_verdict(
     bundle: Bundle, rollup: int = DELTA, links: Sequence[Link] = (), reason: str = "TOO_LOW@legs[0].conditions[0]"
-) -> VerdictAttestation:
+) -> BundleVerdict:
     """Return a NO that assumes the ancestor outcomes `links`."""
-    return VerdictAttestation(rollup, bundle.id, Verdict.NO, reason, (), compute_assumption(links, ()))
+    return BundleVerdict(rollup, bundle.id, Verdict.NO, reason, (), compute_assumption(links, ()))
 
 
 class NodePair:

@@ -14,7 +14,7 @@ from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
-from sequencer.protocol.items.attestation import Attestation, RootAttestation, VerdictAttestation
+from sequencer.protocol.items.attestation import Attestation, BundleVerdict, RootAttestation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
@@ -70,7 +70,7 @@ class Executor:
     def cursor(self) -> Cursor:
         return read_cursor(self.engine.get_state(self.rollup))
 
-    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> list[VerdictAttestation]:
+    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> list[BundleVerdict]:
         return []
 
     async def run(self, max_calls: int = 100) -> list[Attestation]:
@@ -125,7 +125,7 @@ class Network(LogHarness):
         self.tick(*bundles)
         while self.validator.pending:
             signed = [each for member in self.members for each in await member.run()]
-            self.certify(*[each for each in signed if isinstance(each, VerdictAttestation)])
+            self.certify(*[each for each in signed if isinstance(each, BundleVerdict)])
         self.tick()
         roots = [each for member in self.members for each in await member.run() if isinstance(each, RootAttestation)]
         self.certify(*roots)

@@ -10,7 +10,7 @@ from typing import Any
 from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY
 from sequencer.execution.atomicity.system.system_state import make_suspended_key
 from sequencer.protocol.chain.block import FLAG_LAGGING
-from sequencer.protocol.items.attestation import HeartbeatAttestation, Verdict, VerdictAttestation, compute_assumption
+from sequencer.protocol.items.attestation import BundleVerdict, HeartbeatAttestation, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Bundle, InRange, Leg, Operation, OutputReference
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
@@ -87,7 +87,7 @@ def _make_leg(index: int, leg: Record) -> Leg:
     return make_leg(leg["rollup"], operation, conditions=(InRange(COUNTER, 0, leg["limit"]),), access=access)
 
 
-def _make_verdict(certificate: Record, log: list[Record], bundles: list[Bundle]) -> VerdictAttestation:
+def _make_verdict(certificate: Record, log: list[Record], bundles: list[Bundle]) -> BundleVerdict:
     position, index = certificate["bundle"], certificate["leg"]
     legs = log[position]["legs"]
     rollup = legs[index]["rollup"]
@@ -105,10 +105,10 @@ def _make_verdict(certificate: Record, log: list[Record], bundles: list[Bundle])
     assumption = hash_fact({"bundle": position, "commits": True, "input": certificate["assumption"]["input"]})
     if certificate["verdict"] == "NO":
         reason = f"OUT_OF_RANGE@legs[{index}].conditions[0]"
-        return VerdictAttestation(rollup, bundles[position].id, Verdict.NO, reason, (), assumption)
+        return BundleVerdict(rollup, bundles[position].id, Verdict.NO, reason, (), assumption)
     is_referenced = index + 1 < len(legs) and legs[index + 1]["op"] == "copy"
     outputs = ((index, "value", certificate["output"]),) if is_referenced else ()
-    return VerdictAttestation(rollup, bundles[position].id, Verdict.YES, "", outputs, assumption)
+    return BundleVerdict(rollup, bundles[position].id, Verdict.YES, "", outputs, assumption)
 
 
 def _execute(node: ExternalHarness, block: Record, items: list[Item]) -> None:

@@ -9,7 +9,7 @@ from sequencer.execution.engine.commitments import compute_exec_root, compute_ou
 from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, build_receipt
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.bundle import AtLeast
 from sequencer.protocol.items.outcome import OutcomeLeaf, Reason, Rejection, Status
 from sequencer.protocol.light import VerifiedFile, verify_file
@@ -101,7 +101,7 @@ def make_late_receipt(heights: int = 3, status: Status = Status.ABORT, reason: s
 
 def make_verdict(signers: Sequence[int] = (0, 1)) -> bytes:
     """Return the file of a verdict that these executors of delta signed."""
-    attestation = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", ((0, "amount", 5),), b"a" * 32)
+    attestation = BundleVerdict(DELTA, b"b" * 32, Verdict.YES, "", ((0, "amount", 5),), b"a" * 32)
     return encode_certificate_file(sign_attestation(attestation, signers))
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from sequencer.execution.transfers.queues import MAX_IN_FLIGHT
 from sequencer.protocol.items.assets import make_balance_key, sum_assets
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest
@@ -126,7 +126,7 @@ def test_A19_invalid_send_fails_on_an_executor_and_credits_nothing_after_a_false
 class EmptyVerdictSource:
     """A verdict source that has received no votes."""
 
-    def get_verdicts(self, bundle_id: Digest, rollup: int) -> tuple[VerdictAttestation, ...]:
+    def get_verdicts(self, bundle_id: Digest, rollup: int) -> tuple[BundleVerdict, ...]:
         return ()
 
 
@@ -179,9 +179,7 @@ def test_A19_verdict_on_a_delivery_is_stale() -> None:
     pair = NodePair()
     bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
     pair.run(bundle, blocker)
-    pair.run(
-        VerdictAttestation(DELTA, get_transfer_id(bundle), Verdict.NO, "X@legs[0].operations[0]", (), EMPTY_ASSUMPTION)
-    )
+    pair.run(BundleVerdict(DELTA, get_transfer_id(bundle), Verdict.NO, "X@legs[0].operations[0]", (), EMPTY_ASSUMPTION))
     assert pair.get_results() == ["STALE"]
 
 

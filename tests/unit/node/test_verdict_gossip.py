@@ -17,11 +17,11 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.items.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
     compute_attestation_signing_bytes,
 )
 from sequencer.replica.attestation.attester import ExecutorIdentity
@@ -36,8 +36,8 @@ IDENTITY = ExecutorIdentity(3, 1, Ed25519Signer(bytes(32)))
 EXECUTORS = (GenesisExecutor("other", bytes(32)), GenesisExecutor("executor", IDENTITY.signer.public_key))
 EXTERNAL_GENESIS = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", RollupKind.EXTERNAL, (), EXECUTORS),))
 NETWORK_ID = EXTERNAL_GENESIS.network_id
-YES = VerdictAttestation(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32)
-NO = VerdictAttestation(3, b"c" * 32, Verdict.NO, "FALSE@legs[1].conditions[0]", (), b"a" * 32)
+YES = BundleVerdict(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32)
+NO = BundleVerdict(3, b"c" * 32, Verdict.NO, "FALSE@legs[1].conditions[0]", (), b"a" * 32)
 ATTESTATIONS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32), HeartbeatAttestation(3, 12))
 
 
@@ -122,7 +122,7 @@ def test_falsified_votes_are_validly_signed_and_invert_the_verdict() -> None:
     assert [
         falsified.attestation.verdict
         for falsified in falsified_votes
-        if isinstance(falsified.attestation, VerdictAttestation)
+        if isinstance(falsified.attestation, BundleVerdict)
     ] == [
         Verdict.NO,
         Verdict.YES,

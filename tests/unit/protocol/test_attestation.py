@@ -11,11 +11,11 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, PeerError
 from sequencer.protocol.items.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
     attestation_from_fields,
     compute_assumption,
     compute_attestation_signing_bytes,
@@ -25,8 +25,8 @@ from sequencer.protocol.items.outcome import Status
 from tests.support.core.external_rollups import DELTA, EXECUTOR_SIGNERS, EXTERNAL_GENESIS
 from tests.support.errors import raises
 
-YES = VerdictAttestation(DELTA, bytes(32), Verdict.YES, "", ((0, "amount", 5), (1, "out", 0)), b"a" * 32)
-NO = VerdictAttestation(DELTA, bytes(32), Verdict.NO, "TOO_LOW@legs[15].conditions[63]", (), b"a" * 32)
+YES = BundleVerdict(DELTA, bytes(32), Verdict.YES, "", ((0, "amount", 5), (1, "out", 0)), b"a" * 32)
+NO = BundleVerdict(DELTA, bytes(32), Verdict.NO, "TOO_LOW@legs[15].conditions[63]", (), b"a" * 32)
 HEARTBEAT = HeartbeatAttestation(DELTA, 7)
 ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32)
 ATTESTATIONS = (YES, NO, HEARTBEAT, ROOT)

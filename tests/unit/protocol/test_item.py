@@ -11,11 +11,11 @@ from sequencer.protocol.codec import U64_MAX, convert, decode, encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorCertificate,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
 )
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, NonceIs, Operation, OutputReference
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_item_id
@@ -34,7 +34,7 @@ from tests.support.core.external_rollups import (
 )
 from tests.support.errors import raises
 
-VERDICT = VerdictAttestation(DELTA, b"b" * 32, Verdict.YES, "", (), b"a" * 32)
+VERDICT = BundleVerdict(DELTA, b"b" * 32, Verdict.YES, "", (), b"a" * 32)
 HEARTBEAT = HeartbeatAttestation(DELTA, 7)
 ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32)
 TRANSFER = Transfer(ALPHA, DELTA, "USD", ALICE, ALICE, 5, b"b" * 32, 0, 1)

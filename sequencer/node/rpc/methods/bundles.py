@@ -30,7 +30,6 @@ from sequencer.node.rpc.methods.security import describe_steps
 from sequencer.node.rpc.methods.transactions import make_failure_infos
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import UnknownEpochError
-from sequencer.protocol.items.attestation import Assertion, HeartbeatAttestation, RootAttestation, VerdictAttestation
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import RollupVerdict
@@ -151,11 +150,9 @@ def _trace_legs(
 def _find_signers(verdict: RollupVerdict, trace: BundleTrace, genesis: Genesis) -> tuple[str, ...] | None:
     """Return the signers of the first certificate that matches a verdict, or None if there is none."""
     for ordered in trace.certificates:
-        match ordered.certificate.attestation:
-            case VerdictAttestation(rollup=verdict.rollup, verdict=verdict.verdict, reason=verdict.reason):
-                return _get_signer_names(ordered, genesis)
-            case VerdictAttestation() | HeartbeatAttestation() | RootAttestation() | Assertion():
-                pass
+        certified = ordered.verdict
+        if (certified.rollup, certified.verdict, certified.reason) == (verdict.rollup, verdict.verdict, verdict.reason):
+            return _get_signer_names(ordered, genesis)
     return None
 
 
@@ -166,19 +163,18 @@ def _get_signer_names(ordered: OrderedCertificate, genesis: Genesis) -> tuple[st
 
 def _make_certificate_infos(trace: BundleTrace, genesis: Genesis) -> Iterator[VerdictCertificateInfo]:
     for ordered in trace.certificates:
-        attestation = ordered.certificate.attestation
-        if isinstance(attestation, VerdictAttestation):
-            yield VerdictCertificateInfo(
-                height=ordered.height,
-                index=ordered.index,
-                id=ordered.item_id,
-                rollup=get_rollup_name(genesis, attestation.rollup),
-                verdict=attestation.verdict.name.lower(),
-                reason=attestation.reason,
-                assumption=attestation.assumption,
-                outputs=tuple((leg, name, Amount(amount)) for leg, name, amount in attestation.outputs),
-                signers=_get_signer_names(ordered, genesis),
-                accepted=ordered.result.status is Status.COMMIT,
-                rejection_reason=ordered.result.reason,
-                item=ordered.certificate.item_bytes,
-            )
+        verdict = ordered.verdict
+        yield VerdictCertificateInfo(
+            height=ordered.height,
+            index=ordered.index,
+            id=ordered.item_id,
+            rollup=get_rollup_name(genesis, verdict.rollup),
+            verdict=verdict.verdict.name.lower(),
+            reason=verdict.reason,
+            assumption=verdict.assumption,
+            outputs=tuple((leg, name, Amount(amount)) for leg, name, amount in verdict.outputs),
+            signers=_get_signer_names(ordered, genesis),
+            accepted=ordered.result.status is Status.COMMIT,
+            rejection_reason=ordered.result.reason,
+            item=ordered.certificate.item_bytes,
+        )

@@ -13,8 +13,8 @@ from sequencer.execution.staking.ledger import read_stake
 from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import (
+    BundleVerdict,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
 )
 from sequencer.protocol.items.bundle import AccessMode, Leg, OutputReference
@@ -44,7 +44,7 @@ from tests.support.core.secured import (
 
 def certify(log: SecuredLog, bundle: SignedBundle, verdict: Verdict = Verdict.YES) -> None:
     reason = "" if verdict is Verdict.YES else "FALSE@legs[0]"
-    assert log.attest(VerdictAttestation(GAMMA, bundle.id, verdict, reason, (), EMPTY_ASSUMPTION)) == ""
+    assert log.attest(BundleVerdict(GAMMA, bundle.id, verdict, reason, (), EMPTY_ASSUMPTION)) == ""
 
 
 @pytest.mark.parametrize("restarts", [False, True])
@@ -160,7 +160,7 @@ def test_W2_delivery_and_input_from_another_rollup_are_steps() -> None:
     pay = leg(USER, "transfer", "gold", THIEF.public_key, amount)
     log.run(bundle := log.bundle(burn, mint, pay, within=8))
     assumption = compute_assumption((), [(0, "amount", 5)])
-    assert log.attest(VerdictAttestation(GAMMA, bundle.id, Verdict.YES, "", (), assumption)) == ""
+    assert log.attest(BundleVerdict(GAMMA, bundle.id, Verdict.YES, "", (), assumption)) == ""
     log.run(log.bundle(leg(USER, "send", GAMMA, "gold", THIEF.public_key, 3, rollup=ALPHA)))
     log.deliver()
     assert [type(each) for each in log.make_assertion().results] == [Applied, Applied]

@@ -11,7 +11,7 @@ from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, 
 from sequencer.protocol.crypto import merkle
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.leaves import encode_leg_leaf
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import (
@@ -281,7 +281,7 @@ def test_A9_one_executor_cannot_sign_for_two() -> None:
 
 def test_A9_inverted_verdict_is_rejected() -> None:
     certificate = decode_certificate_file(make_verdict())
-    assert isinstance(certificate.attestation, VerdictAttestation)
+    assert isinstance(certificate.attestation, BundleVerdict)
     forged = replace(certificate.attestation, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
     with raises(VerificationError, "certificate.signatures[0]"):
         verify(encode_certificate_file(replace(certificate, attestation=forged)))

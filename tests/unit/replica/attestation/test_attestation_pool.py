@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 import pytest
+from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
 
 from sequencer.protocol.items.attestation import (
     Attestation,
@@ -22,7 +23,6 @@ from sequencer.protocol.items.item import check_item, decode_certificate_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.replica.attestation import attestation_pool, early_votes
-from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
 from tests.support.core.committee import INVALID_SIGNATURE, VERIFY, name_digest
 from tests.support.core.executors import DELTA, GAMMA, GENESIS, make_verdict, sign_vote, sign_votes
 

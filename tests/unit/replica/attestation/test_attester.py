@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import pytest
+from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
 from sequencer.protocol.items.attestation import (
+    BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
 )
 from sequencer.protocol.items.bundle import AtLeast
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation import attester
-from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
 from sequencer.replica.attestation.attester import (
     HEARTBEAT_HEIGHTS,
     Attester,
@@ -83,7 +83,7 @@ def get_roots(votes: Sequence[ExecutorVote]) -> list[RootAttestation]:
 
 
 def get_verdicts(votes: Sequence[ExecutorVote]) -> list[tuple[Digest, Verdict]]:
-    attestations = [vote.attestation for vote in votes if isinstance(vote.attestation, VerdictAttestation)]
+    attestations = [vote.attestation for vote in votes if isinstance(vote.attestation, BundleVerdict)]
     return [(attestation.bundle_id, attestation.verdict) for attestation in attestations]
 
 
@@ -95,7 +95,7 @@ def test_A14_speculation_triggered_by_other_rollups_is_limited_per_block(
     passes: list[None] = []
     predict = Speculation.predict
 
-    def count(self: Speculation, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
+    def count(self: Speculation, certified: CertifiedVerdicts) -> list[BundleVerdict]:
         passes.append(None)
         return predict(self, certified)
 
@@ -135,8 +135,8 @@ def test_A14_new_connection_republishes_outstanding_votes(gamma: AttesterHarness
 def test_A14_no_verdict_from_another_rollup_triggers_a_new_vote_on_dependents(gamma: AttesterHarness) -> None:
     first, second = gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "z")), gamma.chain.sign(put(GAMMA, "x"))
     votes = gamma.on_block(gamma.chain.order(first, second))
-    assumption = votes[0].attestation.assumption if isinstance(votes[0].attestation, VerdictAttestation) else b""
-    no_verdict = VerdictAttestation(DELTA, first.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
+    assumption = votes[0].attestation.assumption if isinstance(votes[0].attestation, BundleVerdict) else b""
+    no_verdict = BundleVerdict(DELTA, first.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
     gamma.pool.on_votes(sign_votes(no_verdict, (0,)))
     assert get_verdicts(gamma.poll()) == [(second.id, Verdict.YES)]
 
@@ -145,7 +145,7 @@ def test_A14_changing_predictions_produce_a_limited_number_of_votes_per_block(ga
     signer, verdicts = gamma.attester, []
     gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
     for number in range(MAX_VOTES_PER_BUNDLE + 3):
-        verdicts.append(VerdictAttestation(GAMMA, bytes(32), Verdict.YES, "", (), number.to_bytes(32, "big")))
+        verdicts.append(BundleVerdict(GAMMA, bytes(32), Verdict.YES, "", (), number.to_bytes(32, "big")))
     published = [signer._vote(verdict) for verdict in verdicts]
     assert [vote is not None for vote in published] == [True] * MAX_VOTES_PER_BUNDLE + [False] * 3
     assert signer.withheld == 3
@@ -229,9 +229,9 @@ def test_A13_heartbeats_are_signed_until_one_lifts_the_suspension(gamma: Atteste
 def test_A12_executor_stops_signing_after_a_false_verdict_is_certified(gamma: AttesterHarness) -> None:
     failing = gamma.chain.sign(put(GAMMA, "x", NEVER))
     (vote,) = gamma.on_block(gamma.chain.order(failing))
-    assert isinstance(vote.attestation, VerdictAttestation)
+    assert isinstance(vote.attestation, BundleVerdict)
     correct = vote.attestation
-    gamma.on_block(gamma.chain.certify(VerdictAttestation(GAMMA, failing.id, Verdict.YES, "", (), correct.assumption)))
+    gamma.on_block(gamma.chain.certify(BundleVerdict(GAMMA, failing.id, Verdict.YES, "", (), correct.assumption)))
     assert gamma.attester.get_status().is_frozen
     assert gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "y")))) == []
 

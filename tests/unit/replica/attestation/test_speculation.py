@@ -12,7 +12,7 @@ import pytest
 
 from sequencer.execution.atomicity.decisions import DEPENDENCY_HEIGHTS
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.bundle import AtLeast, Operation, OutputReference
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
@@ -26,9 +26,9 @@ NEVER = AtLeast("kv/never", 1)
 class KnownVerdicts:
     """The certified verdicts that the test has made known."""
 
-    attestations: list[VerdictAttestation] = field(default_factory=list)
+    attestations: list[BundleVerdict] = field(default_factory=list)
 
-    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]:
+    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[BundleVerdict]:
         return [s for s in self.attestations if (s.bundle_id, s.rollup) == (bundle_id, rollup)]
 
 
@@ -43,11 +43,11 @@ class SpeculationHarness:
         self.other = Speculation(self.delta, DELTA)
         self.certified = KnownVerdicts()
 
-    def predict(self) -> dict[Digest, VerdictAttestation]:
+    def predict(self) -> dict[Digest, BundleVerdict]:
         """Return gamma's verdicts by bundle."""
         return {attestation.bundle_id: attestation for attestation in self.speculation.predict(self.certified)}
 
-    def predict_other(self) -> list[VerdictAttestation]:
+    def predict_other(self) -> list[BundleVerdict]:
         """Return delta's verdicts."""
         return self.other.predict(self.certified)
 
@@ -96,7 +96,7 @@ def test_A14_no_verdict_with_a_different_assumption_is_ignored(harness: Speculat
     harness.chain.order(first, second)
     unrelated = make_verdict("lie", DELTA, Verdict.NO, assumption=bytes(32))
     harness.certified.attestations.append(
-        VerdictAttestation(DELTA, first.id, unrelated.verdict, unrelated.reason, (), unrelated.assumption)
+        BundleVerdict(DELTA, first.id, unrelated.verdict, unrelated.reason, (), unrelated.assumption)
     )
     assert harness.predict()[second.id].verdict is Verdict.YES
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer.protocol.primitives import Digest, Instant
-from sequencer.replica.attestation.attestation_pool import compute_urgent_height
+from sequencer.replica.attestation.verdict_lists import compute_urgent_height
 from sequencer.replica.relays.ranked_inclusion import InclusionCandidate, RankedInclusion
 from sequencer.testing.conformance.vectors import Json, from_hex
 

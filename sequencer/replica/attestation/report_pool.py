@@ -1,0 +1,130 @@
+"""Combine executors' votes on roots, heartbeats and assertions into certificates (A13, A14).
+
+Correct executors sign identical reports, so a threshold of equal votes forms a certificate. A later certificate of the
+same rollup and kind supersedes it. Reports pay no fee, so a node verifies only one per seat, kind and height.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import TypeAlias
+
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.attestation import (
+    Assertion,
+    Attestation,
+    AttestationKind,
+    ExecutorVote,
+    make_executor_certificate,
+)
+from sequencer.protocol.items.item import compute_item_id
+from sequencer.protocol.primitives import Height, RollupId, TableBounds
+from sequencer.replica.relays.ranked_inclusion import InclusionCandidate
+
+IDLE_HEIGHTS = 16
+"""A registered rollup that has been idle for this many blocks can report only once in as many."""
+RETENTION_HEIGHTS = 64
+"""Reports are pruned after this many blocks, and ignored if they are further ahead."""
+
+_Source: TypeAlias = tuple[RollupId, AttestationKind]
+
+
+class ReportPool:
+    """The verified votes on recent reports, and each rollup's latest certificate of each kind."""
+
+    def __init__(self, engine: ExecutionEngine) -> None:
+        self._engine = engine
+        self._votes: defaultdict[Height, dict[_Source, dict[int, ExecutorVote]]] = defaultdict(dict)
+        """By attested height, source and seat."""
+        self._verified: defaultdict[Height, set[tuple[_Source, int]]] = defaultdict(set)
+        """The sources and seats that have used their allowance, by the result of `find_report_height`."""
+        self._newest: dict[_Source, Height] = {}
+        self._certified: dict[_Source, tuple[Attestation, InclusionCandidate]] = {}
+        """The certificates that may still take effect."""
+        self._new: dict[_Source, None] = {}
+
+    def get_bounds(self) -> TableBounds:
+        """Return the number of heights with votes, each of which has at most three per seat, and its limit (I11)."""
+        return {"report_heights": (len(self._votes), 2 * RETENTION_HEIGHTS)}
+
+    def wants(self, vote: ExecutorVote) -> bool:
+        """Return whether a report is recent and within the allowance of its seat."""
+        report = vote.attestation
+        if abs(report.height - self._engine.height) >= RETENTION_HEIGHTS:
+            return False
+        height = find_report_height(report, self._engine.genesis, self._engine)
+        source = (report.rollup, report.KIND)
+        return height is not None and (source, vote.executor) not in self._verified.get(height, ())
+
+    def add(self, vote: ExecutorVote) -> None:
+        """Store a verified vote that the pool wants."""
+        report = vote.attestation
+        source = (report.rollup, report.KIND)
+        genesis = self._engine.genesis
+        height = find_report_height(report, genesis, self._engine)
+        assert height is not None
+        self._verified[height].add((source, vote.executor))
+        votes = self._votes[report.height].setdefault(source, {})
+        votes[vote.executor] = vote
+        equal = [other for other in votes.values() if other.attestation.digest == report.digest]
+        threshold = genesis.item_rules.executor_sets[report.rollup].threshold
+        if len(equal) == threshold and report.height >= self._newest.get(source, 0):
+            certificate = make_executor_certificate(equal)
+            item_id = compute_item_id(certificate.item_bytes, certificate)
+            self._certified[source] = (report, InclusionCandidate(report.digest, item_id, certificate.item_bytes))
+            self._newest[source] = report.height
+            self._new[source] = None
+
+    def forget_votes(self, rollup: RollupId) -> None:
+        """Drop a rollup's votes and certificates, and restore the allowances of its seats."""
+        for kind in AttestationKind:
+            for table in (self._newest, self._certified, self._new, *self._votes.values()):
+                table.pop((rollup, kind), None)
+        for verified in self._verified.values():
+            verified -= {(source, seat) for source, seat in verified if source[0] == rollup}
+
+    def on_executed(self) -> None:
+        """Drop the votes that have become too old with the latest block."""
+        expired = self._engine.height - RETENTION_HEIGHTS
+        self._votes.pop(expired, None)
+        self._verified.pop(expired - IDLE_HEIGHTS, None)
+
+    def list_candidates(self) -> list[InclusionCandidate]:
+        """Return every certificate that would take effect now."""
+        return self._select(list(self._certified))
+
+    def drain_new_candidates(self) -> list[InclusionCandidate]:
+        """Return those of the candidates that were not returned before."""
+        return self._select(list(self._new)) if self._new else []
+
+    def _select(self, sources: Iterable[_Source]) -> list[InclusionCandidate]:
+        self._new.clear()
+        candidates = []
+        for source in sources:
+            report, candidate = self._certified[source]
+            age = self._engine.height - report.height
+            if age >= RETENTION_HEIGHTS:
+                del self._certified[source]
+            elif self._engine.check_certificate(report) is None:
+                candidates.append(candidate)
+            elif report.KIND is AttestationKind.ROOT and age >= 0:
+                del self._certified[source]  # These roots are not early, so the log has them already.
+        return candidates
+
+
+def find_report_height(attestation: Attestation, genesis: Genesis, state: ExecutionEngine) -> Height | None:
+    """Return the height under which a vote on roots, a heartbeat or an assertion is counted for rate limiting (A14).
+
+    A node verifies one vote per executor, kind and returned height. An idle registered rollup's heights are rounded
+    down to a multiple of `IDLE_HEIGHTS`. None means that the vote is not verified at all.
+    """
+    rollup = attestation.rollup
+    height = attestation.height
+    if not genesis.get_first_height(rollup):
+        return height
+    if isinstance(attestation, Assertion):
+        return None if state.check_certificate(attestation) else height
+    is_active = abs(height - state.get_active_height(rollup)) < IDLE_HEIGHTS
+    return height if is_active else height - height % IDLE_HEIGHTS

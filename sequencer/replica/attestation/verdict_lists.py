@@ -1,0 +1,80 @@
+"""The rules on lists of verdicts that executors, validators and gossip share (A14)."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from sequencer.execution.atomicity.pending_record import PendingRecord
+from sequencer.protocol.codec import encode
+from sequencer.protocol.crypto.hashing import Tag, hash_tagged
+from sequencer.protocol.items.attestation import MAX_LISTED_VERDICTS, Attestation, Verdict, VerdictList
+from sequencer.protocol.primitives import Digest, Height, RollupId
+
+INITIAL_ALLOWANCE = 64
+"""The revisions of a new list that a node verifies for each seat."""
+PAID_REVISIONS = 4
+"""The revisions that do not count against the gossip budget of an untrusted peer, because a bundle has paid a fee."""
+MAX_SHARED_OUTPUTS = 8
+"""A verdict that can have more outputs gets a list of its own, so that every list fits into a gossip message."""
+
+
+class ListId(NamedTuple):
+    """What all revisions of a list have in common."""
+
+    rollup: RollupId
+    height: Height
+    part: int
+
+
+def get_list_id(verdicts: VerdictList) -> ListId:
+    """Return the id that a list claims to have."""
+    return ListId(verdicts.rollup, verdicts.height, verdicts.part)
+
+
+def find_list_id(record: PendingRecord, rollup: RollupId) -> ListId:
+    """Return the id of the list that holds a rollup's verdict on a pending bundle.
+
+    Each run of `MAX_LISTED_VERDICTS` items of a block shares an even part. A large verdict has an odd part.
+    """
+    assert record.bundle is not None
+    if len(record.bundle.public_outputs.get(rollup, ())) > MAX_SHARED_OUTPUTS:
+        return ListId(rollup, record.height, 2 * record.index + 1)
+    return ListId(rollup, record.height, 2 * (record.index // MAX_LISTED_VERDICTS))
+
+
+def compute_allowance(age_ticks: int) -> int:
+    """Return how many revisions a node verifies per seat for a list whose block was ordered `age_ticks` ago.
+
+    The allowance grows, because a hostile rollup can make the correct executors of another one use it up.
+    """
+    return INITIAL_ALLOWANCE + age_ticks
+
+
+def compute_subject(attestation: Attestation) -> Digest:
+    """Return the digest that decides in which order validators put an attestation's certificate into their lanes.
+
+    All revisions of a list have the same subject.
+    """
+    if isinstance(attestation, VerdictList):
+        return hash_tagged(Tag.RANK, encode(get_list_id(attestation)))
+    return attestation.digest
+
+
+def concerns_other_rollups(attestation: Attestation) -> bool:
+    """Return whether the executors of other rollups need an attestation before it is in the log.
+
+    They assume a YES, so a first list is news only if it has a NO or outputs. Any revision may take back a NO.
+    """
+    if not isinstance(attestation, VerdictList):
+        return False
+    if attestation.revision:
+        return True
+    return any(verdict.verdict is Verdict.NO or verdict.outputs for verdict in attestation.verdicts)
+
+
+def compute_urgent_height(deadline: Height, min_decide_within: int) -> Height:
+    """Return the height from which every validator includes a verdict at once, because its deadline is near (A21).
+
+    Any further delay would let faulty leaders force a timeout.
+    """
+    return deadline - min_decide_within + 1
