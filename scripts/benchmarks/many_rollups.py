@@ -1,8 +1,9 @@
-"""Measure how cost and latency grow with the number of rollups, in a model that gives each node its own core.
+"""Measure the effects of many rollups, distance and failures, in a model that gives each node its own core.
 
     python -m scripts.benchmarks.many_rollups --idle embedded evm external --rollups 2 64 256 --chart rollups.svg
     python -m scripts.benchmarks.many_rollups --load evm-bundle --rate 5 40 100
     python -m scripts.benchmarks.many_rollups --check
+    python -m scripts.benchmarks.many_rollups --load hot-pools --validators 4 --delay-ms 50 200 --failing 0 0.3
 
 One or two *busy* rollups get the load, and the others are idle. `network_model` says what is real and what is modelled.
 Costs are the measured CPU time of a replica in V, the time of one Ed25519 verification. They exclude the transport, and
@@ -39,6 +40,7 @@ from scripts.benchmarks.tables import Row, format_table
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.host import effects, events
 from sequencer.protocol.items.outcome import Status
@@ -49,6 +51,8 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
 from sequencer.testing.bench.chart import COLOURS, draw_series
+from sequencer.testing.bench.failures import DEFAULT_FAILURES, LEGS_BY_SIDE, Failures
+from sequencer.testing.bench.hot_pools import HotPoolTraffic
 from sequencer.testing.bench.idle_rollups import add_idle_rollups, generate_funded_network, list_busy_rollups
 from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
 from sequencer.testing.devnet.network import DevnetConfig
@@ -56,7 +60,6 @@ from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.devnet.traffic.signer import Payer, Signer
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
-WARM_UP_SECONDS = 2.0
 DRAIN_SECONDS = 8.0
 REQUESTS_PER_SECOND = 100
 VERIFY_SAMPLES = 20
@@ -73,6 +76,7 @@ IDLE_KINDS = {
 LOADS = {
     "transfer": "alpha:transfer",
     "builtin-bundle": "left:transfer:executors=1,right:transfer:executors=1",
+    "hot-pools": "left:amm:executors=1,right:amm:executors=1",
     "evm-bundle": external.describe_rollups("evm", 2),
     "geth-bundle": external.describe_rollups("geth", 2),
     "evm-plain": external.describe_rollups("evm", 1),
@@ -90,6 +94,10 @@ class Setup:
     """The number of busy and idle rollups together."""
     rate: float = 20
     seconds: float = 4
+    warm_up_seconds: float = 2
+    """How long the load runs before the measurement begins."""
+    failures: Failures = DEFAULT_FAILURES
+    has_infinite_cpu: bool = False
     delay_ms: float = 0.3
     """The one-way time between any two nodes."""
     validators: int = 1
@@ -115,7 +123,11 @@ class Result:
     validator_busy_percent: float
     executor_busy_percent: float | None
     geth_busy_percent: float | None
-    failures: Counter[str]
+    mean_fee: float | None
+    """In fee units, over the decisions after the warm-up."""
+    timeouts: int
+    """The bundles of the whole run that were aborted at a deadline."""
+    errors: Counter[str]
     """The transactions that were rejected, stayed undecided or had an unexpected outcome, by reason."""
 
     def get_latency_ms(self, percentile: int) -> float:
@@ -129,6 +141,8 @@ class Result:
             "Load": f"{self.setup.load} at {self.setup.rate:g}/s",
             "Idle kind": self.setup.idle,
             "Rollups": self.setup.rollups,
+            "Delay ms": self.setup.delay_ms,
+            "Failing %": 100 * self.setup.failures.share if "," in LOADS[self.setup.load] else None,
             "Final/s": self.final_per_s,
             "p50 ms": self.get_latency_ms(50),
             "p99 ms": self.get_latency_ms(99),
@@ -139,14 +153,19 @@ class Result:
             "Validator %": self.validator_busy_percent,
             "Executor %": self.executor_busy_percent,
             "geth %": self.geth_busy_percent,
-            "Failures": ", ".join(f"{count} {reason}" for reason, count in self.failures.items()),
+            "Mean fee": self.mean_fee,
+            "Timeouts": self.timeouts,
+            "Errors": ", ".join(f"{count} {reason}" for reason, count in self.errors.items()),
         }
 
 
 class _BuiltinTraffic:
-    """Transfers on built-in VMs. If there are two rollups, one bundle in twenty aborts on its second leg."""
+    """Transfers on built-in VMs. If there are two rollups, a failing leg overdraws its account."""
 
-    def __init__(self, genesis: Genesis, rollups: Sequence[Rollup], accounts: Sequence[Account]) -> None:
+    def __init__(
+        self, genesis: Genesis, rollups: Sequence[Rollup], accounts: Sequence[Account], failures: Failures
+    ) -> None:
+        self._failures = failures
         self._rollups = rollups
         self._accounts = accounts
         self._legs = Legs(genesis)
@@ -158,11 +177,11 @@ class _BuiltinTraffic:
         payer = self._accounts[index]
         payee = self._accounts[index - self._rng.randrange(1, len(self._accounts))]
         drafts = [self._legs.make_plain(rollup, payer.address, payee.address, 0) for rollup in self._rollups]
-        must_abort = len(drafts) > 1 and (number + 1) % external.ABORT_PERIOD == 0
-        if must_abort:
-            drafts[-1] = self._legs.make_failing(self._rollups[-1], payer.address)
+        failing_leg = self._failures.draw_leg(self._rng) if len(drafts) > 1 else None
+        if failing_leg is not None:
+            drafts[failing_leg] = self._legs.make_failing(self._rollups[failing_leg], payer.address)
         item = self._signer.sign(drafts, Payer(payer, 0, sequence)).item
-        return LoadTx.from_signed(number, item, expected=Status.ABORT if must_abort else Status.COMMIT)
+        return LoadTx.from_signed(number, item, expected=Status.COMMIT if failing_leg is None else Status.ABORT)
 
 
 def _prepare(setup: Setup) -> tuple[NetworkSpec, Traffic]:
@@ -183,7 +202,13 @@ def _prepare(setup: Setup) -> tuple[NetworkSpec, Traffic]:
         rollups=busy + network.genesis.rollups[len(busy) :],
         time_ms=1_000 * int(time.time()),
     )
-    traffic = external.WrapperTraffic(genesis, busy, keys) if is_ethereum else _BuiltinTraffic(genesis, busy, accounts)
+    traffic: Traffic
+    if is_ethereum:
+        traffic = external.WrapperTraffic(genesis, busy, keys, setup.failures)
+    elif setup.load == "hot-pools":
+        traffic = HotPoolTraffic(genesis, busy, accounts, setup.failures, setup.seed)
+    else:
+        traffic = _BuiltinTraffic(genesis, busy, accounts, setup.failures)
     return replace(network, genesis=genesis), traffic
 
 
@@ -193,16 +218,19 @@ class _Run:
     def __init__(self, setup: Setup) -> None:
         spec, traffic = _prepare(setup)
         self._setup = setup
-        self._start = START_SECONDS + WARM_UP_SECONDS
+        self._start = START_SECONDS + setup.warm_up_seconds
         self._end = self._start + setup.seconds
-        self._network = ModelNetwork(spec.genesis, setup.delay_ms / 1_000, self._observe)
+        self._network = ModelNetwork(
+            spec.genesis, setup.delay_ms / 1_000, self._observe, has_infinite_cpu=setup.has_infinite_cpu
+        )
         self._idle_executors: IdleExecutors | None = None
         self._undecided: dict[Digest, tuple[float, LoadTx]] = {}
         """Each transaction with the time of its submission."""
         self._uncertified: deque[ExecutedBlock] = deque()
         self._counts: Counter[str] = Counter()
-        self._failures: Counter[str] = Counter()
+        self._errors: Counter[str] = Counter()
         self._latencies_ms: list[float] = []
+        self._fees: list[int] = []
         self._add_nodes(spec)
         self._schedule_load(traffic)
 
@@ -244,7 +272,7 @@ class _Run:
     def _observe(self, node: Node, effect: effects.Effect) -> None:
         match effect:
             case effects.RespondToSubmission(_, results):
-                self._failures.update(result.rejection.reason.value for result in results if result.rejection)
+                self._errors.update(result.rejection.reason.value for result in results if result.rejection)
             case effects.PersistBlock(block) if node.index == 0 and self._idle_executors is not None:
                 self._idle_executors.on_block(block)
             case effects.StoreExecution(executed) if node.index == 0:
@@ -257,11 +285,15 @@ class _Run:
     def _record_outcomes(self, block: ExecutedBlock) -> None:
         for result in block.results:
             if result.status is Status.INADMISSIBLE and result.item_id in self._undecided:
-                self._failures[result.reason] += 1
+                self._errors[result.reason] += 1
         for decision in block.decisions:
             sent_at, transaction = self._undecided.pop(decision.item_id)
-            if decision.status is not transaction.expected:
-                self._failures[decision.reason.partition(":")[0] or "COMMIT"] += 1
+            if self._network.now >= self._start:
+                self._fees.append(decision.fee)
+            # A bundle that must fail counts only if a verdict has aborted it.
+            outcome = decision.reason.partition(":")[0] or "COMMIT"
+            if outcome != ("COMMIT" if transaction.expected is Status.COMMIT else "NO"):
+                self._errors[outcome] += 1
                 continue
             self._counts["final"] += transaction.weight
             if sent_at >= self._start:
@@ -303,7 +335,9 @@ class _Run:
             validator_busy_percent=100 * usages[0].busy_seconds / seconds,
             executor_busy_percent=100 * executor.busy_seconds / seconds if executor else None,
             geth_busy_percent=100 * executor.geth_seconds / seconds if executor and executor.geth_seconds else None,
-            failures=self._failures + Counter(undecided=len(self._undecided)),
+            mean_fee=statistics.fmean(self._fees) if self._fees else None,
+            timeouts=self._errors["TIMEOUT"],
+            errors=self._errors + Counter(undecided=len(self._undecided)),
         )
 
 
@@ -334,6 +368,23 @@ def draw_costs(results: Sequence[Result]) -> str:
     )
 
 
+def draw_throughput(results: Sequence[Result]) -> str:
+    """Return an SVG of throughput against the share of failures. Each of up to four delays needs every share."""
+    series: defaultdict[str, list[float]] = defaultdict(list)
+    for result in sorted(results, key=lambda result: result.setup.failures.share):
+        series[f"{result.setup.delay_ms:g} ms one way"].append(result.final_per_s)
+    setup = results[0].setup
+    processors = "infinitely fast processors" if setup.has_infinite_cpu else "one core each"
+    return draw_series(
+        title="Bundles decided by verdicts per second",
+        subtitle=f"Model of {setup.validators} validators with {processors}, {setup.load} at {setup.rate:g} per second",
+        x_title=f"Percentage of bundles that fail ({setup.failures.side} side)",
+        y_unit="/s",
+        xs=sorted({100 * result.setup.failures.share for result in results}),
+        series=series,
+    )
+
+
 def check_targets(base: Setup) -> bool:
     """Print ratios between runs, in which the machine's speed cancels out, and return whether all meet their limits."""
     baseline = statistics.median(measure(base).validator_v_per_tx for _ in range(3))
@@ -349,30 +400,48 @@ def check_targets(base: Setup) -> bool:
 
 
 def main() -> None:
-    """Run every combination of the listed kinds, numbers of rollups and rates."""
+    """Run every combination of the listed kinds, numbers of rollups, rates, delays and shares of failures."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--load", choices=LOADS, default=Setup.load)
     parser.add_argument("--idle", choices=IDLE_KINDS, nargs="+", default=[Setup.idle])
     parser.add_argument("--rollups", type=int, nargs="+", default=[Setup.rollups])
     parser.add_argument("--rate", type=float, nargs="+", default=[Setup.rate])
     parser.add_argument("--seconds", type=float, default=Setup.seconds)
-    parser.add_argument("--delay-ms", type=float, default=Setup.delay_ms, help="one way, between any two nodes")
+    parser.add_argument("--warm-up-seconds", type=float, default=Setup.warm_up_seconds)
+    parser.add_argument("--delay-ms", type=float, nargs="+", default=[Setup.delay_ms], help="one way, between nodes")
+    parser.add_argument("--failing", type=float, nargs="+", default=[DEFAULT_FAILURES.share], help="a share, 0 to 1")
+    parser.add_argument("--failing-side", choices=LEGS_BY_SIDE, default=DEFAULT_FAILURES.side)
+    parser.add_argument("--infinite-cpu", action="store_true", help="let replicas take no time")
     counts = ("validators", "executors", "accounts", "wrapper_size", "seed")
     for name in counts:
         parser.add_argument(f"--{name.replace('_', '-')}", type=int, default=getattr(Setup, name))
     parser.add_argument("--chart", type=Path, help="an SVG file for the validator's cost against the rollups")
+    parser.add_argument("--failure-chart", type=Path, help="an SVG file for throughput against the share of failures")
     parser.add_argument("--check", action="store_true", help="exit with 1 if a target is missed")
     options = parser.parse_args()
-    if options.chart and (len(options.idle) > len(COLOURS) or len(options.rate) > 1):
-        parser.error(f"--chart needs one --rate and at most {len(COLOURS)} kinds after --idle")
-    base = Setup(**{name: getattr(options, name) for name in ("load", "seconds", "delay_ms", *counts)})
+    try:
+        all_failures = [Failures(share, options.failing_side) for share in options.failing]
+    except LocalError as error:
+        parser.error(str(error))
+    fixed = {name: getattr(options, name) for name in ("load", "seconds", "warm_up_seconds", *counts)}
+    base = Setup(**fixed, delay_ms=options.delay_ms[0], has_infinite_cpu=options.infinite_cpu)
     if options.check:
         sys.exit(0 if check_targets(base) else 1)
-    cases = itertools.product(options.idle, options.rollups, options.rate)
-    results = [measure(replace(base, idle=idle, rollups=rollups, rate=rate)) for idle, rollups, rate in cases]
+    cases = itertools.product(options.idle, options.rollups, options.rate, options.delay_ms, all_failures)
+    setups = [
+        replace(base, idle=idle, rollups=rollups, rate=rate, delay_ms=delay_ms, failures=failures)
+        for idle, rollups, rate, delay_ms, failures in cases
+    ]
+    if options.chart and len(setups) != len(options.idle[: len(COLOURS)]) * len(options.rollups):
+        parser.error(f"--chart: vary only --rollups and up to {len(COLOURS)} kinds after --idle")
+    if options.failure_chart and len(setups) != len(options.delay_ms[: len(COLOURS)]) * len(all_failures):
+        parser.error(f"--failure-chart: vary only --failing and up to {len(COLOURS)} values of --delay-ms")
+    results = [measure(setup) for setup in setups]
     print(format_table([result.to_row() for result in results]))
     if options.chart:
         options.chart.write_text(draw_costs(results))
+    if options.failure_chart:
+        options.failure_chart.write_text(draw_throughput(results))
 
 
 if __name__ == "__main__":

@@ -81,8 +81,20 @@ class Usage:
 class ModelNetwork:
     """The virtual clock and the nodes."""
 
-    def __init__(self, genesis: Genesis, delay: float, observe: Callable[[Node, effects.Effect], None]) -> None:
-        """`delay` is the one-way time between any two nodes. `observe` sees each effect as it is released."""
+    def __init__(
+        self,
+        genesis: Genesis,
+        delay: float,
+        observe: Callable[[Node, effects.Effect], None],
+        *,
+        has_infinite_cpu: bool = False,
+    ) -> None:
+        """Create a network without nodes.
+
+        `delay` is the one-way time between any two nodes. `observe` sees each effect as it is released. With
+        `has_infinite_cpu`, replicas and geth take no time, so that the result does not depend on this machine.
+        """
+        self.cpu_factor = 0 if has_infinite_cpu else 1
         self.genesis = genesis
         self.delay = delay
         self.observe = observe
@@ -184,7 +196,8 @@ class Node:
             return
         self.usage.cpu_seconds += own_seconds
         self.usage.geth_seconds += geth_seconds
-        self._network.call_after(geth_seconds, partial(self.post, response, own_seconds))
+        factor = self._network.cpu_factor
+        self._network.call_after(factor * geth_seconds, partial(self.post, response, factor * own_seconds))
 
     def post(self, event: events.Event, charge: float = 0.0) -> None:
         """Queue an event, whose handling takes `charge` seconds more than the replica needs."""
@@ -207,7 +220,7 @@ class Node:
             job = events.ItemsChecked(job.request, check_items(job.items, rules, verify_ed25519))
         produced = self.replica.handle(job, self._network.instant)
         cpu_seconds = time.thread_time() - start
-        duration = cpu_seconds + charge + self.unpaid_seconds
+        duration = self._network.cpu_factor * cpu_seconds + charge + self.unpaid_seconds
         self.unpaid_seconds = 0.0
         self.usage.cpu_seconds += cpu_seconds
         self.usage.busy_seconds += duration

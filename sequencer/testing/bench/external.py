@@ -6,6 +6,7 @@ to the same address, whose balance therefore counts the transactions that the ex
 
 from __future__ import annotations
 
+import random
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import cycle
@@ -13,17 +14,17 @@ from itertools import cycle
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
-from sequencer.protocol.ethereum.transaction import get_address
+from sequencer.protocol.ethereum.transaction import Transaction, get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
+from sequencer.testing.bench.failures import DEFAULT_FAILURES, Failures
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
 SINK = (0x51A4).to_bytes(20)
-ABORT_PERIOD = 20
 MAX_FEE_PER_GAS = 10**12
 """The fee cap in wei. The transactions are signed in advance, and must stay valid while the base fee rises."""
 ORDERING_ROLLUPS = ",".join(
@@ -55,6 +56,14 @@ def prepare_ordering(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[Netwo
     return network, OrderingTraffic(network.genesis, keys)
 
 
+def make_transfers(rollups: Sequence[Rollup], failing_leg: int | None) -> list[Transaction]:
+    """Return one unsigned transfer for each rollup. The one at the index `failing_leg` reverts."""
+    return [
+        erc20.make_transfer(rollup, SINK, 2 * erc20.BALANCE if leg == failing_leg else 1)
+        for leg, rollup in enumerate(rollups)
+    ]
+
+
 class OrderingTraffic:
     """Generates plain wrappers of ERC-20 transfers for each rollup in turn.
 
@@ -83,10 +92,14 @@ class OrderingTraffic:
 class WrapperTraffic:
     """Generates wrappers of ERC-20 transfers: plain ones for one rollup, or bundles for two.
 
-    The accounts take turns to send and to pay. One bundle in twenty aborts on its second leg.
+    The accounts take turns to send and to pay. A bundle's failing leg transfers more than its sender has.
     """
 
-    def __init__(self, genesis: Genesis, rollups: Sequence[Rollup], keys: Sequence[bytes]) -> None:
+    def __init__(
+        self, genesis: Genesis, rollups: Sequence[Rollup], keys: Sequence[bytes], failures: Failures = DEFAULT_FAILURES
+    ) -> None:
+        self._failures = failures
+        self._rng = random.Random(0)
         self._rollups = rollups
         self._keys = keys
         self._signer = Signer(genesis)
@@ -96,14 +109,14 @@ class WrapperTraffic:
         sequence, index = divmod(number, len(self._keys))
         payer = Payer(Account(self._keys[index]), 0, sequence)
         first, *others = self._rollups
-        transfer = erc20.make_transfer(first, SINK, 1)
         if not others:
+            transfer = erc20.make_transfer(first, SINK, 1)
             weight = min(max_weight, MAX_WRAPPER_GAS // erc20.TRANSFER_GAS)
             transactions = [next(self._senders).sign_plain(transfer) for _ in range(weight)]
             return LoadTx.from_signed(number, self._signer.wrap_plain(first, transactions, payer), weight)
         sender = next(self._senders)
-        must_abort = number % ABORT_PERIOD == ABORT_PERIOD - 1
-        second = erc20.make_transfer(others[0], SINK, 2 * erc20.BALANCE if must_abort else 1)
-        signed = self._signer.sign([transfer, second], payer, sender)
+        failing_leg = self._failures.draw_leg(self._rng)
+        must_abort = failing_leg is not None
+        signed = self._signer.sign(make_transfers(self._rollups, failing_leg), payer, sender)
         sender.record(signed, not must_abort)
         return LoadTx.from_signed(number, signed.item, expected=Status.ABORT if must_abort else Status.COMMIT)
