@@ -5,8 +5,6 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
-from sequencer.replica.attestation.attestation_pool import IDLE_HEIGHTS, AttestationPool
-
 from sequencer.api.errors import explain_abort
 from sequencer.node.executor.geth_genesis import make_geth_genesis
 from sequencer.protocol.chain.directory import RollupRequest
@@ -22,6 +20,9 @@ from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.parameters import MAX_DECIDE_WITHIN
 from sequencer.replica.attestation.early_votes import EARLY_HEIGHTS
+from sequencer.replica.attestation.report_pool import IDLE_HEIGHTS
+from tests.support.core.executors import make_list
+from tests.support.core.vote_receiver import VoteReceiver
 from tests.support.init_network import HONEST, OTHER, sign
 from tests.support.registration import (
     BETA,
@@ -94,32 +95,35 @@ def test_dead_rollup_with_a_full_backlog_holds_up_no_transfer() -> None:
 def test_unsolicited_verdicts_are_never_verified_cost_a_block_nothing_and_expire() -> None:
     network = OpenNetwork()
     network.register(LEDGER)
-    pool = AttestationPool(network.genesis, verify_ed25519, network.engine, None, has_lane=True)
+    validator = VoteReceiver(network.engine, verify_ed25519)
 
     def follow_block() -> None:
-        pool.on_executed([])
-        assert list(pool.get_candidates()) == []
+        assert validator.on_block(network.block) == []
 
     before, ids = count_calls(follow_block), (os.urandom(32) for _ in range(8_192))
-    pool.on_votes(network.vote(BundleVerdict(NEW, each, Verdict.YES, "", (), each)) for each in ids)
-    assert (pool.counters.stored, pool.get_bounds()["early_votes"][0]) == (0, 8_192)
+    height = network.engine.height + EARLY_HEIGHTS
+    for bundle_id in ids:
+        verdict = BundleVerdict(NEW, bundle_id, Verdict.YES, "", (), bundle_id)
+        validator.receive(network.vote(make_list(verdict, height=height)))
+    assert validator.exchange.get_bounds()["early_votes"][0] == 8_192
     assert count_calls(follow_block) < before + 10
     for _ in range(EARLY_HEIGHTS):
         network.run()
         follow_block()
-    assert {size for size, _ in pool.get_bounds().values()} == {0}
+    assert {size for size, _ in validator.exchange.get_bounds().values()} == {0}
+    assert validator.verified == 0
 
 
 def test_idle_rollup_gets_few_of_its_roots_verified() -> None:
     network = OpenNetwork()
     network.register(LEDGER)
-    pool = AttestationPool(network.genesis, verify_ed25519, network.engine, None, has_lane=True)
+    validator = VoteReceiver(network.engine, verify_ed25519)
     while (height := network.engine.height) < 6 * IDLE_HEIGHTS:
         if height >= 2 * IDLE_HEIGHTS:
-            pool.on_votes([network.vote(RootAttestation(NEW, height, 0, os.urandom(32), bytes(32)))])
+            validator.receive(network.vote(RootAttestation(NEW, height, 0, os.urandom(32), bytes(32))))
         network.run()
-        pool.on_executed([])
-    assert pool.counters.stored == 4
+        validator.on_block(network.block)
+    assert validator.verified == 4
 
 
 def test_A51_abandoned_rollups_keep_their_places_and_assets_and_cost_a_block_little() -> None:

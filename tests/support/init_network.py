@@ -29,6 +29,7 @@ from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
 from sequencer.protocol.items.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorVote,
     compute_attestation_signing_bytes,
     make_executor_certificate,
@@ -40,6 +41,7 @@ from sequencer.protocol.items.wrapper import compute_extra, make_legs
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.sdk.builder import with_suggested_price
+from tests.support.core.executors import to_attestation
 
 ETHEREUM_KEYS = {get_address(key): key for key in (bytes([number]) * 32 for number in range(1, 5))}
 HONEST, ATTACKER, OTHER, PENNILESS = ETHEREUM_KEYS
@@ -135,8 +137,9 @@ class InitNetwork:
             payer, *make_legs(signed, messages, payer.public_key, FOREVER, self.genesis.item_rules), **changes
         )
 
-    def certify(self, attestation: Attestation, *seats: Ed25519Signer) -> bytes:
+    def certify(self, statement: Attestation | BundleVerdict, *seats: Ed25519Signer) -> bytes:
         """Return the item of a certificate, which by default all executors from the genesis sign."""
+        attestation = to_attestation(statement)
         message = compute_attestation_signing_bytes(self.genesis.hash, attestation)
         signers = enumerate(seats or self.get_seats(attestation.rollup))
         return make_executor_certificate(

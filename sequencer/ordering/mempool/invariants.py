@@ -119,7 +119,7 @@ def _compare_backlog(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[
     slots = Counter(rollup for entry in backlog if entry.slot_pacer for rollup in entry.bundle.rollups)
     yield "the backlog of slots", mempool.slot_pacer.backlog, slots
     under_way = Counter(get_window_key(entry.bundle) for entry in backlog if entry.slot_pacer)
-    under_way.update(mempool.slot_pacer.undecided.values())
+    under_way.update(ordered.key for ordered in mempool.slot_pacer.undecided.values())
     yield "the bundles under way", mempool.slot_pacer.under_way, under_way
 
 

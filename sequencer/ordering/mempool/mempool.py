@@ -326,7 +326,7 @@ class Mempool:
         consumed = list({entry.id: entry for entry in passed}.values())
         self._report_to_windows(consumed, height, now)
         paced = [entry.bundle for entry in consumed if entry.slot_pacer is not None and entry.is_in_backlog]
-        self.slot_pacer.on_executed(paced, self.accounts.time_ms)
+        self.slot_pacer.on_executed(paced, height, self.accounts.time_ms)
         for done in consumed:
             self._drop_consumed(done, consumers)
         for item_id in own_delivered:

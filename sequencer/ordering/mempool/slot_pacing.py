@@ -4,7 +4,8 @@ Two limits decide whether a bundle that needs a verdict may enter the backlog.
 
 * The *window* keeps the queue for the executors short, so that overload does not end in timeouts. A node lets as many
   bundles be under way as were recently decided, so the window grows with the rate and with the delay of the network.
-  While a rollup has few undecided items, a burst may exceed the window.
+  It is twice as large while none of those bundles is late, so that a rising load soon gets through. While a rollup has
+  few undecided items, a burst may exceed the window.
 * A waiting bundle occupies a *slot* on each of its rollups, and a block rejects a bundle for which no slot is free. A
   node therefore orders only its share of the free slots.
 
@@ -12,22 +13,25 @@ A node holds a few more bundles, and tells any further client to retry, so that 
 bundle instead of losing it afterwards.
 
 For example, 300 of a node's bundles on two rollups were decided in the last 12 blocks, and 180 others are ordered but
-undecided. The node then puts at most 120 more into its backlog.
+undecided. If one of them is late, the node puts at most 120 more into its backlog.
 """
 
 from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
-from typing import Protocol, TypeAlias
+from typing import NamedTuple, Protocol, TypeAlias
 
 from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.primitives import Digest, QueueKey, RollupId
+from sequencer.protocol.primitives import Digest, Height, QueueKey, RollupId
 
 WINDOW_HEIGHTS = 12
 """The window counts the decisions of at least this many blocks. A bundle is under way for about eight."""
 WINDOW_MS = 1_500
 """It also covers at least this much block time, because executors can be more distant than validators."""
+LATE_HEIGHTS = 6
+"""A bundle is late once it has been undecided for this many blocks and for `LATE_MS`."""
+LATE_MS = 750
 MIN_WINDOW = 16
 BURST_ITEMS = 256
 """The undecided items that a rollup may have before the window applies."""
@@ -44,6 +48,14 @@ WindowKey: TypeAlias = tuple[Rollups, bool]
 def get_window_key(bundle: Bundle) -> WindowKey:
     """Return what the bundles that share a window have in common."""
     return bundle.rollups, bool(bundle.deps)
+
+
+class OrderedBundle(NamedTuple):
+    """The window of an undecided bundle, and the block that has ordered it."""
+
+    key: WindowKey
+    height: Height
+    time_ms: int
 
 
 class SlotState(Protocol):
@@ -71,20 +83,26 @@ class SlotPacer:
         """The clients' bundles that are not gapped. Those that wait for one slow rollup must not shut out others."""
         self.under_way: Counter[WindowKey] = Counter()
         """The bundles that are in the backlog or in `undecided`."""
-        self.undecided: dict[Digest, WindowKey] = {}
+        self.undecided: dict[Digest, OrderedBundle] = {}
         """The bundles from the backlog that wait in the pending table, which bounds their number."""
+        self._late: set[WindowKey] = set()
         self._decided: Counter[WindowKey] = Counter()
         self._recent: deque[tuple[int, Counter[WindowKey]]] = deque()
         """The time and the decisions of each block that `_decided` counts."""
 
-    def on_executed(self, ordered: Iterable[Bundle], time_ms: int) -> None:
-        """Update the windows after a block with the timestamp `time_ms` has taken `ordered` from the backlog."""
+    def on_executed(self, ordered: Iterable[Bundle], height: Height, time_ms: int) -> None:
+        """Update the windows after the block with this height and timestamp has taken `ordered` from the backlog."""
         for bundle in ordered:
             if bundle.id not in self.undecided and self.state.get_pending(bundle.id) is not None:
-                self.undecided[bundle.id] = get_window_key(bundle)
+                self.undecided[bundle.id] = OrderedBundle(get_window_key(bundle), height, time_ms)
                 self.under_way[get_window_key(bundle)] += 1
         decided_ids = [bundle_id for bundle_id in self.undecided if self.state.get_pending(bundle_id) is None]
-        decided = Counter(map(self.undecided.pop, decided_ids))
+        decided = Counter(self.undecided.pop(bundle_id).key for bundle_id in decided_ids)
+        self._late = {
+            waiting.key
+            for waiting in self.undecided.values()
+            if height >= waiting.height + LATE_HEIGHTS and time_ms >= waiting.time_ms + LATE_MS
+        }
         self.under_way -= decided
         self._decided += decided
         self._recent.append((time_ms, decided))
@@ -109,7 +127,8 @@ class SlotPacer:
         if any(self.backlog[rollup] >= self._get_share(bundle, rollup) for rollup in bundle.rollups):
             return False
         key = get_window_key(bundle)
-        if self.under_way[key] < max(MIN_WINDOW, self._decided[key]):
+        window = self._decided[key] if key in self._late else 2 * self._decided[key]
+        if self.under_way[key] < max(MIN_WINDOW, window):
             return True
         return all(self.backlog[rollup] < self._get_burst(rollup) for rollup in bundle.rollups)
 

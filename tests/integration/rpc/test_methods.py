@@ -45,6 +45,7 @@ from sequencer.protocol.light import (
 )
 from sequencer.protocol.state.state_proof import StateProof
 from tests.integration.rpc.conftest import RunningServer, serve
+from tests.support.core.executors import make_list
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
 from tests.support.rpc_backend import (
     ALICE,
@@ -382,7 +383,7 @@ async def test_verdict_proof_gives_the_certified_attestation(nursery: trio.Nurse
     bundle = replace(make_transfer(node.genesis, 0).bundle, legs=(leg,), decide_within=9)
     node.pending.append((b"", SignedBundle(bundle, (bytes(64),))))
     node.advance()
-    attestation = BundleVerdict(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
+    attestation = make_list(BundleVerdict(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ())))
     signature = EXECUTOR.sign(compute_attestation_signing_bytes(node.genesis.network_id, attestation))
     certificate = ExecutorCertificate(attestation, (0,), (signature,))
     node.pending.append((certificate.item_bytes, certificate))

@@ -28,7 +28,6 @@ DATA_GENESIS = replace(
         idle_ms=40,
         fee_per_byte=3,
         fee_per_state_byte=0,
-        max_joint_bundles_per_rollup=16,
         max_pending_items_per_rollup=16,
     ),
 )

@@ -15,7 +15,7 @@ from sequencer.protocol.items.attestation import (
     Attestation,
     BundleVerdict,
     ExecutorVote,
-    Verdict,
+    VerdictList,
     compute_assumption,
     compute_attestation_signing_bytes,
     make_executor_certificate,
@@ -25,7 +25,7 @@ from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.runtime.signatures import SimulatedSigner
-from tests.support.core.committee import TOKEN_SCHEME, VERIFY, make_genesis, make_payer, name_digest
+from tests.support.core.committee import TOKEN_SCHEME, VERIFY, make_genesis, make_payer
 
 ALPHA, GAMMA, DELTA = 1, 3, 4
 EXECUTORS = {GAMMA: 3, DELTA: 1}
@@ -59,15 +59,19 @@ def make_external_genesis() -> Genesis:
 GENESIS = make_external_genesis()
 
 
-def make_verdict(
-    name: str,
-    rollup: int = GAMMA,
-    verdict: Verdict = Verdict.YES,
-    assumption: Digest = EMPTY_ASSUMPTION,
-) -> BundleVerdict:
-    """Return a verdict on the bundle whose id is `name_digest(name)`."""
-    reason = "" if verdict is Verdict.YES else "TOO_LOW@legs[0].conditions[0]"
-    return BundleVerdict(rollup, name_digest(name), verdict, reason, (), assumption)
+def make_list(*verdicts: BundleVerdict, height: int = 1, revision: int = 0) -> VerdictList:
+    """Return a list of one rollup's verdicts on the first part of a block."""
+    return VerdictList(verdicts[0].rollup, height, 0, revision, verdicts)
+
+
+def to_attestation(statement: Attestation | BundleVerdict) -> Attestation:
+    """Put a single verdict into a list. The log ignores the height that a list names."""
+    return make_list(statement) if isinstance(statement, BundleVerdict) else statement
+
+
+def list_verdicts(attestations: Iterable[Attestation]) -> list[BundleVerdict]:
+    """Return the verdicts of all lists among some attestations."""
+    return [verdict for signed in attestations if isinstance(signed, VerdictList) for verdict in signed.verdicts]
 
 
 def sign_vote(attestation: Attestation, index: int, genesis: Genesis = GENESIS) -> ExecutorVote:
@@ -128,8 +132,9 @@ class LogHarness:
         """Execute a block of bundles."""
         return self.add(*[bundle.item_bytes for bundle in bundles])
 
-    def certify(self, *attestations: Attestation) -> ExecutedBlock:
+    def certify(self, *statements: Attestation | BundleVerdict) -> ExecutedBlock:
         """Execute a block of certificates, each signed by just enough executors."""
+        attestations = list(map(to_attestation, statements))
         thresholds = [
             self.genesis.item_rules.executor_sets[attestation.rollup].threshold for attestation in attestations
         ]

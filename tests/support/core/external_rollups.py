@@ -40,6 +40,7 @@ from tests.support.core.execution import (
     transfer,
     verify_token,
 )
+from tests.support.core.executors import to_attestation
 
 DELTA, EPSILON = 4, 5
 """External rollups with the `transfer` VM."""
@@ -56,8 +57,9 @@ EXTERNAL_GENESIS = replace(
 )
 
 
-def sign_attestation(attestation: Attestation, signers: Sequence[int] = (0, 1)) -> ExecutorCertificate:
+def sign_attestation(statement: Attestation | BundleVerdict, signers: Sequence[int] = (0, 1)) -> ExecutorCertificate:
     """Return a certificate with real signatures from these executors of delta."""
+    attestation = to_attestation(statement)
     message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.network_id, attestation)
     return make_executor_certificate(ExecutorVote(attestation, i, EXECUTOR_SIGNERS[i].sign(message)) for i in signers)
 
@@ -87,12 +89,12 @@ EMPTY_ASSUMPTION = compute_assumption((), ())
 DECIDE_WITHIN = 10
 """The default deadline of a bundle on an external rollup, in heights."""
 
-Item = Bundle | Attestation
+Item = Bundle | Attestation | BundleVerdict
 
 
-def certify(attestation: Attestation) -> ExecutorCertificate:
+def certify(statement: Attestation | BundleVerdict) -> ExecutorCertificate:
     """Return a certificate with dummy signatures, for tests that bypass the stateless checks."""
-    return ExecutorCertificate(attestation, (0, 1), (bytes(64), bytes(64)))
+    return ExecutorCertificate(to_attestation(statement), (0, 1), (bytes(64), bytes(64)))
 
 
 def declare(*, read: Iterable[str] = (), write: Iterable[str] = ()) -> AccessSet:

@@ -14,7 +14,7 @@ from sequencer.protocol.ethereum.state import list_account_entries
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.host.execution_api import ExecutionCall, ExecutionCallResult
-from sequencer.protocol.items.attestation import Attestation, BundleVerdict, RootAttestation
+from sequencer.protocol.items.attestation import Attestation, BundleVerdict, RootAttestation, VerdictList
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plain_leg
@@ -26,7 +26,12 @@ from sequencer.vm.geth.blocks import Cursor, read_cursor
 from tests.support.core import executors
 from tests.support.core.committee import make_payer
 from tests.support.core.evm import ALICE, BOB, CAROL, FOREVER, sign
-from tests.support.core.executors import DELTA, GAMMA, LogHarness, make_executor_signer
+from tests.support.core.executors import (
+    DELTA,
+    GAMMA,
+    LogHarness,
+    make_executor_signer,
+)
 
 CHAINS, GAS_LIMIT = {GAMMA: 903, DELTA: 904}, 8_000_000
 _STATE = make_evm_state() | dict(list_account_entries(CAROL, 10**18, b"\0"))
@@ -70,8 +75,8 @@ class Executor:
     def cursor(self) -> Cursor:
         return read_cursor(self.engine.get_state(self.rollup))
 
-    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> list[BundleVerdict]:
-        return []
+    def get_latest(self, bundle_id: Digest, rollup: RollupId) -> BundleVerdict | None:
+        return None
 
     async def run(self, max_calls: int = 100) -> list[Attestation]:
         """Answer calls until none is due, and return what the executor signs meanwhile."""
@@ -125,7 +130,7 @@ class Network(LogHarness):
         self.tick(*bundles)
         while self.validator.pending:
             signed = [each for member in self.members for each in await member.run()]
-            self.certify(*[each for each in signed if isinstance(each, BundleVerdict)])
+            self.certify(*[each for each in signed if isinstance(each, VerdictList)])
         self.tick()
         roots = [each for member in self.members for each in await member.run() if isinstance(each, RootAttestation)]
         self.certify(*roots)

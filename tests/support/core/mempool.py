@@ -52,6 +52,13 @@ class FakeAccounts:
     time_ms: int = 0
     free_slots: int = 4_096
     has_scarce_slots: bool = False
+    undecided: set[Digest] = field(default_factory=set)
+
+    def count_undecided(self, rollup: int) -> int:
+        return len(self.undecided)
+
+    def get_pending(self, item_id: Digest) -> Digest | None:
+        return item_id if item_id in self.undecided else None
 
     def count_free_slots(self, bundle: Bundle, rollup: int) -> int:
         return self.free_slots

@@ -15,7 +15,12 @@ from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.assets import make_balance_key
-from sequencer.protocol.items.attestation import Assertion, Attestation, make_executor_certificate
+from sequencer.protocol.items.attestation import (
+    Assertion,
+    Attestation,
+    BundleVerdict,
+    make_executor_certificate,
+)
 from sequencer.protocol.items.bundle import Argument, Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import ItemResult
@@ -25,7 +30,15 @@ from sequencer.protocol.security.uploads import Challenge, UploadContent, make_u
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
 from sequencer.vm.steps import StepVM
 from tests.support.core.committee import PARAMETERS, TOKEN_SCHEME, make_genesis, make_payer
-from tests.support.core.executors import ALPHA, GAMMA, LogHarness, make_executor_signer, make_executors, sign_votes
+from tests.support.core.executors import (
+    ALPHA,
+    GAMMA,
+    LogHarness,
+    make_executor_signer,
+    make_executors,
+    sign_votes,
+    to_attestation,
+)
 
 USER, THIEF, ACCUSER = (TOKEN_SCHEME.make_signer(f"payer {number}") for number in range(3))
 SEATS = [make_executor_signer(GAMMA, seat) for seat in range(3)]
@@ -88,9 +101,10 @@ class SecuredLog(LogHarness):
             for node, rollups in ((self.validator, frozenset()), (self.executor, frozenset({GAMMA})))
         )
 
-    def attest(self, attestation: Attestation, seats: Iterable[int] = (0, 1)) -> str:
+    def attest(self, statement: Attestation | BundleVerdict, seats: Iterable[int] = (0, 1)) -> str:
         """Order a certificate and return why it was rejected, or the empty string."""
-        return self.run(make_executor_certificate(sign_votes(attestation, seats, self.genesis)).item_bytes)[0].reason
+        votes = sign_votes(to_attestation(statement), seats, self.genesis)
+        return self.run(make_executor_certificate(votes).item_bytes)[0].reason
 
     @property
     def progress(self) -> Progress:

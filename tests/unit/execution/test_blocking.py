@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from sequencer.execution.atomicity.payment import FREE_HEIGHTS
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, NonceIs, OutputReference
 from sequencer.protocol.items.outcome import Status
@@ -18,8 +19,10 @@ from tests.support.core.external_rollups import (
     EPSILON,
     EXTERNAL_GENESIS,
     ExternalHarness,
+    Link,
     declare,
     link,
+    no_verdict,
     write_leg,
     yes_verdict,
 )
@@ -104,7 +107,7 @@ def test_A25_dead_rollup_blocks_another_external_rollup_only_for_the_limit() -> 
     assert decide(chain, holder) == (1 + LIMIT, "TIMEOUT:epsilon", 256 * 7 * KEY_FEE)
 
 
-@pytest.mark.parametrize(("delay", "fee"), [(3, 0), (4, 2 * KEY_FEE), (LIMIT, 14 * KEY_FEE)])
+@pytest.mark.parametrize(("delay", "fee"), [(3, 0), (FREE_HEIGHTS, 0), (LIMIT, 14 * KEY_FEE)])
 def test_A25_executors_that_answer_late_make_the_holder_of_a_pool_pay_every_time(delay: int, fee: int) -> None:
     chain = make_chain()
     for _ in range(3):
@@ -116,8 +119,65 @@ def test_A25_executors_that_answer_late_make_the_holder_of_a_pool_pay_every_time
         assert [decide(chain, holder), decide(chain, swap)] == [(height, "COMMIT", fee), (height, "COMMIT", 0)]
 
 
+def make_swaps(chain: ExternalHarness, count: int) -> list[Bundle]:
+    """Return bundles that claim all of both external rollups."""
+    return [chain.bundle(make_leg(DELTA), make_leg(EPSILON), within=64) for _ in range(count)]
+
+
+def test_A25_only_the_front_of_a_queue_pays_for_late_executors() -> None:
+    chain = make_chain()
+    first, second = make_swaps(chain, 2)
+    chain.run(first, second)
+    chain.run_until(LIMIT)
+    for_second = [yes_verdict(second, rollup, [link(first)]) for rollup in (DELTA, EPSILON)]
+    chain.run(yes_verdict(first), yes_verdict(first, EPSILON), *for_second)
+    assert decide(chain, first) == (1 + LIMIT, "COMMIT", 512 * 7 * KEY_FEE)
+    assert decide(chain, second) == (1 + LIMIT, "COMMIT", 0)
+
+
+def test_A25_bundle_that_queues_on_a_dead_rollup_pays_for_the_live_one_that_it_blocks() -> None:
+    chain = make_chain()
+    stuck = chain.bundle(make_leg(EPSILON), within=256)
+    (holder,) = make_swaps(chain, 1)
+    chain.run(stuck, holder, chain.bundle(make_leg(DELTA), within=64))
+    chain.run(yes_verdict(holder))
+    assert decide(chain, holder) == (1 + LIMIT, "TIMEOUT:epsilon", 256 * 7 * KEY_FEE)
+
+
+def fail_one_per_tick(chain: ExternalHarness, bundles: list[Bundle], *, is_reversed: bool) -> None:
+    """Certify a NO on one bundle per block. If `is_reversed`, all of them have had a YES under a wrong assumption."""
+    guesses = [replace(yes_verdict(bundle), assumption=bytes(32)) for bundle in bundles]
+    chain.run(*(guesses if is_reversed else ()))
+    links: list[Link] = []
+    for bundle in bundles:
+        verdict = no_verdict(bundle, links=links)
+        chain.run(verdict)
+        chain.restart()
+        links = [link(bundle, Status.ABORT, verdict.assumption)]
+
+
+@pytest.mark.parametrize(("is_reversed", "deadline"), [(False, LIMIT), (True, 3 * LIMIT)])
+def test_A25_only_reversed_verdicts_renew_the_queue_and_not_for_ever(is_reversed: bool, deadline: int) -> None:
+    chain = make_chain()
+    bundles = make_swaps(chain, 40)
+    chain.run(*bundles)
+    fail_one_per_tick(chain, bundles, is_reversed=is_reversed)
+    assert decide(chain, bundles[-2]) == (1 + deadline, "TIMEOUT:delta,epsilon", 0)
+    assert decide(chain, bundles[15])[2] == (512 * KEY_FEE if is_reversed else 0)
+
+
+def test_A25_chain_of_reversed_verdicts_blocks_an_embedded_rollup_only_for_the_limit() -> None:
+    chain = make_chain()
+    bundles = make_swaps(chain, 20)
+    holder = chain.bundle(write_leg(ALPHA, "hot"), make_leg(DELTA), within=64)
+    victim = chain.bundle(write_leg(ALPHA, "hot"))
+    chain.run(*bundles, holder, victim)
+    fail_one_per_tick(chain, bundles, is_reversed=True)
+    assert decide(chain, victim) == (1 + LIMIT, "COMMIT", 0)
+
+
 def test_A25_full_backlog_admits_unrelated_transfers_and_frees_half_its_slots_within_the_limit() -> None:
-    chain = make_chain(max_pending_items_per_rollup=8, max_joint_bundles_per_rollup=8)
+    chain = make_chain(max_pending_items_per_rollup=8)
     dep = chain.bundle(write_leg(DELTA), within=256)
     fillers = [chain.bundle(write_leg(ALPHA), deps=(dep.id,)) for _ in range(8)]
     chain.run(dep, *fillers, chain.bundle(make_leg(ALPHA, transfer(BOB, 1))))
@@ -127,8 +187,8 @@ def test_A25_full_backlog_admits_unrelated_transfers_and_frees_half_its_slots_wi
 
 @pytest.mark.parametrize("uses_dep", [False, True])
 @pytest.mark.parametrize("count", [4, 8, 16])
-def test_A25_dead_rollup_cannot_keep_the_joint_slots_of_live_rollups(uses_dep: bool, count: int) -> None:
-    chain = ComparedHarness(make_chain(max_joint_bundles_per_rollup=16).genesis)
+def test_A25_dead_rollup_cannot_keep_the_slots_of_live_rollups(uses_dep: bool, count: int) -> None:
+    chain = ComparedHarness(make_chain(max_pending_items_per_rollup=16).genesis)
     chain.run(dep := chain.bundle(write_leg(DELTA), within=256))
     legs = [write_leg(ALPHA), write_leg(EPSILON), *([] if uses_dep else [write_leg(DELTA)])]
     fillers = [chain.bundle(*legs, deps=(dep.id,) * uses_dep, within=256, nonce_key=1) for _ in range(count)]
@@ -136,7 +196,7 @@ def test_A25_dead_rollup_cannot_keep_the_joint_slots_of_live_rollups(uses_dep: b
     chain.run(*(hold(chain) for _ in range(16)))
     chain.restart()
     chain.run_until(2 + LIMIT)
-    assert sum(chain.engine.get_deadline(filler.id) is not None for filler in fillers) == 4
+    assert sum(chain.engine.get_deadline(filler.id) is not None for filler in fillers) <= 8
     honest = chain.bundle(write_leg(ALPHA, "a"), write_leg(EPSILON, "a"), nonce_key=2)
     chain.run(honest, yes_verdict(honest, EPSILON))
     assert chain.get_reasons() == ["COMMIT"]

@@ -60,22 +60,17 @@ def test_A16_decided_bundle_leaves_the_index_of_its_undecided_deps() -> None:
 
 
 @pytest.mark.parametrize(
-    ("limit", "max_joint", "max_items", "legs"),
+    ("limit", "max_items", "legs"),
     [
-        (PendingLimit.ITEMS, 1, 2, [write_leg(DELTA)]),
-        (PendingLimit.JOINT_BUNDLES, 2, 100, [write_leg(ALPHA), write_leg(DELTA)]),
-        (PendingLimit.PARTNER_SHARE, 8, 100, [write_leg(ALPHA), write_leg(DELTA)]),
-        (PendingLimit.WORK, 1, 10, [make_leg(DELTA, *[Operation("a", ())] * 64, access=())] * 2),
-        (PendingLimit.EXCESS_BYTES, 1, 10, [write_leg(DELTA, read=map(str, range(256)))] * 3),
-        (PendingLimit.DEPENDENCY_EDGES, 1, 100, [write_leg(EPSILON, read=map(str, range(40)))]),
+        (PendingLimit.ITEMS, 2, [write_leg(DELTA)]),
+        (PendingLimit.PARTNER_SHARE, 8, [write_leg(ALPHA), write_leg(DELTA)]),
+        (PendingLimit.WORK, 10, [make_leg(DELTA, *[Operation("a", ())] * 64, access=())] * 2),
+        (PendingLimit.EXCESS_BYTES, 10, [write_leg(DELTA, read=map(str, range(256)))] * 3),
+        (PendingLimit.DEPENDENCY_EDGES, 100, [write_leg(EPSILON, read=map(str, range(40)))]),
     ],
 )
-def test_A3_dry_run_names_the_limit_that_was_hit(
-    limit: PendingLimit, max_joint: int, max_items: int, legs: list[Leg]
-) -> None:
-    parameters = replace(
-        EXTERNAL_GENESIS.parameters, max_joint_bundles_per_rollup=max_joint, max_pending_items_per_rollup=max_items
-    )
+def test_A3_dry_run_names_the_limit_that_was_hit(limit: PendingLimit, max_items: int, legs: list[Leg]) -> None:
+    parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=max_items)
     chain = ExternalHarness(replace(EXTERNAL_GENESIS, parameters=parameters))
     if limit is PendingLimit.DEPENDENCY_EDGES:
         chain.run(*[chain.bundle(write_leg(EPSILON, str(key))) for key in range(40)])
@@ -89,7 +84,7 @@ def test_A3_dry_run_names_the_limit_that_was_hit(
 @pytest.mark.parametrize(("slots", "held"), [(1, 1), (2, 2), (3, 3), (4, 3), (5, 4), (6, 5), (7, 6), (8, 6), (9, 7)])
 def test_A3_partner_share_leaves_a_free_slot_if_there_are_at_least_four(slots: int, held: int) -> None:
     chain = ExternalHarness(
-        replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_joint_bundles_per_rollup=slots))
+        replace(EXTERNAL_GENESIS, parameters=replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=slots))
     )
     block = chain.run(*[chain.bundle(write_leg(ALPHA, f"{n}"), write_leg(EPSILON, f"{n}")) for n in range(slots + 1)])
     assert [result.status for result in block.results].count(Status.PENDING) == held
@@ -250,7 +245,7 @@ def test_dry_run_with_pending_bundles_changes_nothing_before_or_during_a_block()
     ],
 )
 def test_O12_free_slots_equal_the_number_of_such_bundles_that_a_block_admits(legs: list[Leg]) -> None:
-    parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=20, max_joint_bundles_per_rollup=10)
+    parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=20)
     chain = ExternalHarness(replace(EXTERNAL_GENESIS, parameters=parameters))
     first, *others = [chain.bundle(*legs) for _ in range(25)]
     chain.run(first)

@@ -127,7 +127,7 @@ def test_B4_ranges_are_cut_greedily_and_fit_an_item_of_the_largest_committee() -
 
 
 def test_B5_deposit_waits_for_a_pending_bundle_survives_a_restore_and_reaches_an_external_rollup() -> None:
-    bridge = Bridge(max_pending_items_per_rollup=1, max_joint_bundles_per_rollup=1)
+    bridge = Bridge(max_pending_items_per_rollup=1)
     holder = bridge.bundle(make_leg(DELTA, set_key("kv/a")))
     bridge.run(holder)
     assert bridge.enter(deposit(DELTA, 5), deposit(BETA, 3)) == ["PENDING", "COMMIT"]

@@ -85,7 +85,7 @@ def test_A25_sends_that_wait_for_a_dead_rollup_exclude_others_only_for_the_block
 
 
 def test_A19_dead_and_full_destination_delays_no_other_and_is_served_after_a_restart() -> None:
-    parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=8, max_joint_bundles_per_rollup=8)
+    parameters = replace(EXTERNAL_GENESIS.parameters, max_pending_items_per_rollup=8)
     chain = ExternalHarness(dataclasses.replace(EXTERNAL_GENESIS, parameters=parameters), runs=frozenset({DELTA}))
     chain.run(*(chain.bundle(make_leg(DELTA)) for _ in range(8)))
     assert len(chain.run(chain.bundle(send(DELTA, 2))).appended) == 2  # This room is reserved for deliveries.
@@ -126,8 +126,8 @@ def test_A19_invalid_send_fails_on_an_executor_and_credits_nothing_after_a_false
 class EmptyVerdictSource:
     """A verdict source that has received no votes."""
 
-    def get_verdicts(self, bundle_id: Digest, rollup: int) -> tuple[BundleVerdict, ...]:
-        return ()
+    def get_latest(self, bundle_id: Digest, rollup: int) -> BundleVerdict | None:
+        return None
 
 
 def test_A19_speculation_accepts_a_send_to_another_rollup() -> None:

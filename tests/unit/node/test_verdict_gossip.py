@@ -30,14 +30,15 @@ from sequencer.testing.byzantine.node_hooks import add_behaviours
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.network import DevnetConfig
 from tests.support.core.execution import GENESIS
+from tests.support.core.executors import list_verdicts, make_list
 from tests.unit.node.test_gossip import Sink, drain
 
 IDENTITY = ExecutorIdentity(3, 1, Ed25519Signer(bytes(32)))
 EXECUTORS = (GenesisExecutor("other", bytes(32)), GenesisExecutor("executor", IDENTITY.signer.public_key))
 EXTERNAL_GENESIS = replace(GENESIS, rollups=(Rollup(3, "external", "transfer", RollupKind.EXTERNAL, (), EXECUTORS),))
 NETWORK_ID = EXTERNAL_GENESIS.network_id
-YES = BundleVerdict(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32)
-NO = BundleVerdict(3, b"c" * 32, Verdict.NO, "FALSE@legs[1].conditions[0]", (), b"a" * 32)
+YES = make_list(BundleVerdict(3, b"b" * 32, Verdict.YES, "", ((0, "amount_out", 7),), b"a" * 32))
+NO = make_list(BundleVerdict(3, b"c" * 32, Verdict.NO, "FALSE@legs[1].conditions[0]", (), b"a" * 32))
 ATTESTATIONS = (YES, NO, RootAttestation(3, 9, 8, b"s" * 32, b"r" * 32), HeartbeatAttestation(3, 12))
 
 
@@ -119,14 +120,8 @@ def test_falsified_votes_are_validly_signed_and_invert_the_verdict() -> None:
         assert decode(encode(falsified), ExecutorVote, "vote") == falsified
         message = compute_attestation_signing_bytes(NETWORK_ID, falsified.attestation)
         assert verify_ed25519(IDENTITY.signer.public_key, message, falsified.signature)
-    assert [
-        falsified.attestation.verdict
-        for falsified in falsified_votes
-        if isinstance(falsified.attestation, BundleVerdict)
-    ] == [
-        Verdict.NO,
-        Verdict.YES,
-    ]
+    verdicts = list_verdicts(vote.attestation for vote in falsified_votes)
+    assert [verdict.verdict for verdict in verdicts] == [Verdict.NO, Verdict.YES]
 
 
 def test_faulty_executor_signs_its_lies_under_the_genesis_of_an_upgrade(tmp_path: Path) -> None:

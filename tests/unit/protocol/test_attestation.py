@@ -14,6 +14,7 @@ from sequencer.protocol.items.attestation import (
     BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
+    ListDifference,
     RootAttestation,
     Verdict,
     attestation_from_fields,
@@ -21,7 +22,9 @@ from sequencer.protocol.items.attestation import (
     compute_attestation_signing_bytes,
     make_executor_certificate,
 )
-from sequencer.protocol.items.outcome import Status
+from sequencer.protocol.items.item import check_item
+from sequencer.protocol.items.outcome import Rejection, Status
+from tests.support.core.executors import list_verdicts, make_list
 from tests.support.core.external_rollups import DELTA, EXECUTOR_SIGNERS, EXTERNAL_GENESIS
 from tests.support.errors import raises
 
@@ -29,7 +32,7 @@ YES = BundleVerdict(DELTA, bytes(32), Verdict.YES, "", ((0, "amount", 5), (1, "o
 NO = BundleVerdict(DELTA, bytes(32), Verdict.NO, "TOO_LOW@legs[15].conditions[63]", (), b"a" * 32)
 HEARTBEAT = HeartbeatAttestation(DELTA, 7)
 ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32)
-ATTESTATIONS = (YES, NO, HEARTBEAT, ROOT)
+ATTESTATIONS = (make_list(YES), make_list(NO), HEARTBEAT, ROOT)
 
 
 def sign(attestation: Attestation, executor: int, signer: Ed25519Signer | None = None) -> ExecutorVote:
@@ -65,15 +68,17 @@ def test_A9_vote_with_wrong_key_signer_or_rollup_is_rejected(vote: ExecutorVote,
 @pytest.mark.parametrize(
     ("attestation", "path"),
     [
-        (replace(YES, reason="X@legs[0]"), "s.reason"),
-        (replace(NO, reason=""), "s.reason"),
-        (replace(NO, reason="lower@legs[0]"), "s.reason"),
-        (replace(NO, reason="X@" + "l" * 127), "s.reason"),
-        (replace(NO, outputs=YES.outputs), "s.outputs"),
-        (replace(YES, outputs=YES.outputs[::-1]), "s.outputs"),
-        (replace(YES, outputs=((0, "a", 1), (0, "a", 2))), "s.outputs"),
-        (replace(YES, outputs=((16, "a", 1),)), "s.outputs[0][0]"),
-        (replace(YES, outputs=((0, "A", 1),)), "s.outputs[0][1]"),
+        (make_list(replace(YES, reason="X@legs[0]")), "s.verdicts[0].reason"),
+        (make_list(replace(NO, reason="")), "s.verdicts[0].reason"),
+        (make_list(replace(NO, reason="lower@legs[0]")), "s.verdicts[0].reason"),
+        (make_list(replace(NO, reason="X@" + "l" * 127)), "s.verdicts[0].reason"),
+        (make_list(replace(NO, outputs=YES.outputs)), "s.verdicts[0].outputs"),
+        (make_list(replace(YES, outputs=YES.outputs[::-1])), "s.verdicts[0].outputs"),
+        (make_list(replace(YES, outputs=((0, "a", 1), (0, "a", 2)))), "s.verdicts[0].outputs"),
+        (make_list(replace(YES, outputs=((16, "a", 1),))), "s.verdicts[0].outputs[0][0]"),
+        (make_list(replace(YES, outputs=((0, "A", 1),))), "s.verdicts[0].outputs[0][1]"),
+        (make_list(YES, NO), "s.verdicts"),
+        (replace(make_list(YES), rollup=9), "s.verdicts"),
         (replace(ROOT, resolved_height=8), "s.resolved_height"),
     ],
 )
@@ -83,7 +88,11 @@ def test_malformed_attestation_is_rejected_at_the_invalid_field(attestation: Att
 
 
 def test_digest_covers_the_kind_and_fields() -> None:
-    changed = (replace(YES, assumption=bytes(32)), replace(YES, rollup=9), replace(ROOT, resolved_height=5))
+    changed = (
+        make_list(replace(YES, assumption=bytes(32))),
+        make_list(YES, revision=1),
+        replace(ROOT, resolved_height=5),
+    )
     assert len({attestation.digest for attestation in (*ATTESTATIONS, *changed)}) == 7
 
 
@@ -107,7 +116,39 @@ def test_certificate_sorts_its_signers() -> None:
     assert (certificate.signers, certificate.signatures[1]) == ((0, 2), sign(ROOT, 2).signature)
 
 
-@pytest.mark.parametrize("votes", [[], [sign(ROOT, 0), sign(HEARTBEAT, 1)]])
-def test_certificate_requires_votes_on_exactly_one_attestation(votes: list[ExecutorVote]) -> None:
+@pytest.mark.parametrize(
+    "votes", [[], [sign(ROOT, 0), sign(HEARTBEAT, 1)], [sign(make_list(YES), 0), sign(make_list(NO), 1)]]
+)
+def test_certificate_requires_votes_that_have_something_in_common(votes: list[ExecutorVote]) -> None:
     with pytest.raises(LocalError):
         make_executor_certificate(votes)
+
+
+def make_different_lists() -> list[ExecutorVote]:
+    """Return two executors' lists that have `YES` and one other verdict in common."""
+    shared = replace(NO, bundle_id=b"s" * 32)
+    first = make_list(YES, shared, replace(NO, bundle_id=b"t" * 32), revision=3)
+    second = make_list(replace(YES, bundle_id=b"t" * 32), shared, YES)
+    return [sign(first, 0), sign(second, 2)]
+
+
+def test_A9_different_lists_certify_their_common_verdicts_and_each_one_alone() -> None:
+    certificate = make_executor_certificate(make_different_lists())
+    assert [verdict.bundle_id for verdict in certificate.verdicts] == [YES.bundle_id, b"s" * 32]
+    assert check_item(certificate.item_bytes, EXTERNAL_GENESIS.item_rules, verify_ed25519) == certificate
+    single = certificate.select([YES.bundle_id])
+    assert single.verdicts == (YES,)
+    assert check_item(single.item_bytes, EXTERNAL_GENESIS.item_rules, verify_ed25519) == single
+
+
+def test_A9_verdict_that_only_one_signer_has_listed_cannot_be_certified() -> None:
+    votes = make_different_lists()
+    certificate = make_executor_certificate(votes)
+    forged = replace(
+        certificate,
+        attestation=make_list(*list_verdicts([votes[0].attestation])),
+        differences=(ListDifference(3, ()), certificate.differences[1]),
+    )
+    rejection = check_item(forged.item_bytes, EXTERNAL_GENESIS.item_rules, verify_ed25519)
+    assert isinstance(rejection, Rejection)
+    assert rejection.path == "item.signatures[1]"

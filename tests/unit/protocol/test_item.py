@@ -22,6 +22,7 @@ from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_ite
 from sequencer.protocol.items.outcome import Reason, Rejection
 from sequencer.protocol.items.transfer import Transfer
 from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, make_leg
+from tests.support.core.executors import make_list
 from tests.support.core.external_rollups import (
     DELTA,
     EPSILON,
@@ -34,7 +35,7 @@ from tests.support.core.external_rollups import (
 )
 from tests.support.errors import raises
 
-VERDICT = BundleVerdict(DELTA, b"b" * 32, Verdict.YES, "", (), b"a" * 32)
+VERDICT = make_list(BundleVerdict(DELTA, b"b" * 32, Verdict.YES, "", (), b"a" * 32))
 HEARTBEAT = HeartbeatAttestation(DELTA, 7)
 ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32)
 TRANSFER = Transfer(ALPHA, DELTA, "USD", ALICE, ALICE, 5, b"b" * 32, 0, 1)

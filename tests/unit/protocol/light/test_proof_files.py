@@ -11,7 +11,7 @@ from sequencer.execution.proofs import build_inclusion_proof, build_list_proof, 
 from sequencer.protocol.crypto import merkle
 from sequencer.protocol.crypto.merkle import compute_root
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
-from sequencer.protocol.items.attestation import BundleVerdict, Verdict
+from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.leaves import encode_leg_leaf
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import (
@@ -33,6 +33,7 @@ from sequencer.protocol.results.proofs import (
     encode_certificate_file,
 )
 from tests.support.core.execution import ALPHA, BETA, GAMMA, GENESIS, make_genesis, sign_certificate
+from tests.support.core.executors import make_list
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
 from tests.support.core.proof_files import (
     PROOF_FILES,
@@ -281,10 +282,9 @@ def test_A9_one_executor_cannot_sign_for_two() -> None:
 
 def test_A9_inverted_verdict_is_rejected() -> None:
     certificate = decode_certificate_file(make_verdict())
-    assert isinstance(certificate.attestation, BundleVerdict)
-    forged = replace(certificate.attestation, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
+    forged = replace(certificate.verdicts[0], verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
     with raises(VerificationError, "certificate.signatures[0]"):
-        verify(encode_certificate_file(replace(certificate, attestation=forged)))
+        verify(encode_certificate_file(replace(certificate, attestation=make_list(forged))))
 
 
 def test_file_of_unknown_format_is_rejected() -> None:

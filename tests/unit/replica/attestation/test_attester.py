@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import pytest
-from sequencer.replica.attestation.attestation_pool import MAX_VOTES_PER_BUNDLE, AttestationPool
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.history import PROOF_HEIGHTS
 from sequencer.protocol.items.attestation import (
+    MAX_LISTED_VERDICTS,
     BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
@@ -28,16 +28,22 @@ from sequencer.replica.attestation.attester import (
 )
 from sequencer.replica.attestation.root_schedule import REFRESH_SECONDS
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
+from sequencer.replica.attestation.verdict_lists import INITIAL_ALLOWANCE, concerns_other_rollups
+from sequencer.replica.attestation.verdict_pool import VerdictPool
+from sequencer.testing.byzantine.faulty_executor import invert
 from tests.support.core.committee import VERIFY
 from tests.support.core.executors import (
     ALPHA,
     DELTA,
+    EMPTY_ASSUMPTION,
     GAMMA,
     GENESIS,
     LogHarness,
+    list_verdicts,
     make_executor_signer,
+    make_list,
     put,
-    sign_votes,
+    sign_vote,
 )
 
 NEVER = AtLeast("kv/never", 1)
@@ -50,17 +56,17 @@ class AttesterHarness:
         self.engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
         identity = ExecutorIdentity(GAMMA, 1, make_executor_signer(GAMMA, 1))
         self.attester = Attester(identity, GENESIS, self.engine)
-        self.pool = AttestationPool(GENESIS, VERIFY, self.engine, GAMMA, has_lane=False)
+        self.pool = VerdictPool(self.engine)
         self.chain = LogHarness(self.engine)
 
     def on_block(self, block: ExecutedBlock) -> list[ExecutorVote]:
         """Report an executed block and return the resulting votes."""
-        self.pool.on_executed([decision.item_id for decision in block.decisions])
+        self.pool.on_executed(block)
         self.attester.on_executed(block)
         return self.poll()
 
     def poll(self) -> list[ExecutorVote]:
-        return self.attester.sign_due_votes(self.pool, self.pool.pop_prediction_changed())
+        return self.attester.sign_due_votes(self.pool, self.pool.pop_has_news())
 
     def run_empty(self, count: int, step_ms: int = 1) -> list[list[ExecutorVote]]:
         """Execute `count` empty blocks and return the votes after each."""
@@ -83,8 +89,7 @@ def get_roots(votes: Sequence[ExecutorVote]) -> list[RootAttestation]:
 
 
 def get_verdicts(votes: Sequence[ExecutorVote]) -> list[tuple[Digest, Verdict]]:
-    attestations = [vote.attestation for vote in votes if isinstance(vote.attestation, BundleVerdict)]
-    return [(attestation.bundle_id, attestation.verdict) for attestation in attestations]
+    return [(verdict.bundle_id, verdict.verdict) for verdict in list_verdicts(vote.attestation for vote in votes)]
 
 
 @pytest.mark.parametrize(("max_visits", "expected"), [(attester.MAX_VISITS_PER_BLOCK, 32), (6, 3)])
@@ -108,11 +113,11 @@ def test_A14_speculation_triggered_by_other_rollups_is_limited_per_block(
     assert len(passes) == expected + 1
 
 
-def test_A9_executor_signs_one_valid_vote_per_bundle_on_its_rollup(gamma: AttesterHarness) -> None:
-    mine, other = gamma.chain.sign(put(GAMMA, "x")), gamma.chain.sign(put(DELTA, "x"))
-    votes = gamma.on_block(gamma.chain.order(mine, other))
-    assert get_verdicts(votes) == [(mine.id, Verdict.YES)]
-    votes[0].verify(GENESIS, VERIFY)
+def test_A14_executor_signs_one_list_for_the_bundles_of_a_block_on_its_rollup(gamma: AttesterHarness) -> None:
+    first, other, second = (gamma.chain.sign(put(rollup, "x")) for rollup in (GAMMA, DELTA, GAMMA))
+    (vote,) = gamma.on_block(gamma.chain.order(first, other, second))
+    assert get_verdicts([vote]) == [(first.id, Verdict.YES), (second.id, Verdict.YES)]
+    vote.verify(GENESIS, VERIFY)
     assert gamma.poll() == []
 
 
@@ -120,8 +125,9 @@ def test_A14_vote_is_republished_until_it_reaches_the_log(gamma: AttesterHarness
     (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "x"))))
     assert gamma.run_empty(20) == [[]] * 20  # Frequent blocks do not shorten the wait.
     first, second = gamma.run_empty(2, step_ms=GENESIS.parameters.idle_ms)
-    assert vote not in first
-    assert vote in second
+    assert get_verdicts(first) == []
+    assert get_verdicts(second) == get_verdicts([vote])
+    assert vote not in second  # Gossip would not forward the same bytes again.
     gamma.on_block(gamma.chain.certify(vote.attestation))
     assert gamma.run_empty(2) == [[], []]
 
@@ -129,28 +135,49 @@ def test_A14_vote_is_republished_until_it_reaches_the_log(gamma: AttesterHarness
 def test_A14_new_connection_republishes_outstanding_votes(gamma: AttesterHarness) -> None:
     (vote,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
     gamma.attester.on_connected()
-    assert gamma.run_empty(1) == [[vote]]
+    (votes,) = gamma.run_empty(1)
+    assert get_verdicts(votes) == get_verdicts([vote])
 
 
-def test_A14_no_verdict_from_another_rollup_triggers_a_new_vote_on_dependents(gamma: AttesterHarness) -> None:
-    first, second = gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "z")), gamma.chain.sign(put(GAMMA, "x"))
-    votes = gamma.on_block(gamma.chain.order(first, second))
-    assumption = votes[0].attestation.assumption if isinstance(votes[0].attestation, BundleVerdict) else b""
-    no_verdict = BundleVerdict(DELTA, first.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
-    gamma.pool.on_votes(sign_votes(no_verdict, (0,)))
-    assert get_verdicts(gamma.poll()) == [(second.id, Verdict.YES)]
+def order_dependent_pair(gamma: AttesterHarness) -> tuple[Digest, Digest]:
+    """Order a bundle with a leg on delta, and one that succeeds only if the first commits. Return their ids."""
+    first = gamma.chain.sign(put(GAMMA, "x"), put(DELTA, "z"))
+    second = gamma.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
+    gamma.on_block(gamma.chain.order(first, second))
+    return first.id, second.id
 
 
-def test_A14_changing_predictions_produce_a_limited_number_of_votes_per_block(gamma: AttesterHarness) -> None:
-    signer, verdicts = gamma.attester, []
-    gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
-    for number in range(MAX_VOTES_PER_BUNDLE + 3):
-        verdicts.append(BundleVerdict(GAMMA, bytes(32), Verdict.YES, "", (), number.to_bytes(32, "big")))
-    published = [signer._vote(verdict) for verdict in verdicts]
-    assert [vote is not None for vote in published] == [True] * MAX_VOTES_PER_BUNDLE + [False] * 3
-    assert signer.withheld == 3
-    gamma.run_empty(1)
-    assert signer._vote(verdicts[-1]) is not None
+def hear_from_delta(gamma: AttesterHarness, bundle_id: Digest, revision: int) -> list[ExecutorVote]:
+    """Deliver a list that says NO in even revisions and YES in odd ones, and return the resulting votes."""
+    yes = BundleVerdict(DELTA, bundle_id, Verdict.YES, "", (), EMPTY_ASSUMPTION)
+    gamma.pool.add(sign_vote(make_list(yes if revision % 2 else invert(yes), revision=revision), 0))
+    return gamma.poll()
+
+
+def test_A14_every_change_of_mind_on_another_rollup_causes_a_revision(gamma: AttesterHarness) -> None:
+    first, second = order_dependent_pair(gamma)
+    assert get_verdicts(hear_from_delta(gamma, first, 0)) == [(first, Verdict.YES), (second, Verdict.NO)]
+    (vote,) = hear_from_delta(gamma, first, 1)
+    assert get_verdicts([vote]) == [(first, Verdict.YES), (second, Verdict.YES)]
+    assert concerns_other_rollups(vote.attestation)
+
+
+@pytest.mark.parametrize("becomes_final", [False, True])
+def test_A14_revision_beyond_the_allowance_waits_for_a_tick_or_a_final_verdict(
+    gamma: AttesterHarness, becomes_final: bool
+) -> None:
+    first, second = order_dependent_pair(gamma)
+    gamma.on_block(gamma.chain.certify(BundleVerdict(GAMMA, first, Verdict.YES, "", (), EMPTY_ASSUMPTION)))
+    votes = []
+    for revision in range(INITIAL_ALLOWANCE + 9):
+        votes += hear_from_delta(gamma, first, revision)
+        votes += gamma.run_empty(1)[0]
+    assert len(votes) == INITIAL_ALLOWANCE  # The first list is not among them, and one tick has begun.
+    if becomes_final:
+        block = gamma.chain.certify(invert(BundleVerdict(DELTA, first, Verdict.YES, "", (), EMPTY_ASSUMPTION)))
+    else:
+        block = gamma.chain.add(step_ms=GENESIS.parameters.idle_ms)
+    assert (second, Verdict.NO) in get_verdicts(gamma.on_block(block))
 
 
 @pytest.mark.parametrize("conditions", [(), (NEVER,)], ids=["commit", "abort"])
@@ -229,8 +256,7 @@ def test_A13_heartbeats_are_signed_until_one_lifts_the_suspension(gamma: Atteste
 def test_A12_executor_stops_signing_after_a_false_verdict_is_certified(gamma: AttesterHarness) -> None:
     failing = gamma.chain.sign(put(GAMMA, "x", NEVER))
     (vote,) = gamma.on_block(gamma.chain.order(failing))
-    assert isinstance(vote.attestation, BundleVerdict)
-    correct = vote.attestation
+    (correct,) = list_verdicts([vote.attestation])
     gamma.on_block(gamma.chain.certify(BundleVerdict(GAMMA, failing.id, Verdict.YES, "", (), correct.assumption)))
     assert gamma.attester.get_status().is_frozen
     assert gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "y")))) == []
@@ -239,10 +265,10 @@ def test_A12_executor_stops_signing_after_a_false_verdict_is_certified(gamma: At
 def test_votes_are_packed_in_order_within_the_size_limit(
     gamma: AttesterHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    bundles = [gamma.chain.sign(put(GAMMA, f"x{number}")) for number in range(10)]
+    bundles = [gamma.chain.sign(put(GAMMA, f"x{number}")) for number in range(2 * MAX_LISTED_VERDICTS + 1)]
     votes = gamma.on_block(gamma.chain.order(*bundles))
-    monkeypatch.setattr(attester, "MAX_PUBLICATION_BYTES", 700)
+    monkeypatch.setattr(attester, "MAX_PUBLICATION_BYTES", 12_000)
     packed = pack_votes(votes)
     assert [vote for publication in packed for vote in publication.votes] == votes
-    assert [len(publication.votes) for publication in packed] == [4, 4, 2]
+    assert [len(publication.votes) for publication in packed] == [1, 2]
     assert pack_votes([]) == []

@@ -10,7 +10,7 @@ import pytest
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, sign_transaction
 from sequencer.protocol.host import execution_api as api
-from sequencer.protocol.items.attestation import BundleVerdict, RootAttestation
+from sequencer.protocol.items.attestation import RootAttestation, VerdictList
 from sequencer.protocol.items.bundle import TRANSACT, Leg, Operation
 from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY
 from sequencer.replica.attestation.execution_session import MAX_HELD_BLOCKS
@@ -82,8 +82,8 @@ async def test_A38_items_that_do_not_fit_wait_and_get_no_vote_before_their_paren
     network.add(plain.item_bytes, step_ms=900)
     network.tick()
     network.tick(late := network.bundle(make(BOB, 1)))
-    (vote,) = [each for each in await gamma.run() if isinstance(each, BundleVerdict)]
-    assert (vote.bundle_id, gamma.cursor.sealed) == (first.id, 0)
+    (vote,) = [each for each in await gamma.run() if isinstance(each, VerdictList)]
+    assert (vote.verdicts[0].bundle_id, gamma.cursor.sealed) == (first.id, 0)
     network.certify(vote)
     second = network.validator.time_ms // 1_000
     network.certify(*await gamma.run())
@@ -101,7 +101,7 @@ async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_ot
     network.tick(network.bundle(make(ALICE, 3)))
     assert (await slow.run(), slow.attester.get_status().geth_error) == ([], "down")
     client.is_down = False
-    assert any(isinstance(each, BundleVerdict) for each in await slow.run())
+    assert any(isinstance(each, VerdictList) for each in await slow.run())
     assert (client.head, slow.session.error) == (good.head, None)
 
 
@@ -133,7 +133,7 @@ async def test_A37_executor_that_lacks_certified_blocks_asks_for_them() -> None:
 async def test_A38_false_yes_freezes_the_rollup_when_its_block_is_sealed_and_again_after_a_restart() -> None:
     network = Network(gamma := Executor(NonceClient()))
     network.tick(network.bundle(make(data=REVERT)))
-    (vote,) = [each for each in await gamma.run() if isinstance(each, BundleVerdict)]
+    (vote,) = [each for each in await gamma.run() if isinstance(each, VerdictList)]
     network.certify(falsify(vote))
     network.tick()
     assert not any(isinstance(each, RootAttestation) and each.height == 3 for each in await gamma.run())

@@ -5,7 +5,6 @@ Rollup alpha is embedded, and gamma and delta are external.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 import pytest
@@ -17,7 +16,7 @@ from sequencer.protocol.items.bundle import AtLeast, Operation, OutputReference
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.replica.attestation.speculation import Speculation
-from tests.support.core.executors import ALPHA, DELTA, GAMMA, GENESIS, LogHarness, make_leg, make_verdict, put
+from tests.support.core.executors import ALPHA, DELTA, GAMMA, GENESIS, LogHarness, make_leg, put
 
 NEVER = AtLeast("kv/never", 1)
 
@@ -28,8 +27,9 @@ class KnownVerdicts:
 
     attestations: list[BundleVerdict] = field(default_factory=list)
 
-    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[BundleVerdict]:
-        return [s for s in self.attestations if (s.bundle_id, s.rollup) == (bundle_id, rollup)]
+    def get_latest(self, bundle_id: Digest, rollup: RollupId) -> BundleVerdict | None:
+        latest = {(verdict.bundle_id, verdict.rollup): verdict for verdict in self.attestations}
+        return latest.get((bundle_id, rollup))
 
 
 class SpeculationHarness:
@@ -90,14 +90,14 @@ def test_A14_no_verdict_from_another_rollup_revises_dependent_verdicts(harness: 
     assert decided[1].reason.startswith("NO:gamma:TOO_LOW")
 
 
-def test_A14_no_verdict_with_a_different_assumption_is_ignored(harness: SpeculationHarness) -> None:
+def test_A14_latest_verdict_is_believed_whatever_it_assumes_until_one_counts(harness: SpeculationHarness) -> None:
     first = harness.chain.sign(put(GAMMA, "x"), put(DELTA, "z"))
     second = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(first, second)
-    unrelated = make_verdict("lie", DELTA, Verdict.NO, assumption=bytes(32))
-    harness.certified.attestations.append(
-        BundleVerdict(DELTA, first.id, unrelated.verdict, unrelated.reason, (), unrelated.assumption)
-    )
+    lie = BundleVerdict(DELTA, first.id, Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), bytes(32))
+    harness.certified.attestations.append(lie)
+    assert harness.predict()[second.id].verdict is Verdict.NO
+    harness.chain.certify(*harness.predict_other())
     assert harness.predict()[second.id].verdict is Verdict.YES
 
 
