@@ -18,10 +18,10 @@ from sequencer_spec.signatures import get_public_key, sign
 from sequencer_spec.types.attestation import (
     Assertion,
     Attestation,
+    BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
-    VerdictAttestation,
     compute_attestation_signing_bytes,
 )
 from sequencer_spec.types.primitives import Digest, Height, RollupId
@@ -65,7 +65,7 @@ class Attester:
 
     def __init__(self, seat: Seat, client: Client) -> None:
         self.seat, self.client, self.watcher = seat, client, Watcher(seat.rollup, seat.secret_key)
-        self._verdicts: dict[Digest, tuple[VerdictAttestation, Height, int]] = {}
+        self._verdicts: dict[Digest, tuple[BundleVerdict, Height, int]] = {}
         """The latest verdict on each bundle, and the height and block time at which it was last sent."""
         self._due: dict[int, Attestation] = {}
         """The latest unsigned attestation of each other kind."""
@@ -116,7 +116,7 @@ class Attester:
         is_seated = state.genesis.get_rollup(rollup).executors[position].public_key == get_public_key(secret_key)
         return [self.seat.sign(state.genesis.hash, each) for each in due if is_seated]
 
-    def _list_verdicts(self, state: ChainState, pool: Pool) -> Iterator[VerdictAttestation]:
+    def _list_verdicts(self, state: ChainState, pool: Pool) -> Iterator[BundleVerdict]:
         for verdict in Walk(state, self.seat.rollup, pool.list_certified(state), self.client).verdicts:
             if verdict.bundle_id not in self._verdicts or self._verdicts[verdict.bundle_id][0] != verdict:
                 self._verdicts[verdict.bundle_id] = verdict, state.height, state.block.time_ms

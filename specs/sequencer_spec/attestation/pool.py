@@ -12,9 +12,9 @@ from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.signatures import verify
 from sequencer_spec.types.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorCertificate,
     ExecutorVote,
-    VerdictAttestation,
     compute_attestation_signing_bytes,
 )
 from sequencer_spec.types.primitives import Digest, RollupId
@@ -31,7 +31,7 @@ def would_take_effect(state: ChainState, attestation: Attestation) -> bool:
 
 def compute_subject(attestation: Attestation) -> Digest:
     """Return the digest by which validators are ranked."""
-    if isinstance(attestation, VerdictAttestation):
+    if isinstance(attestation, BundleVerdict):
         return hash_tagged(Tag.RANK, attestation.bundle_id, attestation.rollup.to_bytes(4))
     return attestation.digest
 
@@ -75,11 +75,11 @@ class Pool:
         """Drop the new vote or the seat's oldest ones (I11). No case fills the room for early votes from two seats."""
         held = self._held.setdefault((new.rollup, seat), {})
         held[new] = None
-        if not isinstance(new, VerdictAttestation):
+        if not isinstance(new, BundleVerdict):
             return
         undecided = {entry.item_id for entry in state.undecided}
         self._ordered |= undecided
-        verdicts = [each for each in held if isinstance(each, VerdictAttestation)]
+        verdicts = [each for each in held if isinstance(each, BundleVerdict)]
         early = sum(1 + len(each.outputs) for each in verdicts if each.bundle_id not in self._ordered)
         outputs = sum(len(each.outputs) for each in verdicts if each.bundle_id in undecided)
         rivals = [each for each in verdicts if each.bundle_id == new.bundle_id]
@@ -87,7 +87,7 @@ class Pool:
         def drop(old: Attestation) -> int:
             del held[old]
             self._signatures.get(old, {}).pop(seat, None)
-            return len(old.outputs) if isinstance(old, VerdictAttestation) and old.bundle_id in undecided else 0
+            return len(old.outputs) if isinstance(old, BundleVerdict) and old.bundle_id in undecided else 0
 
         if early > MAX_EARLY_WEIGHT // 2 + MAX_EARLY_WEIGHT // (2 * sum(map(len, self._keys.values()))):
             drop(new)
@@ -117,8 +117,8 @@ class Pool:
 
     def _is_current(self, state: ChainState, attestation: Attestation) -> bool:
         rollup = attestation.rollup
-        if not isinstance(attestation, VerdictAttestation):
-            others = (each for each in self.list_certified(state) if not isinstance(each, VerdictAttestation))
+        if not isinstance(attestation, BundleVerdict):
+            others = (each for each in self.list_certified(state) if not isinstance(each, BundleVerdict))
             return attestation.height == max(
                 each.height for each in others if (each.rollup, each.KIND) == (rollup, attestation.KIND)
             )

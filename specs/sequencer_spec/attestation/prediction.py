@@ -16,8 +16,8 @@ from sequencer_spec.execution.vm import Outputs, write_all
 from sequencer_spec.types.attestation import (
     AncestorOutcome,
     Attestation,
+    BundleVerdict,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
 )
 from sequencer_spec.types.outcome import Status
@@ -28,9 +28,9 @@ class Walk:
     """One pass of the executor of `rollup` over the unresolved items. It changes nothing."""
 
     def __init__(self, state: ChainState, rollup: RollupId, certified: Sequence[Attestation], client: Client) -> None:
-        self.verdicts: list[VerdictAttestation] = []
+        self.verdicts: list[BundleVerdict] = []
         self._state, self._rollup, self._client = state, rollup, client
-        self._certified = [each for each in certified if isinstance(each, VerdictAttestation)]
+        self._certified = [each for each in certified if isinstance(each, BundleVerdict)]
         self._states = {
             key: each for key, each in state.states.items() if key == rollup or key not in state.rollups.external
         }
@@ -64,7 +64,7 @@ class Walk:
         if entry.bundle and entry.needs_executors and (own := results.get(self._rollup)):
             stated = () if own.rejection else get_outputs(entry.bundle, self._rollup, outputs)
             fields = entry.item_id, Verdict.NO if own.rejection else Verdict.YES, own.rejection, stated
-            self.verdicts.append(VerdictAttestation(self._rollup, *fields, self._assume(entry, self._rollup, outputs)))
+            self.verdicts.append(BundleVerdict(self._rollup, *fields, self._assume(entry, self._rollup, outputs)))
 
     def _assume(self, entry: LogEntry, rollup: RollupId, outputs: Mapping[int, Outputs] | None) -> Digest:
         """Return the predicted assumption, or no bytes if it is unknown. Without `outputs`, it has no inputs."""

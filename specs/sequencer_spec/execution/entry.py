@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from sequencer_spec.execution.access import Access
 from sequencer_spec.execution.legs import get_inputs, select_outputs
 from sequencer_spec.execution.vm import BlockPosition, Outputs
-from sequencer_spec.types.attestation import VerdictAttestation, compute_assumption
+from sequencer_spec.types.attestation import BundleVerdict, compute_assumption
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Digest, RollupId, StateValue
@@ -63,7 +63,7 @@ class LogEntry:
     """Explicit dependencies that were undecided when this item was admitted (A16)."""
     failed_dep: Digest | None = None
     """The first explicit dependency that was neither committed nor pending at admission."""
-    certificates: dict[tuple[RollupId, Digest], VerdictAttestation] = field(default_factory=dict)
+    certificates: dict[tuple[RollupId, Digest], BundleVerdict] = field(default_factory=dict)
     """Certified verdicts, keyed by rollup and assumption (A9)."""
     verdicts: dict[RollupId, str] = field(default_factory=dict)
     """The verdicts that count so far. An empty string means YES, and any other string is the reason for a NO."""

@@ -8,7 +8,7 @@ from sequencer_spec.execution.legs import LegsResult, find_writes, get_inputs, g
 from sequencer_spec.execution.security.execution import make_step, run_whole_step
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import State
-from sequencer_spec.types.attestation import Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import BundleVerdict, Verdict
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.genesis import GETH_VM
 from sequencer_spec.types.primitives import RollupId
@@ -75,7 +75,7 @@ def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: Ro
     return run_legs(bundle, rollup, before, foreign, state.rollups, entry.block)
 
 
-def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, attestation: VerdictAttestation) -> None:
+def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, attestation: BundleVerdict) -> None:
     """Record a certified verdict that differs from the result of running the legs (A12)."""
     rollup = attestation.rollup
     if state.rollups.vms[rollup] == GETH_VM:  # Only its execution client can tell.

@@ -13,7 +13,7 @@ from sequencer_spec.generators.samples import GENESIS, fill, make_leg, to_wire
 from sequencer_spec.generators.variants import Constraints, Rows
 from sequencer_spec.merkle import MerklePath
 from sequencer_spec.proofs import CertifiedChain, ListProof
-from sequencer_spec.types.attestation import Assertion, Attestation, RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import Assertion, Attestation, BundleVerdict, RootAttestation, Verdict
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash, decode_payload
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer_spec.types.bundle import (
@@ -75,7 +75,7 @@ def _derive_object_rows() -> tuple[Rows, Rows]:
         "a nonce": NonceIs(fill(1), 1),
     }
     leg = make_leg(access=tuple((f"kv/{i}", AccessMode.READ) for i in four), entries=(b"a",))
-    verdict = VerdictAttestation(3, fill(1), Verdict.YES, "", tuple((i, "a", 1) for i in four), fill(2))
+    verdict = BundleVerdict(3, fill(1), Verdict.YES, "", tuple((i, "a", 1) for i in four), fill(2))
     assertion = Assertion(3, 5, 0, fill(1), (Void(fill(3)), Applied(fill(2))))
     step, signed = Step(None, samples.TRANSFER, 5, 6, ((0, "a", 1),)), [(fill(i), SIGNATURE) for i in (1, 2)]
     segments = [ProvenSegments(i + 1, 0, 1, fill(1), 2, tuple(four)) for i in four]
@@ -136,8 +136,8 @@ def _list_object_cases() -> list[Case]:
     def leg(*operations: Operation, **changes: Any) -> tuple[str, Leg]:
         return "Leg", replace(make_leg(1, *operations), **changes)
 
-    def verdict(**changes: Any) -> tuple[str, VerdictAttestation]:
-        return "Attestation", replace(VerdictAttestation(3, fill(1), Verdict.YES, "", (), fill(2)), **changes)
+    def verdict(**changes: Any) -> tuple[str, BundleVerdict]:
+        return "Attestation", replace(BundleVerdict(3, fill(1), Verdict.YES, "", (), fill(2)), **changes)
 
     def assertion(*results: object) -> tuple[str, object]:
         return "Attestation", (Assertion.KIND, 3, 5, 0, fill(1), results)

@@ -41,10 +41,10 @@ from sequencer_spec.signatures import SignatureKind, decode_signers, encode_sign
 from sequencer_spec.state_tree import TreeProof, compute_state_root, get_digit
 from sequencer_spec.types.attestation import (
     Assertion,
+    BundleVerdict,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
 )
 from sequencer_spec.types.bundle import Operation
 from sequencer_spec.types.commitment import (
@@ -472,7 +472,7 @@ def _list_effects() -> tuple[Rows, Rows]:
 
 
 def _list_certificates() -> tuple[Rows, Rows]:
-    verdict = VerdictAttestation(EXTERNAL, fill(1), Verdict.YES, "", ((0, "amount", 5),), fill(2))
+    verdict = BundleVerdict(EXTERNAL, fill(1), Verdict.YES, "", ((0, "amount", 5),), fill(2))
 
     def sign(attestation: Any, signers: tuple[int, ...] = (0, 2)) -> CertificateFile:
         return CertificateFile(attestation, encode_signers(signers), samples.certify(attestation, signers).signatures)

@@ -19,7 +19,7 @@ from sequencer_spec.execution.vm import Revert
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.replication import inbox
 from sequencer_spec.replication.node import Node
-from sequencer_spec.types.attestation import ExecutorCertificate, VerdictAttestation
+from sequencer_spec.types.attestation import BundleVerdict, ExecutorCertificate
 from sequencer_spec.types.batch import Batch, decode_payload
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.primitives import Address, Digest
@@ -50,7 +50,7 @@ def list_certificates(node: Node) -> Iterator[Candidate]:
     state = node.ledger.state
     for certificate in node.pool.list_certificates(state):
         attestation, item = certificate.attestation, certificate.item_bytes
-        entry = find_undecided(state, attestation.bundle_id) if isinstance(attestation, VerdictAttestation) else None
+        entry = find_undecided(state, attestation.bundle_id) if isinstance(attestation, BundleVerdict) else None
         is_urgent = entry is not None and entry.deadline - state.tick < node.genesis.min_decide_within
         yield Candidate(item, compute_subject(attestation), item, HEIGHTS_PER_RANK, is_urgent)
 

@@ -41,7 +41,7 @@ class _Attestation:
 
 
 @dataclass(frozen=True)
-class VerdictAttestation(_Attestation):
+class BundleVerdict(_Attestation):
     """A rollup's verdict on a bundle, which counts only if its assumption proves true (A9)."""
 
     KIND: ClassVar = 2
@@ -97,12 +97,12 @@ class Assertion(_Attestation):
         return [self.start_root, *(each.root for each in self.results[:count] if isinstance(each, Applied))][-1]
 
 
-Attestation: TypeAlias = VerdictAttestation | HeartbeatAttestation | RootAttestation | Assertion
+Attestation: TypeAlias = BundleVerdict | HeartbeatAttestation | RootAttestation | Assertion
 
 
 def compute_attestation_signing_bytes(genesis_hash: Digest, attestation: Attestation) -> bytes:
     """Return the bytes that an executor signs (G2)."""
-    number = 0 if isinstance(attestation, VerdictAttestation) else attestation.height
+    number = 0 if isinstance(attestation, BundleVerdict) else attestation.height
     return compute_signing_bytes(genesis_hash, 0, SignatureKind.EXECUTOR, number, attestation.digest)
 
 

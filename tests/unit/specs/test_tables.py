@@ -46,7 +46,7 @@ OBJECTS = {
         l1.L1Vote,
         inbox.RangeVote,
         outcome.OutcomeLeaf,
-        attestation.VerdictAttestation,
+        attestation.BundleVerdict,
         attestation.HeartbeatAttestation,
         attestation.RootAttestation,
         attestation.Assertion,

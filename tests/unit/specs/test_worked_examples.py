@@ -21,8 +21,8 @@ from sequencer_spec.signatures import (
 )
 from sequencer_spec.state_tree import TreeProof, compute_state_root
 from sequencer_spec.types.attestation import (
+    BundleVerdict,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
     compute_attestation_signing_bytes,
 )
@@ -116,7 +116,7 @@ def test_E2_commitment_digest_matches_the_worked_example() -> None:
 
 def test_A9_attestation_matches_the_worked_example() -> None:
     assumption = compute_assumption([(fill(0x33), Status.COMMIT, compute_assumption((), ()))], [(0, "amount", 5)])
-    attestation = VerdictAttestation(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
+    attestation = BundleVerdict(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
     assert [
         assumption,
         encode(attestation),

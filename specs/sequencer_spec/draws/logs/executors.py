@@ -14,10 +14,10 @@ from sequencer_spec.execution.verdicts import run_on_rollup
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.types.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorCertificate,
     HeartbeatAttestation,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
     compute_attestation_signing_bytes,
 )
@@ -87,7 +87,7 @@ def _add_verdict(log: Log, entry: LogEntry, rollup: RollupId, assumption: Digest
     if log.errs():
         outputs = tuple((leg, name, log.rng.integer(0, U64_MAX)) for leg, name, _ in outputs or [(0, "value", 0)])
     verdict = Verdict.NO if reason else Verdict.YES
-    attestation = VerdictAttestation(rollup, entry.item_id, verdict, reason, () if reason else outputs, assumption)
+    attestation = BundleVerdict(rollup, entry.item_id, verdict, reason, () if reason else outputs, assumption)
     add_certificate(log, attestation, f"{verdict.name} on {to_hex(entry.item_id[:4])}")
 
 

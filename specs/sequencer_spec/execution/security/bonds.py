@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from sequencer_spec.execution.staking import Stake
 from sequencer_spec.execution.state import ChainState
-from sequencer_spec.types.attestation import ExecutorCertificate, Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import BundleVerdict, ExecutorCertificate, Verdict
 from sequencer_spec.types.bundle import MAX_BLOCKS_PER_TICK, MAX_DECIDE_WITHIN
 from sequencer_spec.types.primitives import Address, RollupId
 
@@ -35,7 +35,7 @@ def check_bonds(state: ChainState, certificate: ExecutorCertificate) -> str:
     )
 
 
-def record_signers(state: ChainState, verdict: VerdictAttestation, seats: Sequence[int]) -> None:
+def record_signers(state: ChainState, verdict: BundleVerdict, seats: Sequence[int]) -> None:
     """Make the signers of a YES on a secured rollup liable for it (W5)."""
     if verdict.rollup in state.secured and verdict.verdict is Verdict.YES:
         state.signers[verdict.digest] = sum(1 << seat for seat in seats)

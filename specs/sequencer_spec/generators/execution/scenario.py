@@ -45,12 +45,12 @@ from sequencer_spec.item_checks import check_forced_item, check_item
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import (
     Attestation,
+    BundleVerdict,
     ExecutorCertificate,
     HeartbeatAttestation,
     LegOutput,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
     compute_assumption,
     compute_attestation_signing_bytes,
 )
@@ -346,7 +346,7 @@ class Scenario:
         if is_false:
             self._false_verdicts.add((bundle, rollup))
         verdict = Verdict.NO if reason else Verdict.YES
-        attestation = VerdictAttestation(rollup, bundle, verdict, reason, tuple(outputs), assumption)
+        attestation = BundleVerdict(rollup, bundle, verdict, reason, tuple(outputs), assumption)
         return self.certify(attestation, "false " * is_false + text, **options)
 
     def _assume(

@@ -41,7 +41,7 @@ from sequencer_spec.generators.samples import (
 from sequencer_spec.generators.variants import name_positions, put
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.signatures import sign
-from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation, RootAttestation, Verdict
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, Operation, OutputReference
 from sequencer_spec.types.item import SignedBundle, compute_item_id, get_item_kind, list_legs
 from sequencer_spec.types.outcome import Rejection
@@ -101,7 +101,7 @@ def _list_item_cases() -> list[Case]:
     def encrypted(*arguments: Any, **changes: Any) -> Leg:
         return make_leg(0, Operation("decrypt", arguments), **{"entries": (b"?",), **changes})
 
-    verdict = VerdictAttestation(EXTERNAL, fill(1), Verdict.YES, "", (), fill(2))
+    verdict = BundleVerdict(EXTERNAL, fill(1), Verdict.YES, "", (), fill(2))
     certificate = certify(verdict)
     bare_signature = sign(samples.get_seed("alice"), good.bundle.id)
     executors, bitmap = "objects#attestations.1", "objects#signer-bitmaps"

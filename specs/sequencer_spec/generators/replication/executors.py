@@ -13,7 +13,7 @@ from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC
 from sequencer_spec.generators.replication.scenario import Rows, strip_batches
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL, fill
 from sequencer_spec.peer_messages import Batches, EpochChanges, HeadProof, SyncResponse
-from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict, VerdictAttestation, compute_assumption
+from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation, Verdict, compute_assumption
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import FLAG_SUFFIX, FinalizedBlock
 from sequencer_spec.types.bundle import Argument, Leg
@@ -214,7 +214,7 @@ def _pass_values() -> Rows:
     s = RollupScenario("verdict")
     s.add(_read(OTHER), put(ALPHA, "kv/n", ref(0, "value")))
     first, second = s.add(_read(ALPHA), put(OTHER, value=ref(0, "value")), put(OWN)), s.add(put(OTHER), put(OWN))
-    s.gossip(VerdictAttestation(OTHER, first, Verdict.NO, DIFFER, (), compute_assumption((), ())))
+    s.gossip(BundleVerdict(OTHER, first, Verdict.NO, DIFFER, (), compute_assumption((), ())))
     yield (
         "A verdict does not wait for the inputs of other rollups",
         "A14.1 A14.3",

@@ -11,7 +11,7 @@ from sequencer_spec.generators.execution.scenario import fail, leg, op, put
 from sequencer_spec.generators.replication.rollups import OTHER, OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows
 from sequencer_spec.generators.samples import bind, fill, make_transaction, sign_as_sender
-from sequencer_spec.types.attestation import RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import BundleVerdict, RootAttestation, Verdict
 from sequencer_spec.types.bundle import TimeWindow
 from sequencer_spec.types.primitives import Digest
 
@@ -196,7 +196,7 @@ def _limit_results() -> Rows:
     for number in range(24):
         _wrap(s, 0, bytes([number]), deps=tuple(deps[number : number + 1]))
     s.block()
-    known: list[VerdictAttestation] = []
+    known: list[BundleVerdict] = []
     for dep in deps:
         known.append(s.predict(dep, OTHER, *known))
         s.gossip(known[-1]).block()

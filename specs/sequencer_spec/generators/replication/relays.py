@@ -22,7 +22,7 @@ from sequencer_spec.generators.samples import CAROL, fill, get_key, make_transac
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import EvidenceMessage
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types.attestation import HeartbeatAttestation, RootAttestation, Verdict, VerdictAttestation
+from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation, RootAttestation, Verdict
 from sequencer_spec.types.bundle import Leg
 from sequencer_spec.types.genesis import RollupKind
 from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
@@ -44,12 +44,12 @@ def add_ranked(s: RollupScenario, rank: int, *legs: Leg, **options: Any) -> Dige
     """Add a bundle on whose verdicts the node has this rank in epoch 0."""
 
     def has_rank(bundle: Digest) -> bool:
-        return _get_rank(compute_subject(VerdictAttestation(OWN, bundle, Verdict.YES, "", (), ZERO_DIGEST))) == rank
+        return _get_rank(compute_subject(BundleVerdict(OWN, bundle, Verdict.YES, "", (), ZERO_DIGEST))) == rank
 
     return s.add(*legs or [put(OWN)], accepts=has_rank, **options)
 
 
-def _start(rank: int = 0, is_final: bool = True, **options: Any) -> tuple[RollupScenario, VerdictAttestation]:
+def _start(rank: int = 0, is_final: bool = True, **options: Any) -> tuple[RollupScenario, BundleVerdict]:
     """Return a validator at height 1, and the verdict on a bundle whose assumption is or is not final."""
     s = RollupScenario("lane", **options)
     if not is_final:

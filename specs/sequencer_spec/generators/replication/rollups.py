@@ -28,7 +28,7 @@ from sequencer_spec.generators.samples import (
 from sequencer_spec.peer_messages import EpochChanges, HeadProof, SyncResponse
 from sequencer_spec.replication.state_sync import is_pruned
 from sequencer_spec.signatures import sign
-from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, ExecutorVote, VerdictAttestation
+from sequencer_spec.types.attestation import Attestation, BundleVerdict, ExecutorCertificate, ExecutorVote
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Bundle, Leg
 from sequencer_spec.types.directory import ExecutorKey, compute_possession_bytes
@@ -173,7 +173,7 @@ class RollupScenario(Scenario):
     def send_state(self, rollup: int = OWN) -> Self:
         return self.step(rollup_state=to_wire(sorted(self.state.states[rollup].items())), wait=STEP_MS)
 
-    def predict(self, bundle: Digest, rollup: int = OWN, *known: Attestation) -> VerdictAttestation:
+    def predict(self, bundle: Digest, rollup: int = OWN, *known: Attestation) -> BundleVerdict:
         """Return the verdict of an executor that knows these certified verdicts."""
         verdicts = Walk(self.state, rollup, known, self.node.client).verdicts
         return next(each for each in verdicts if each.bundle_id == bundle)

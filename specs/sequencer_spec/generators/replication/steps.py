@@ -21,11 +21,11 @@ from sequencer_spec.replication.node import Node, Settings
 from sequencer_spec.snapshots import MAX_INLINE_STATE_BYTES
 from sequencer_spec.types.attestation import (
     Assertion,
+    BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
 )
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Bundle
@@ -235,7 +235,7 @@ class Run:
                 seat = Seat(flood["rollup"], flood["seat"], from_hex(flood["secret_key"]))
                 outputs = tuple((0, f"o{number:04}", 0) for number in range(flood["outputs"]))
                 for bundle, number in product(map(from_hex, flood["bundles"]), range(flood["count"])):
-                    yes = VerdictAttestation(seat.rollup, bundle, Verdict.YES, "", outputs, number.to_bytes(32))
+                    yes = BundleVerdict(seat.rollup, bundle, Verdict.YES, "", outputs, number.to_bytes(32))
                     node.pool.add_votes(node.ledger.state, [seat.sign(node.genesis.hash, yes)])
             case {"add_keys": _}:
                 events.add_keys(node, self._settings)
@@ -320,7 +320,7 @@ def _describe_entry(entry: ExecutorVote | Bundle) -> str:
             text = f"challenge {content.index}" if isinstance(content, Challenge) else "assertion"
             text += f" {_hash(encode(content.assertion))}"
         return f"upload {entry.sequence} {entry.max_price} {text}"
-    if isinstance(signed := entry.attestation, VerdictAttestation):
+    if isinstance(signed := entry.attestation, BundleVerdict):
         return f"verdict {to_hex(signed.bundle_id[:4])} {signed.verdict.name} {_hash(encode(entry))}"
     name = {RootAttestation: "roots", HeartbeatAttestation: "heartbeat", Assertion: "assertion"}[type(signed)]
     return f"{name} {signed.height} {_hash(encode(entry))}"

@@ -12,7 +12,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.items.attestation import VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict
 from sequencer.protocol.items.item import CertifiedRange, SignedBundle, check_item
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -187,7 +187,7 @@ def _render_executor(engine: ExecutionEngine, rollup: RollupId) -> Json:
     disputes: list[Json] = []
     for certificate in (dispute.certificate for dispute in engine.disputes):
         attested = certificate.attestation
-        if isinstance(attested, VerdictAttestation):
+        if isinstance(attested, BundleVerdict):
             disputes.append({"bundle": to_hex(attested.bundle_id), "signers": list(certificate.signers)})
         else:
             disputes.append({"height": attested.height, "signers": list(certificate.signers)})

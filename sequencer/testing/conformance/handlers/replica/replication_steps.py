@@ -28,11 +28,11 @@ from sequencer.protocol.host import peer_messages as messages
 from sequencer.protocol.host.stored_data import load_requested
 from sequencer.protocol.items.attestation import (
     Assertion,
+    BundleVerdict,
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
     compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.bundle import Bundle
@@ -257,7 +257,7 @@ class _Driver(ReplicaDriver):
         signer = Ed25519Signer(from_hex(flood["secret_key"]))
         outputs = tuple((0, f"o{number:04}", 0) for number in range(flood["outputs"]))
         for bundle, number in product(map(from_hex, flood["bundles"]), range(flood["count"])):
-            yes = VerdictAttestation(flood["rollup"], bundle, Verdict.YES, "", outputs, number.to_bytes(32))
+            yes = BundleVerdict(flood["rollup"], bundle, Verdict.YES, "", outputs, number.to_bytes(32))
             signature = signer.sign(compute_attestation_signing_bytes(self._genesis.hash, yes))
             self._handle(events.ExecutorVotesReceived((ExecutorVote(yes, flood["seat"], signature),)))
 
@@ -438,7 +438,7 @@ def _describe_entry(entry: ExecutorVote | Bundle) -> str:
             text = f"challenge {content.index}" if isinstance(content, Challenge) else "assertion"
             text += f" {_hash(encode(content.assertion))}"
         return f"upload {entry.sequence} {entry.max_price} {text}"
-    if isinstance(signed := entry.attestation, VerdictAttestation):
+    if isinstance(signed := entry.attestation, BundleVerdict):
         return f"verdict {to_hex(signed.bundle_id[:4])} {signed.verdict.name} {_hash(encode(entry))}"
     name = {RootAttestation: "roots", HeartbeatAttestation: "heartbeat", Assertion: "assertion"}[type(signed)]
     return f"{name} {signed.height} {_hash(encode(entry))}"
