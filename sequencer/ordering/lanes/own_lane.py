@@ -11,6 +11,7 @@ and holds batches up to 120. That peer is sent the batches 121 to 154, and the r
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import dataclass
 
 from sequencer.ordering.lanes.lane import Lane
@@ -73,7 +74,8 @@ class OwnLane:
         self.interval_ms = self._parameters.batch_interval_ms
         """The minimum time between small batches. The replica adapts it to the load (rule L1)."""
         self._is_congested = False
-        self._built_ms: int | None = None
+        self._built_ms: deque[int] = deque(maxlen=parameters.lane_window)
+        """When the latest batches were built."""
         self._receivers: dict[ValidatorIndex, _PeerProgress] = {}
         self._dirty: dict[ValidatorIndex, None] = {}
         """Peers that may have become eligible for a push since the last poll."""
@@ -140,12 +142,12 @@ class OwnLane:
         # mutant: lane_window_ignored.1
         if self._waiting_since_ms is None or self.top.position + 1 > floor + self._parameters.lane_window:
             return None
-        if self._built_ms is None or self._waiting_bytes >= self._parameters.batch_target_bytes:
+        if not self._built_ms or self._waiting_bytes >= self._parameters.batch_target_bytes:
             return self._waiting_since_ms
         if self.top.position == floor and self.interval_ms <= self._parameters.batch_interval_ms:
             return self._waiting_since_ms  # As in Nagle's algorithm, items wait only while a batch is in flight.
         interval_ms = self._compute_interval(unfinalized=self.top.position - floor)
-        return max(self._waiting_since_ms, self._built_ms + interval_ms)
+        return max(self._waiting_since_ms, self._built_ms[-1] + interval_ms)
 
     def _compute_interval(self, unfinalized: int) -> int:
         """Return the time in ms between two small batches while the lane has `unfinalized` batches."""
@@ -154,8 +156,13 @@ class OwnLane:
         if self._urgent and unfinalized < min(self.max_advance, CONGESTED_BATCHES):
             # The verdicts on one bundle arrive within moments of each other, and should reach the same block.
             return self.interval_ms // URGENT_INTERVAL_DIVISOR
-        blocks_needed = (unfinalized + self.max_advance - 1) // self.max_advance
-        return max(1, blocks_needed) * self.interval_ms
+        blocks_needed = max(1, (unfinalized + self.max_advance - 1) // self.max_advance)
+        # Spare CPU time shortens the interval, but distance keeps the blocks apart. A batch is unfinalized for over two
+        # blocks, so this spacing yields no more batches than the blocks can take.
+        in_flight = max(1, min(unfinalized, len(self._built_ms)))
+        spacing_ms = (self._built_ms[-1] - self._built_ms[-in_flight]) // (2 * self.max_advance)
+        full_ms = blocks_needed * self._parameters.batch_interval_ms
+        return max(blocks_needed * self.interval_ms, min(spacing_ms, full_ms))
 
     def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
         """Sign the next batch and return it with its item ids. The caller must persist it before sending it."""
@@ -176,7 +183,7 @@ class OwnLane:
         )
         self.top = Tip(header.position, header.digest)
         self._dirty = dict.fromkeys(self._receivers)
-        self._built_ms = now_ms
+        self._built_ms.append(now_ms)
         self._waiting_since_ms = now_ms if self._waiting else None
         batch = Batch(header, self._signer.sign(signing_bytes), payload)
         # mutant: accepted_item_lost.2

@@ -81,8 +81,8 @@ def make_external_trace() -> BundleTrace:
         9,
         decision=Decision(bundle.id, 7, 2, Status.ABORT, reason, 12, verdicts),
         certificates=(
-            OrderedCertificate(8, 4, bytes(32), sign_attestation(yes, (0, 1)), accepted),
-            OrderedCertificate(9, 4, bytes(32), sign_attestation(no, (0, 2)), accepted),
+            OrderedCertificate(8, 4, bytes(32), sign_attestation(yes, (0, 1)), yes, accepted),
+            OrderedCertificate(9, 4, bytes(32), sign_attestation(no, (0, 2)), no, accepted),
         ),
     )
 

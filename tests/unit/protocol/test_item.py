@@ -84,8 +84,8 @@ def test_A9_certificate_with_invalid_signers_signatures_or_rollup_is_rejected(
 @pytest.mark.parametrize(
     ("item", "path"),
     [
-        (encode((4, (ROOT.to_fields(), b"\x03\x00"), CERTIFICATE.signatures)), "item.body.signers"),
-        (encode((3, (ROOT.to_fields(), b"\x03"), CERTIFICATE.signatures)), "item.body.attestation"),
+        (encode((4, (ROOT.to_fields(), b"\x03\x00", ()), CERTIFICATE.signatures)), "item.body.signers"),
+        (encode((3, (ROOT.to_fields(), b"\x03", ()), CERTIFICATE.signatures)), "item.body.attestation"),
         (encode((4, (ROOT.to_fields(),), CERTIFICATE.signatures)), "item.body"),
         (encode((2, b"body", ())), "item.body"),
     ],
