@@ -135,6 +135,8 @@ class Speculation:
         self._engine = engine
         self._rollup = rollup
         self._runs: dict[BundleRollup, SpeculativeRun] = {}
+        self._embedded_failures: dict[Digest, bool] = {}
+        """Whether the embedded EVM legs of each undecided mixed bundle have failed in their trial."""
         self.scratch_vm: VM | None = None
         """The rollup's VM after the latest pass, or None if nothing was pending."""
         self.statuses: Mapping[Digest, Status] = {}
@@ -150,6 +152,11 @@ class Speculation:
     def predict(self, certified: CertifiedVerdicts) -> list[BundleVerdict]:
         """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
         relevant = list_relevant(self._engine.pending, self._rollup, self._engine.local_rollups)
+        self._embedded_failures = {
+            bundle_id: has_failed
+            for bundle_id, has_failed in self._embedded_failures.items()
+            if self._engine.get_pending(bundle_id) is not None
+        }
         if not relevant:
             self._runs = {}
             self.scratch_vm = None
@@ -272,7 +279,7 @@ class Speculation:
             return Status.ABORT
         if is_escape(prediction.bundle, self._engine.genesis.item_rules.securities):
             return Status.COMMIT  # If it fails, it is void and has no writes (W3).
-        if Verdict.NO in prediction.verdicts.values():
+        if Verdict.NO in prediction.verdicts.values() or self._fails_on_embedded_evm(prediction.bundle):
             return Status.ABORT
         open_rollups = [
             participant.rollup
@@ -284,6 +291,20 @@ class Speculation:
         # A dependency that is missing from this pass has already committed.
         deps = [state.statuses.get(dep) for dep in prediction.bundle.deps]
         return Status.ABORT if Status.ABORT in deps else Status.COMMIT
+
+    def _fails_on_embedded_evm(self, bundle: Bundle) -> bool:
+        """Predict the legs that run only at a mixed bundle's decision, by trying them once on the latest state (A48).
+
+        Otherwise each such failure would cost the bundles behind it a round of consensus.
+        """
+        kinds = self._engine.genesis.item_rules.kinds
+        if not any(kinds[rollup].is_embedded_evm for rollup in bundle.declared_gas):
+            return False
+        if bundle.id not in self._embedded_failures:
+            failure = self._engine.try_embedded_legs(bundle)
+            # The nonce is usually wrong only because an earlier bundle of the same sender is undecided.
+            self._embedded_failures[bundle.id] = failure is not None and failure.code != "NONCE"
+        return self._embedded_failures[bundle.id]
 
     def _make_verdict(self, prediction: Prediction) -> BundleVerdict | None:
         run = prediction.runs.get(self._rollup)
