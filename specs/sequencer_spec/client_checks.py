@@ -18,7 +18,7 @@ from sequencer_spec.proofs import (
     SolvencyProof,
     StateProof,
 )
-from sequencer_spec.types.attestation import BundleVerdict
+from sequencer_spec.types.attestation import VerdictList
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
 from sequencer_spec.types.committee import Committee, Validators, make_committee
 from sequencer_spec.types.directory import DirectoryEntry
@@ -59,7 +59,7 @@ def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) ->
             is_answer = namespace == rollup
         case "list", AbsenceProof() as absence:
             is_answer = rollup in absence.list_namespaces(genesis)
-        case "verdict", CertificateFile(BundleVerdict() as verdict):
+        case "verdict", CertificateFile(VerdictList(verdicts=[verdict])):
             is_answer = (verdict.rollup, verdict.bundle_id) == (rollup, request["id"])
         case "solvency", SolvencyProof(asset=asset, account=account):
             is_answer = (account, asset) == (request["address"], request["asset"])

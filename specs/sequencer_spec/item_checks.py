@@ -16,7 +16,7 @@ from sequencer_spec.types.attestation import (
     ExecutorBitmap,
     ExecutorCertificate,
     ExecutorSignatures,
-    compute_attestation_signing_bytes,
+    ListDifferences,
 )
 from sequencer_spec.types.bundle import Bundle, HeightWindow, Leg, OutputReference, TimeWindow
 from sequencer_spec.types.control import (
@@ -75,9 +75,11 @@ def _check_array(value: Any, genesis: Genesis, marker: Digest | None) -> Checked
                 _check_system_argument(signed.bundle, genesis)
             return signed
         case 2 | 3 | 4 | 10:
-            layout = tuple[U64, tuple[tuple[Any, ...], ExecutorBitmap], ExecutorSignatures]
-            kind, (fields, bitmap), signatures = convert(value, layout)
-            certificate = ExecutorCertificate(convert((kind, *fields), Attestation), decode_signers(bitmap), signatures)
+            layout = tuple[U64, tuple[tuple[Any, ...], ExecutorBitmap, ListDifferences], ExecutorSignatures]
+            kind, (fields, bitmap, differences), signatures = convert(value, layout)
+            attestation = convert((kind, *fields), Attestation)
+            certificate = ExecutorCertificate(attestation, decode_signers(bitmap), signatures, differences)
+            certificate.check_differences()
             check_certificate(certificate, genesis)
             return certificate
         case 8:
@@ -198,8 +200,10 @@ def check_certificate(certificate: ExecutorCertificate, genesis: Genesis) -> Non
     check(certificate.attestation.rollup in _get_external_rollups(genesis), Reason.UNKNOWN_ROLLUP)
     rollup, signers = genesis.get_rollup(certificate.attestation.rollup), certificate.signers
     check(len(signers) >= rollup.executor_threshold and max(signers) < len(rollup.executors), Reason.BAD_SIGNATURE)
-    message = compute_attestation_signing_bytes(genesis.hash, certificate.attestation)
-    _check_signatures([rollup.executors[signer].public_key for signer in signers], message, certificate.signatures)
+    check(len(certificate.signatures) == len(signers), Reason.BAD_SIGNATURE)
+    messages = certificate.list_signing_bytes(genesis.hash)
+    for signer, message, signature in zip(signers, messages, certificate.signatures, strict=True):
+        check(verify(rollup.executors[signer].public_key, message, signature), Reason.BAD_SIGNATURE)
 
 
 def _get_external_rollups(genesis: Genesis) -> set[RollupId]:

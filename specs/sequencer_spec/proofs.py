@@ -21,7 +21,13 @@ from sequencer_spec.light_client import LightClient
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.signatures import decode_signers
 from sequencer_spec.state_tree import TreeProof
-from sequencer_spec.types.attestation import Attestation, ExecutorBitmap, ExecutorCertificate, ExecutorSignatures
+from sequencer_spec.types.attestation import (
+    Attestation,
+    ExecutorBitmap,
+    ExecutorCertificate,
+    ExecutorSignatures,
+    ListDifferences,
+)
 from sequencer_spec.types.bundle import Deps, Leg
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, EnvelopeLeaf, ExecutionEntry, LegLeaf
 from sequencer_spec.types.genesis import EVM_VM, Genesis, RollupKind
@@ -336,15 +342,18 @@ class EffectsProof:
 class CertificateFile:
     """Enough executors have signed an attestation (A9)."""
 
-    KIND: ClassVar = "ssq-certificate-1"
+    KIND: ClassVar = "ssq-certificate-2"
     attestation: Attestation
     signer_bitmap: ExecutorBitmap
+    differences: ListDifferences
     signatures: ExecutorSignatures
 
     def verify(self, genesis: Genesis) -> None:
         signers = decode_signers(self.signer_bitmap)
+        certificate = ExecutorCertificate(self.attestation, signers, self.signatures, self.differences)
+        certificate.check_differences()
         try:
-            check_certificate(ExecutorCertificate(self.attestation, signers, self.signatures), genesis)
+            check_certificate(certificate, genesis)
         except RejectedError as error:
             raise InvalidError(error.reason) from error
 

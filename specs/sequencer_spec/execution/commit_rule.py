@@ -13,6 +13,7 @@ from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import compute_credit
 from sequencer_spec.execution.verdicts import collect_verdicts, run_certified_legs
 from sequencer_spec.execution.vm import write_all
+from sequencer_spec.execution.waiting import renew_descendants
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import RollupId
@@ -35,6 +36,7 @@ def apply_commit_rule(state: ChainState, entry: LogEntry) -> None:
     """Abort on a NO or a failed dep, and commit once all verdicts and deps are in (A8)."""
     if reason := check_verdicts(state, entry) or check_deps(entry):
         decide(state, entry, Status.ABORT, reason)
+        renew_descendants(state, entry)
     elif list_missing_verdicts(entry) or any(dep.is_undecided for _, dep in entry.pending_deps):
         return
     elif entry.bundle is None:
@@ -43,6 +45,7 @@ def apply_commit_rule(state: ChainState, entry: LogEntry) -> None:
     elif not entry.evm_rollups:
         reason = account_for_bundle(state, entry, entry.bundle)
         decide(state, entry, Status.ABORT if reason else Status.COMMIT, reason)
+        renew_descendants(state, entry)
     elif entry.is_deferred:
         decide_mixed_bundle(state, entry, entry.bundle)
 
@@ -96,6 +99,7 @@ def apply_deadlines(state: ChainState) -> None:
 
 def time_out(state: ChainState, entry: LogEntry) -> None:
     """Abort an item that is undecided at its deadline (A8, A13)."""
+    entry.has_expired = True
     missing = list_missing_verdicts(entry)
     assert entry.needs_executors or not missing, "only a bundle on an external rollup can time out (A8)"
     for rollup in missing:

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from sequencer_spec.execution.access import Access
 from sequencer_spec.execution.legs import get_inputs, select_outputs
 from sequencer_spec.execution.vm import BlockPosition, Outputs
-from sequencer_spec.types.attestation import BundleVerdict, compute_assumption
+from sequencer_spec.types.attestation import BundleVerdict, ExecutorCertificate, compute_assumption
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Digest, RollupId, StateValue
@@ -65,6 +65,10 @@ class LogEntry:
     """The first explicit dependency that was neither committed nor pending at admission."""
     certificates: dict[tuple[RollupId, Digest], BundleVerdict] = field(default_factory=dict)
     """Certified verdicts, keyed by rollup and assumption (A9)."""
+    evidence: dict[BundleVerdict, ExecutorCertificate] = field(default_factory=dict)
+    """The certificate from which each verdict was stored. Only executors keep it (A12)."""
+    has_expired: bool = False
+    """Whether the item was still undecided at its deadline."""
     verdicts: dict[RollupId, str] = field(default_factory=dict)
     """The verdicts that count so far. An empty string means YES, and any other string is the reason for a NO."""
     outputs: dict[int, Outputs] = field(default_factory=dict)
@@ -126,9 +130,17 @@ class LogEntry:
         return self.bundle is not None and self.bundle.decide_within > 0
 
     @property
-    def is_joint(self) -> bool:
-        """Whether the item is a bundle that touches an external rollup and at least one other (A3)."""
-        return self.needs_executors and len(self.access) > 1
+    def is_reversed(self) -> bool:
+        """Whether the log stores the opposite of one of the verdicts that count (A25)."""
+        return any(
+            bool(stored.reason) != bool(reason)
+            for rollup, reason in self.verdicts.items()
+            for stored in self.list_stored_verdicts(rollup)
+        )
+
+    def list_stored_verdicts(self, rollup: RollupId) -> list[BundleVerdict]:
+        """Return a rollup's certified verdicts, oldest first (A9)."""
+        return [verdict for verdict in self.certificates.values() if verdict.rollup == rollup]
 
     @property
     def is_contended(self) -> bool:

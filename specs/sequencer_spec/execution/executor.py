@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from sequencer_spec.execution.commitment import compute_execution_entry
 from sequencer_spec.execution.state import ChainState
-from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, RootAttestation
+from sequencer_spec.types.attestation import ExecutorCertificate, RootAttestation
 from sequencer_spec.types.primitives import Height, RollupId
 
 AUDITED_HEIGHTS = 1_024
@@ -27,14 +27,12 @@ class Executor:
         self._state = state
         self._rollup = rollup
         self._roots: dict[Height, RootAttestation] = {}
-        self._admitted: dict[Attestation, ExecutorCertificate] = {}
 
     def audit_block(self, admitted: Iterable[ExecutorCertificate]) -> None:
         """Dispute what the latest block has shown to be false, given the certificates that it admitted."""
         state, rollup = self._state, self._rollup
         for certificate in admitted:
             attestation = certificate.attestation
-            self._admitted[attestation] = certificate
             own = self._roots.get(attestation.height) if isinstance(attestation, RootAttestation) else None
             if own and isinstance(attestation, RootAttestation) and state.list_geth_rollups([rollup]):
                 own = replace(own, receipt_root=attestation.receipt_root)  # Only its client knows the hash (A38).
@@ -42,7 +40,8 @@ class Executor:
                 self.disputes.append(certificate)
         for entry in state.decided:
             if (entry.item_id, rollup) in state.false_verdicts:
-                self.disputes.append(self._admitted[entry.certificates[rollup, entry.compute_assumption(rollup)]])
+                verdict = entry.certificates[rollup, entry.compute_assumption(rollup)]
+                self.disputes.append(entry.evidence[verdict].select([entry.item_id]))
         if rollup in state.base and rollup not in state.frozen:
             self._roots[state.height] = make_root_attestation(state, rollup)
         self._roots.pop(state.height - AUDITED_HEIGHTS, None)

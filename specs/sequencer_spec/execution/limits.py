@@ -30,7 +30,7 @@ def list_backlog(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[L
 
 
 def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
-    """Return whether one of the six limits both applies to the item and is hit (A3)."""
+    """Return whether one of the five limits both applies to the item and is hit (A3)."""
     backlog = list_backlog(state, entry, rollup)
     deliveries = sum(1 for each in backlog if each.transfer is not None)
     if entry.transfer is not None and deliveries < state.parameters.max_pending_items_per_rollup // 4:
@@ -38,7 +38,7 @@ def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     reached = list_reached_limits(backlog, rollup, state.parameters.max_pending_items_per_rollup)
     return (
         "items" in reached
-        or (entry.is_joint and hits_joint_limit(state, entry, rollup, backlog))
+        or hits_partner_share(state, entry, rollup, backlog)
         or ("work" in reached and count_work(entry.bundle) > WORK_PER_ITEM)
         or ("dependency_edges" in reached and len(entry.parents[rollup]) > 0)
         or ("excess_bytes" in reached and count_excess_bytes(entry.bundle) > 0)
@@ -56,14 +56,11 @@ def list_reached_limits(backlog: Sequence[LogEntry], rollup: RollupId, max_items
     return [name for name, (total, share) in totals_and_shares.items() if total >= share * max_items]
 
 
-def hits_joint_limit(state: ChainState, entry: LogEntry, rollup: RollupId, backlog: Sequence[LogEntry]) -> bool:
-    """Return whether a joint bundle hits the limit `joint_bundles` or `partner_share` (A3)."""
-    joint = [other for other in backlog if other.is_joint]
-    free_slots = state.parameters.max_joint_bundles_per_rollup - len(joint)
-    if free_slots <= 0:
-        return True
+def hits_partner_share(state: ChainState, entry: LogEntry, rollup: RollupId, backlog: Sequence[LogEntry]) -> bool:
+    """Return whether a bundle hits the limit `partner_share` (A3)."""
+    free_slots = state.parameters.max_pending_items_per_rollup - len(backlog)
     partners = list_partners(state, entry, rollup)
-    others = [list_partners(state, other, rollup) for other in joint]
+    others = [list_partners(state, other, rollup) for other in backlog]
     if len(partners) > 1:  # All such bundles count as having one common partner.
         return sum(1 for each in others if len(each) > 1) >= 3 * free_slots
     return len(partners) == 1 and others.count(partners) >= 3 * free_slots

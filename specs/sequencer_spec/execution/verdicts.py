@@ -47,15 +47,15 @@ def collect_external_verdict(state: ChainState, entry: LogEntry, bundle: Bundle,
     if any(leg not in entry.outputs for leg, _ in get_inputs(bundle, rollup)):
         return
     entry.ready.setdefault(rollup, state.tick)
-    attestation = entry.certificates.get((rollup, entry.compute_assumption(rollup)))
-    if attestation is None:
+    certified = entry.certificates.get((rollup, entry.compute_assumption(rollup)))
+    if certified is None:
         return
-    entry.verdicts[rollup] = attestation.reason
-    if attestation.verdict is Verdict.YES:
+    entry.verdicts[rollup] = certified.reason
+    if certified.verdict is Verdict.YES:
         for index, leg in enumerate(bundle.legs):
             if leg.rollup == rollup:
-                entry.outputs[index] = {name: amount for at, name, amount in attestation.outputs if at == index}
-    audit_verdict(state, entry, bundle, attestation)
+                entry.outputs[index] = {name: amount for at, name, amount in certified.outputs if at == index}
+    audit_verdict(state, entry, bundle, certified)
 
 
 def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: RollupId) -> LegsResult:
@@ -75,14 +75,14 @@ def run_on_rollup(state: ChainState, entry: LogEntry, bundle: Bundle, rollup: Ro
     return run_legs(bundle, rollup, before, foreign, state.rollups, entry.block)
 
 
-def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, attestation: BundleVerdict) -> None:
+def audit_verdict(state: ChainState, entry: LogEntry, bundle: Bundle, certified: BundleVerdict) -> None:
     """Record a certified verdict that differs from the result of running the legs (A12)."""
-    rollup = attestation.rollup
+    rollup = certified.rollup
     if state.rollups.vms[rollup] == GETH_VM:  # Only its execution client can tell.
         return
     run = run_on_rollup(state, entry, bundle, rollup)
     outputs = () if run.rejection else get_outputs(bundle, rollup, run.outputs)
-    if rollup not in state.frozen and (attestation.reason, attestation.outputs) != (run.rejection, outputs):
+    if rollup not in state.frozen and (certified.reason, certified.outputs) != (run.rejection, outputs):
         state.false_verdicts.append((entry.item_id, rollup))
 
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from sequencer_spec.execution.charges import Use, compute_surcharge
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.fees import count_excess_bytes, count_work
+from sequencer_spec.execution.legs import get_inputs
 from sequencer_spec.execution.limits import (
     DECLARED_GAS_PER_WORK,
     EDGES_PER_ITEM,
@@ -23,6 +24,8 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import RollupId
 
 FREE_TICKS = 3
+FREE_HEIGHTS = 9
+MAX_BLOCKING_PERIODS = 3
 FREE_KEYS = 8
 KEYS_PER_ROLLUP = 256
 
@@ -40,12 +43,7 @@ def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     if list_reached_limits(backlog, rollup, (state.parameters.max_pending_items_per_rollup + 1) // 2):
         return True
     sends = () if entry.bundle is None else count_sends(entry.bundle)
-    if any(source == rollup and state.transfers.in_flight[source, to] > MAX_IN_FLIGHT // 2 for source, to in sends):
-        return True
-    if entry.is_joint and (entry.pending_deps or len(list_partners(state, entry, rollup)) > 1):
-        taken_slots = sum(1 for other in backlog if other.is_joint)
-        return 4 * taken_slots >= state.parameters.max_joint_bundles_per_rollup
-    return False
+    return any(source == rollup and state.transfers.in_flight[source, to] > MAX_IN_FLIGHT // 2 for source, to in sends)
 
 
 def bound_blocking(state: ChainState, entry: LogEntry) -> None:
@@ -70,51 +68,98 @@ def bound_inherited_blocking(state: ChainState) -> None:
                     parent.limit_deadline(state.tick + state.genesis.blocking_ticks)
 
 
+def is_prompt(state: ChainState, entry: LogEntry) -> bool:
+    """Return whether a bundle that is decided now has waited for no more blocks than the protocol needs (A25)."""
+    free_heights = 2 * FREE_HEIGHTS if state.list_geth_rollups(entry.rollups) else FREE_HEIGHTS
+    return not entry.has_expired and state.height - entry.block.height <= free_heights
+
+
+def renew_descendants(state: ChainState, decided: LogEntry) -> None:
+    """Give the bundles behind a decided one more time, if their executors had to wait for it (A25)."""
+    has_geth_verdict = decided.needs_executors and len(state.list_geth_rollups(list(decided.verdicts))) > 0
+    if not (decided.is_reversed or (has_geth_verdict and is_prompt(state, decided))):
+        return
+    for rollup in decided.rollups:
+        queue = {decided}
+        for entry in state.entries:
+            if not queue.isdisjoint(entry.parents.get(rollup, ())):
+                queue.add(entry)
+                renew(state, entry)
+
+
+def renew(state: ChainState, entry: LogEntry) -> None:
+    """Restart the blocking limit of an undecided bundle that touches only external rollups (A25)."""
+    if entry.bundle and entry.is_undecided and all(rollup in state.rollups.external for rollup in entry.rollups):
+        limit = state.genesis.blocking_ticks
+        latest = entry.tick + min(MAX_BLOCKING_PERIODS * limit, entry.bundle.decide_within)
+        entry.deadline = max(entry.deadline, min(state.tick + limit, latest))
+
+
+def list_deposit_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
+    """Return the most ticks that a bundle can pay for, on each rollup where it waits elsewhere (A25)."""
+    return {rollup: state.genesis.blocking_ticks for rollup in entry.access if waits_elsewhere(state, entry, rollup)}
+
+
+def list_paid_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
+    """Return the ticks that a bundle pays for if it is decided now, on each rollup where it waits elsewhere (A25)."""
+    assert entry.bundle is not None
+    ticks_pending = state.tick - entry.tick
+    paid = {}
+    for rollup, limit in list_deposit_ticks(state, entry).items():
+        if is_prompt(state, entry) or ticks_pending <= FREE_TICKS:
+            ticks = 0
+        elif rollup in state.rollups.external and not get_inputs(entry.bundle, rollup):
+            ticks_at_front = state.tick - entry.ready.get(rollup, state.tick)
+            ticks = max(ticks_at_front - FREE_TICKS, 1 if entry.is_reversed else 0)
+        else:
+            ticks = ticks_pending - FREE_TICKS
+        paid[rollup] = min(ticks, limit)
+    return paid
+
+
 def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
     """Return the key fee of a bundle that is decided now. Only an upgrade can raise it above the deposit (A25)."""
     if not entry.is_deferred:
         return 0
-    return min(compute_key_fee(state, entry, state.tick - entry.tick - FREE_TICKS), entry.deposit)
+    return min(compute_key_fee(state, entry, list_paid_ticks(state, entry)), entry.deposit)
 
 
-def compute_key_fee(state: ChainState, entry: LogEntry, ticks: int) -> int:
-    """Return the fee for holding a bundle's keys for this many ticks beyond the free ones (A25)."""
+def compute_key_fee(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, int]) -> int:
+    """Return the fee for holding a bundle's keys, given the paid ticks on each rollup (A25)."""
     assert entry.bundle is not None
     uses = list_key_uses(state, entry, ticks)
     lowest = state.parameters.fee_base * uses[0][2] if uses else 0
     return lowest + compute_surcharge(state, entry.bundle, uses)
 
 
-def list_key_uses(state: ChainState, entry: LogEntry, ticks: int) -> list[Use]:
+def list_key_uses(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, int]) -> list[Use]:
     """Return the same product of keys and ticks for each rollup on which the bundle waits elsewhere (A25)."""
     assert entry.bundle is not None
-    blocking_limit = state.genesis.blocking_ticks
-    held = {rollup: access for rollup, access in entry.access.items() if waits_elsewhere(state, entry, rollup)}
-    k = sum(KEYS_PER_ROLLUP if access is None else len(access) for access in held.values())
-    t = min(max(ticks, 0), blocking_limit)
+    keys = {rollup: KEYS_PER_ROLLUP if access is None else len(access) for rollup, access in entry.access.items()}
+    embedded = [rollup for rollup in ticks if rollup not in state.rollups.external]
+    x = sum(keys[rollup] * ticks[rollup] for rollup in ticks if rollup not in embedded)
+    k = sum(keys[rollup] for rollup in embedded)
+    t = ticks[embedded[0]] if embedded else 0
     t1 = t if entry.needs_executors or entry.bundle.deps else 0
-    t2 = t if all(entry.has_resolved_parents(rollup) for rollup in held) else blocking_limit
-    return [(rollup, "keys", min(k, FREE_KEYS) * t1 + max(k - FREE_KEYS, 0) * t2) for rollup in held]
+    t2 = t if all(entry.has_resolved_parents(rollup) for rollup in embedded) else state.genesis.blocking_ticks
+    return [(rollup, "keys", x + min(k, FREE_KEYS) * t1 + max(k - FREE_KEYS, 0) * t2) for rollup in ticks]
 
 
 def count_held_keys(state: ChainState, entry: LogEntry) -> None:
     """Count the time for which a bundle pays a key fee, on the rollups where it has blocked an item (A54)."""
-    age = state.tick - entry.tick
-    ticks = min(max(age - FREE_TICKS, 0), state.genesis.blocking_ticks)
-    for rollup in entry.rollups if ticks else ():
+    for rollup, ticks in list_paid_ticks(state, entry).items():
         is_blocking = any(each.is_deferred and entry in each.parents.get(rollup, ()) for each in state.entries)
-        if is_blocking and waits_elsewhere(state, entry, rollup):
+        if is_blocking:
             count_duration(state, rollup, "keys", 1, ticks * state.parameters.idle_ms)
 
 
 def count_slots(state: ChainState, entries: Sequence[LogEntry], rollup: RollupId) -> int:
     """Return the slots that some items take on a rollup, apart from their dependency edges (A54)."""
-    slots, joint_slots = state.parameters.max_pending_items_per_rollup, state.parameters.max_joint_bundles_per_rollup
+    slots = state.parameters.max_pending_items_per_rollup
     work = sum(count_work(entry.bundle) for entry in entries)
     sends = [source for entry in entries if entry.bundle for source, _ in count_sends(entry.bundle).elements()]
     return max(
         len(entries),
-        sum(each.is_joint for each in entries) * slots // joint_slots,
         work // WORK_PER_ITEM,
         work * DECLARED_GAS_PER_WORK * slots // state.parameters.evm_gas_burst if rollup in state.evms else 0,
         sends.count(rollup) * slots // MAX_IN_FLIGHT,

@@ -2,16 +2,18 @@
 
 import enum
 import re
-from collections.abc import Iterable
-from dataclasses import dataclass
-from typing import Annotated, ClassVar, TypeAlias
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, replace
+from typing import Annotated, ClassVar, NamedTuple, Self, TypeAlias
 
-from sequencer_spec.encoding import U64, Range, encode, is_ascending, require, to_array
+from sequencer_spec.encoding import U32, U64, DecodeError, Range, encode, is_ascending, require, to_array
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import MAX_EXECUTORS, Digest, Height, Identifier, LegIndex, RollupId, Signature
 from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Applied, StepResult
+
+MAX_LISTED_VERDICTS = 128
 
 LegOutput: TypeAlias = tuple[LegIndex, Identifier, U64]
 AncestorOutcome: TypeAlias = tuple[Digest, Status, Digest]
@@ -30,26 +32,31 @@ class Verdict(enum.IntEnum):
 @dataclass(frozen=True)
 class _Attestation:
     rollup: RollupId
+    height: Height
 
     @property
     def digest(self) -> Digest:
         return hash_tagged(Tag.ATTESTATION, encode(self))
 
     def to_fields(self) -> tuple[object, ...]:
-        """Return the array without its kind, as in an item or a pending record."""
+        """Return the array without its kind, as in an item."""
         return to_array(self)[1:]
 
 
 @dataclass(frozen=True)
-class BundleVerdict(_Attestation):
+class BundleVerdict:
     """A rollup's verdict on a bundle, which counts only if its assumption proves true (A9)."""
 
-    KIND: ClassVar = 2
+    rollup: RollupId
     bundle_id: Digest
     verdict: Verdict
     reason: Annotated[str, Range(0, 128)]
     outputs: Annotated[tuple[LegOutput, ...], Range(0, 1_024)]
     assumption: Digest
+
+    @property
+    def digest(self) -> Digest:
+        return hash_tagged(Tag.ATTESTATION, encode((VerdictList.KIND, *to_array(self))))
 
     def validate(self) -> None:
         require(is_ascending(output[:2] for output in self.outputs), "outputs must be strictly ascending")
@@ -61,11 +68,44 @@ class BundleVerdict(_Attestation):
 
 
 @dataclass(frozen=True)
+class VerdictList(_Attestation):
+    """An executor's verdicts on one part of the block at `height` (A14)."""
+
+    KIND: ClassVar = 2
+    part: U32
+    revision: U32
+    verdicts: Annotated[tuple[BundleVerdict, ...], Range(1, MAX_LISTED_VERDICTS)]
+
+    @property
+    def digest(self) -> Digest:
+        return self.compute_digest(self.revision, ())
+
+    def compute_digest(self, revision: int, omitted: Iterable[Digest]) -> Digest:
+        """Return the digest of a revision that has these verdicts and those with the `omitted` digests."""
+        digests = sorted([*(verdict.digest for verdict in self.verdicts), *omitted])
+        return hash_tagged(Tag.ATTESTATION, encode((self.KIND, self.rollup, self.height, self.part, revision, digests)))
+
+    def validate(self) -> None:
+        require(all(verdict.rollup == self.rollup for verdict in self.verdicts), "a list is of one rollup")
+        bundle_ids = {verdict.bundle_id for verdict in self.verdicts}
+        require(len(bundle_ids) == len(self.verdicts), "a list has one verdict per bundle")
+
+
+class ListDifference(NamedTuple):
+    """The revision that one executor has signed, and the digests of its verdicts that a certificate leaves out."""
+
+    revision: U32
+    omitted: Annotated[tuple[Digest, ...], Range(0, MAX_LISTED_VERDICTS)]
+
+
+ListDifferences: TypeAlias = Annotated[tuple[ListDifference, ...], Range(0, MAX_EXECUTORS)]
+
+
+@dataclass(frozen=True)
 class HeartbeatAttestation(_Attestation):
     """The executors of a suspended rollup have caught up to `height` (A13)."""
 
     KIND: ClassVar = 3
-    height: Height
 
 
 @dataclass(frozen=True)
@@ -73,7 +113,6 @@ class RootAttestation(_Attestation):
     """A rollup's execution entry as of `height` (A11)."""
 
     KIND: ClassVar = 4
-    height: Height
     resolved_height: Height
     state_root: Digest
     receipt_root: Digest
@@ -87,7 +126,6 @@ class Assertion(_Attestation):
     """The results of one segment's steps on an optimistic rollup (W10)."""
 
     KIND: ClassVar = 10
-    height: Height
     segment: U64
     start_root: Digest
     results: Annotated[tuple[StepResult, ...], Range(1, MAX_SEGMENT_STEPS)]
@@ -97,13 +135,12 @@ class Assertion(_Attestation):
         return [self.start_root, *(each.root for each in self.results[:count] if isinstance(each, Applied))][-1]
 
 
-Attestation: TypeAlias = BundleVerdict | HeartbeatAttestation | RootAttestation | Assertion
+Attestation: TypeAlias = VerdictList | HeartbeatAttestation | RootAttestation | Assertion
 
 
 def compute_attestation_signing_bytes(genesis_hash: Digest, attestation: Attestation) -> bytes:
     """Return the bytes that an executor signs (G2)."""
-    number = 0 if isinstance(attestation, BundleVerdict) else attestation.height
-    return compute_signing_bytes(genesis_hash, 0, SignatureKind.EXECUTOR, number, attestation.digest)
+    return compute_signing_bytes(genesis_hash, 0, SignatureKind.EXECUTOR, attestation.height, attestation.digest)
 
 
 def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[LegOutput]) -> Digest:
@@ -127,8 +164,63 @@ class ExecutorCertificate:
     attestation: Attestation
     signers: tuple[int, ...]
     signatures: tuple[Signature, ...]
+    differences: tuple[ListDifference, ...] = ()
+    """One for each signer of a list, or none if all have signed exactly `attestation`."""
 
     @property
     def item_bytes(self) -> bytes:
-        body = (self.attestation.to_fields(), encode_signers(self.signers))
+        body = (self.attestation.to_fields(), encode_signers(self.signers), self.differences)
         return encode((self.attestation.KIND, body, self.signatures))
+
+    @property
+    def verdicts(self) -> tuple[BundleVerdict, ...]:
+        return self.attestation.verdicts if isinstance(self.attestation, VerdictList) else ()
+
+    def check_differences(self) -> None:
+        """Raise `DecodeError` unless the differences fit the attestation and the signers."""
+        if not self.differences:
+            return
+        is_first_list = isinstance(self.attestation, VerdictList) and self.attestation.revision == 0
+        require(is_first_list, "only a list with revision 0 has differences", DecodeError)
+        require(len(self.differences) == len(self.signers), "each signer has one difference", DecodeError)
+        for _, omitted in self.differences:
+            require(len(self.verdicts) + len(omitted) <= MAX_LISTED_VERDICTS, "a signed list is too long", DecodeError)
+
+    def list_signing_bytes(self, genesis_hash: Digest) -> list[bytes]:
+        """Return the message that each signer must have signed."""
+        attestation = self.attestation
+        if not self.differences or not isinstance(attestation, VerdictList):
+            return [compute_attestation_signing_bytes(genesis_hash, attestation)] * len(self.signers)
+        digests = [attestation.compute_digest(revision, omitted) for revision, omitted in self.differences]
+        return [
+            compute_signing_bytes(genesis_hash, 0, SignatureKind.EXECUTOR, attestation.height, digest)
+            for digest in digests
+        ]
+
+    def select(self, bundle_ids: Collection[Digest]) -> Self:
+        """Return a certificate with the same signatures that shows only the verdicts on these bundles."""
+        assert isinstance(self.attestation, VerdictList)
+        kept = tuple(verdict for verdict in self.verdicts if verdict.bundle_id in bundle_ids)
+        dropped = [verdict.digest for verdict in self.verdicts if verdict not in kept]
+        if not dropped:
+            return self
+        previous = self.differences or [ListDifference(self.attestation.revision, ())] * len(self.signers)
+        differences = [ListDifference(revision, tuple(sorted([*omitted, *dropped]))) for revision, omitted in previous]
+        attestation = replace(self.attestation, revision=0, verdicts=kept)
+        return replace(self, attestation=attestation, differences=tuple(differences))
+
+
+def combine_votes(votes: Iterable[ExecutorVote]) -> ExecutorCertificate:
+    """Return the certificate of equal votes, or that of the verdicts which lists on one part have in common (A9)."""
+    ordered = sorted(votes, key=lambda vote: vote.executor)
+    signers = tuple(vote.executor for vote in ordered)
+    signatures = tuple(vote.signature for vote in ordered)
+    if len({vote.attestation.digest for vote in ordered}) == 1:
+        return ExecutorCertificate(ordered[0].attestation, signers, signatures)
+    lists = [vote.attestation for vote in ordered if isinstance(vote.attestation, VerdictList)]
+    common = tuple(verdict for verdict in lists[0].verdicts if all(verdict in signed.verdicts for signed in lists))
+    differences = []
+    for signed in lists:
+        omitted = sorted(verdict.digest for verdict in signed.verdicts if verdict not in common)
+        differences.append(ListDifference(signed.revision, tuple(omitted)))
+    return ExecutorCertificate(replace(lists[0], revision=0, verdicts=common), signers, signatures, tuple(differences))

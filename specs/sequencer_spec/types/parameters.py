@@ -39,7 +39,6 @@ class Parameters:
     fee_per_work: U64 = 250
     fee_per_state_byte: U64 = 100
     system_state_quota: Annotated[int, Range(1, 1 << 40)] = 64 << 20
-    max_joint_bundles_per_rollup: Annotated[int, Range(1, 65_535)] = 256
     max_pending_items_per_rollup: Annotated[int, Range(1, 65_535)] = 4_096
     max_blocking_ticks: Annotated[int, Range(1, 256)] = 10
     max_price_exponent: Annotated[int, Range(0, 22)] = 22
@@ -58,7 +57,3 @@ class Parameters:
     def validate(self) -> None:
         require(self.pace_ms <= 2 * self.view_timeout_base_ms, "T_PACE must be at most twice T_BASE")
         require(self.max_view_timeout_ms >= self.view_timeout_base_ms, "T_MAX must be at least T_BASE")
-        require(
-            self.max_pending_items_per_rollup >= self.max_joint_bundles_per_rollup,
-            "the limit on pending items must be at least that on joint bundles",
-        )
