@@ -209,12 +209,19 @@ class Attester:
             self._schedule_reports(executed.header.height)
 
     def _forget(self, decided: Iterable[Digest]) -> None:
+        """Drop the verdicts on these bundles, and the lists whose bundles are all decided."""
         for bundle_id in decided:
             list_id = self._list_ids.pop(bundle_id, None)
             if list_id is not None:
                 del self._lists[list_id].verdicts[bundle_id]
-                if not self._lists[list_id].verdicts:
-                    del self._lists[list_id]
+        finished = {list_id for list_id, own in self._lists.items() if not own.verdicts}
+        heights = {list_id.height for list_id in finished}
+        for record in self._engine.pending if finished else ():
+            if record.height in heights and self._engine.is_waiting_on(record.id, self.rollup):
+                # This bundle may get its verdict later, and other nodes would ignore a second revision 0.
+                finished.discard(find_list_id(record, self.rollup))
+        for list_id in finished:
+            del self._lists[list_id]
 
     def _schedule_reports(self, height: Height) -> None:
         """Queue the roots, the heartbeat and the assertion that are due after the block at `height`, if any."""
@@ -250,7 +257,7 @@ class Attester:
         if self.geth is not None:
             self.geth.on_predicted(self._speculation.scratch_vm, self._speculation.statuses)
         for list_id, own in self._lists.items():
-            if self._is_due(list_id, own):
+            if own.verdicts and self._is_due(list_id, own):
                 votes.append(self._sign_list(list_id, own))
         self._state_changed = False
         return votes

@@ -16,7 +16,7 @@ from sequencer.protocol.items.attestation import (
     RootAttestation,
     Verdict,
 )
-from sequencer.protocol.items.bundle import AtLeast
+from sequencer.protocol.items.bundle import AtLeast, Operation, OutputReference
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation import attester
@@ -41,6 +41,7 @@ from tests.support.core.executors import (
     LogHarness,
     list_verdicts,
     make_executor_signer,
+    make_leg,
     make_list,
     put,
     sign_vote,
@@ -137,6 +138,20 @@ def test_A14_new_connection_republishes_outstanding_votes(gamma: AttesterHarness
     gamma.attester.on_connected()
     (votes,) = gamma.run_empty(1)
     assert get_verdicts(votes) == get_verdicts([vote])
+
+
+def test_A14_revisions_go_on_counting_while_a_bundle_of_the_list_still_lacks_its_inputs(gamma: AttesterHarness) -> None:
+    source = make_leg(DELTA, Operation("add", ("kv/n", 7)))
+    target = make_leg(GAMMA, Operation("set", ("kv/y", OutputReference(0, "value"))))
+    first = gamma.chain.sign(put(GAMMA, "x"))
+    second = gamma.chain.sign(source, target)
+    (vote,) = gamma.on_block(gamma.chain.order(first, second))
+    gamma.pool.add(vote)
+    gamma.on_block(gamma.chain.certify(vote.attestation))
+    inputs = BundleVerdict(DELTA, second.id, Verdict.YES, "", ((0, "value", 7),), EMPTY_ASSUMPTION)
+    gamma.pool.add(sign_vote(make_list(inputs), 0))
+    (revision,) = gamma.poll()
+    assert gamma.pool.wants(revision)
 
 
 def order_dependent_pair(gamma: AttesterHarness) -> tuple[Digest, Digest]:
