@@ -162,6 +162,7 @@ def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_conti
     with pytest.raises(DecodeError):  # A release that adds a parameter must raise its version.
         Genesis.from_predecessor_bytes(msgpack.encode(fields))
     fields[0] -= 1
+    fields[Genesis.__struct_fields__.index("parameters")].insert(27, 256)  # Version 18 also has the joint limit.
     data = msgpack.encode(fields)
     with pytest.raises(DecodeError):
         Genesis.from_bytes(data)
@@ -169,6 +170,18 @@ def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_conti
     assert earlier.to_bytes() == data
     assert make_genesis_states(earlier)[0].root == make_genesis_states(GENESIS)[0].root
     assert upgrade(ExecutionEngine(earlier)).genesis.network_id == earlier.hash != GENESIS.hash
+
+
+def test_U2_continuation_of_version_18_loses_the_joint_limit_in_both_sets_of_parameters() -> None:
+    continuation = upgrade(ExecutionEngine(GENESIS)).genesis
+    fields = msgpack.decode(continuation.to_bytes())
+    fields[0] = 18
+    *_, first_parameters, _ = fields[Genesis.__struct_fields__.index("predecessor")]
+    for parameters in (fields[Genesis.__struct_fields__.index("parameters")], first_parameters):
+        parameters.insert(27, 256)
+    earlier = Genesis.from_predecessor_bytes(msgpack.encode(fields))
+    assert earlier.parameters == continuation.parameters
+    assert earlier.predecessor == continuation.predecessor
 
 
 @pytest.mark.parametrize(("first_field", "version"), [(PROTOCOL_VERSION + 1, PROTOCOL_VERSION + 1), ("name", None)])
