@@ -7,6 +7,8 @@ import { hash, protocolSigningBytes, SignatureKind, verifySignature } from "./cr
 import { MAX_U64 } from "./encoding.js";
 import { ensure } from "./errors.js";
 
+const MAX_LISTED_VERDICTS = 128;
+
 const transfer = c.refine(
   c.struct({
     source: c.u32,
@@ -38,6 +40,19 @@ const verdict = c.refine(
   "a YES without a reason, or a NO with a reason and without outputs",
 );
 const atHeight = { rollup: c.u32, height: c.u64 };
+const listHeader = { ...atHeight, part: c.u32, revision: c.u32 };
+const verdictList = c.refine(
+  c.struct({ ...listHeader, verdicts: c.list(verdict, MAX_LISTED_VERDICTS, 1) }),
+  ({ rollup, verdicts }) =>
+    verdicts.every((listed) => listed.rollup === rollup) &&
+    new Set(verdicts.map(({ bundleId }) => bundleId)).size === verdicts.length,
+  "a list of one rollup's verdicts on distinct bundles",
+);
+const hashed = {
+  verdict: c.union({ verdict: [2n, verdict] }),
+  list: c.union({ verdicts: [2n, c.struct({ ...listHeader, digests: c.list(c.digest) })] }),
+};
+const difference = c.struct({ revision: c.u32, omitted: c.list(c.digest, MAX_LISTED_VERDICTS) });
 const roots = c.refine(
   c.struct({ ...atHeight, resolvedHeight: c.u64, stateRoot: c.digest, receiptRoot: c.digest }),
   ({ height, resolvedHeight }) => resolvedHeight <= height,
@@ -48,15 +63,16 @@ const stepResult = c.union({
   void: [2n, c.struct({ id: c.digest })],
 });
 const attestation = c.union({
-  verdict: [2n, verdict],
+  verdicts: [2n, verdictList],
   heartbeat: [3n, c.struct(atHeight)],
   roots: [4n, roots],
   assertion: [10n, c.struct({ ...atHeight, segment: c.u64, startRoot: c.digest, results: c.list(stepResult, 256, 1) })],
 });
 const certificateFile = c.struct({
-  format: c.literal("ssq-certificate-1"),
+  format: c.literal("ssq-certificate-2"),
   attestation,
   signerBitmap,
+  differences: c.list(difference, 16),
   signatures: c.list(c.signature, 16),
 });
 
@@ -68,16 +84,34 @@ export interface CertifiedAttestation {
   executors: string[];
 }
 
+/** Returns the digest of an attestation or, given one signer's difference, that of the list which it has signed. */
+function computeDigest(signed: c.Decoded<typeof attestation>, own?: c.Decoded<typeof difference>): Hex {
+  if (signed.kind !== "verdicts") return hash("ATTESTATION", c.serialize(attestation, signed));
+  const { verdicts, ...header } = signed;
+  const { revision, omitted } = own ?? { revision: signed.revision, omitted: [] };
+  const shown = verdicts.map((listed) =>
+    hash("ATTESTATION", c.serialize(hashed.verdict, { kind: "verdict", ...listed })),
+  );
+  const digests = [...shown, ...omitted].sort();
+  ensure(digests.length <= MAX_LISTED_VERDICTS, "a signer's list has too many verdicts");
+  return hash("ATTESTATION", c.serialize(hashed.list, { ...header, revision, digests }));
+}
+
 export function openAttestation(root: TrustRoot, proof: Uint8Array): CertifiedAttestation {
   const file = decodeFile(certificateFile, proof);
   const { genesisHash, rollups } = toGenesis(root);
   const executors = rollups.find(({ id }) => id === file.attestation.rollup)?.executors ?? [];
   const signers = listSigners(executors, file);
   ensure(signers.length > 0 && 2 * signers.length >= executors.length, "too few executors have signed");
-  const digest = hash("ATTESTATION", c.serialize(attestation, file.attestation));
-  const number = file.attestation.kind === "verdict" ? 0n : file.attestation.height;
-  const message = protocolSigningBytes(genesisHash, 0n, SignatureKind.EXECUTOR, number, digest);
-  for (const { name, publicKey, signature } of signers)
+  const { attestation: signed, differences } = file;
+  if (differences.length > 0) {
+    ensure(signed.kind === "verdicts" && signed.revision === 0, "only a list with revision 0 can have differences");
+    ensure(differences.length === signers.length, "each signer must have one difference");
+  }
+  for (const [index, { name, publicKey, signature }] of signers.entries()) {
+    const digest = computeDigest(signed, differences[index]);
+    const message = protocolSigningBytes(genesisHash, 0n, SignatureKind.EXECUTOR, signed.height, digest);
     ensure(verifySignature(publicKey, message, signature), `the signature of ${name} is invalid`);
-  return { attestation: file.attestation, digest, executors: signers.map(({ name }) => name) };
+  }
+  return { attestation: signed, digest: computeDigest(signed), executors: signers.map(({ name }) => name) };
 }

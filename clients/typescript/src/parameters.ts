@@ -32,7 +32,6 @@ export const parameters = c.refine(
     feePerWork: c.u64,
     feePerStateByte: c.u64,
     systemStateQuota: range(1, 2 ** 40),
-    maxJointBundlesPerRollup: range(1, 65_535),
     maxPendingItemsPerRollup: range(1, 65_535),
     maxBlockingTicks: range(1, 256),
     maxPriceExponent: range(0, 22),
@@ -48,9 +47,6 @@ export const parameters = c.refine(
     challengeMs: range(1, 2 ** 48),
     uploadDeposit: range(1, 10 ** 15),
   }),
-  (p) =>
-    p.maxViewTimeoutMs >= p.viewTimeoutBaseMs &&
-    p.paceMs <= 2 * p.viewTimeoutBaseMs &&
-    p.maxJointBundlesPerRollup <= p.maxPendingItemsPerRollup,
+  (p) => p.maxViewTimeoutMs >= p.viewTimeoutBaseMs && p.paceMs <= 2 * p.viewTimeoutBaseMs,
   "within the ranges that depend on other parameters",
 );

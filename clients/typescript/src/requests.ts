@@ -62,12 +62,11 @@ const VERIFIERS = {
 
   verdict(root: TrustRoot, proof: Uint8Array, { rollup, id }: { rollup: string; id: Hex }) {
     const { attestation, ...signed } = openAttestation(root, proof);
-    ensure(
-      attestation.kind === "verdict" && isSame(attestation.bundleId, id),
-      "the certificate is not a verdict on this bundle",
-    );
+    const [verdict, ...others] = attestation.kind === "verdicts" ? attestation.verdicts : [];
+    ensure(verdict && isSame(verdict.bundleId, id), "the certificate is not a verdict on this bundle");
+    ensure(others.length === 0, "the certificate also shows verdicts on other bundles");
     ensure(attestation.rollup === getNamespace(toGenesis(root), rollup), "the verdict is that of another rollup");
-    return { attestation, ...signed };
+    return { ...verdict, ...signed };
   },
 
   solvency(root: TrustRoot, proof: Uint8Array, query: { address: Hex; asset: string; epoch?: bigint }) {

@@ -239,7 +239,7 @@ test("the position, the lists, the verdict and the payer's values of a bundle ar
   assert.equal((await client.getProof({ kind: "inclusion", id })).index, index);
   assert.deepEqual((await client.getProof({ kind: "list", rollup: "gamma", height })).ids, [id]);
   assert.deepEqual((await client.getProof({ kind: "list", rollup: "blobs", height })).ids, []);
-  assert.equal((await client.getProof({ kind: "verdict", rollup: "gamma", id })).attestation.verdict, "yes");
+  assert.equal((await client.getProof({ kind: "verdict", rollup: "gamma", id })).verdict, "yes");
   const { address } = alice;
   assert.equal((await client.getProof({ kind: "sequence", address, nonce_key: 0, height })).value, bundle.sequence + 1n);
   assert.equal(typeof (await client.getProof({ kind: "fee_balance", address })).value, "bigint");
