@@ -7,7 +7,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from sequencer_spec.attestation.client import Client
-from sequencer_spec.attestation.pool import Pool, would_take_effect
+from sequencer_spec.attestation.lists import ListId, compute_allowance, count_missing_final, group_undecided, is_missing
+from sequencer_spec.attestation.pool import Pool
 from sequencer_spec.attestation.prediction import Walk
 from sequencer_spec.attestation.watcher import Watcher, find_next_assertion
 from sequencer_spec.execution.commitment import get_certified_entry
@@ -22,6 +23,7 @@ from sequencer_spec.types.attestation import (
     ExecutorVote,
     HeartbeatAttestation,
     RootAttestation,
+    VerdictList,
     compute_attestation_signing_bytes,
 )
 from sequencer_spec.types.primitives import Digest, Height, RollupId
@@ -60,13 +62,31 @@ def are_roots_due(state: ChainState, rollup: RollupId, parent_ms: int) -> bool:
     return (second + rollup) // REFRESH_SECONDS > (parent_second + rollup) // REFRESH_SECONDS
 
 
+class SignedRevision(NamedTuple):
+    """A list that an executor has signed, with the height and the block time at which it did."""
+
+    signed: VerdictList
+    height: Height
+    time_ms: int
+
+
+def is_revision_due(state: ChainState, verdicts: tuple[BundleVerdict, ...], last: SignedRevision) -> bool:
+    """Return whether a verdict is new, or is still missing so long after the last revision that it may be lost."""
+    if any(verdict not in last.signed.verdicts for verdict in verdicts):
+        return True
+    wait_ms = RESEND_TICKS * state.parameters.idle_ms
+    is_old = state.height >= last.height + RESEND_HEIGHTS and state.block.time_ms >= last.time_ms + wait_ms
+    return is_old and any(is_missing(state, verdict) for verdict in verdicts)
+
+
 class Attester:
     """What an executor remembers until it restarts."""
 
     def __init__(self, seat: Seat, client: Client) -> None:
         self.seat, self.client, self.watcher = seat, client, Watcher(seat.rollup, seat.secret_key)
-        self._verdicts: dict[Digest, tuple[BundleVerdict, Height, int]] = {}
-        """The latest verdict on each bundle, and the height and block time at which it was last sent."""
+        self.verdicts: dict[Digest, BundleVerdict] = {}
+        """The latest verdict on each bundle."""
+        self._revisions: dict[ListId, SignedRevision] = {}
         self._due: dict[int, Attestation] = {}
         """The latest unsigned attestation of each other kind."""
         self._roots: list[tuple[RootAttestation, int]] = []
@@ -112,18 +132,23 @@ class Attester:
             roots, sealed = self._roots.pop(0)
             is_geth = state.list_geth_rollups([rollup])
             self._due[roots.KIND] = replace(roots, receipt_root=hashes[sealed]) if is_geth else roots
-        due, self._due = [*self._due.values(), *self._list_verdicts(state, pool)], {}
+        due, self._due = [*self._due.values(), *self._revise_lists(state, pool)], {}
         is_seated = state.genesis.get_rollup(rollup).executors[position].public_key == get_public_key(secret_key)
         return [self.seat.sign(state.genesis.hash, each) for each in due if is_seated]
 
-    def _list_verdicts(self, state: ChainState, pool: Pool) -> Iterator[BundleVerdict]:
-        for verdict in Walk(state, self.seat.rollup, pool.list_certified(state), self.client).verdicts:
-            if verdict.bundle_id not in self._verdicts or self._verdicts[verdict.bundle_id][0] != verdict:
-                self._verdicts[verdict.bundle_id] = verdict, state.height, state.block.time_ms
-                yield verdict
-        wait_ms = RESEND_TICKS * state.parameters.idle_ms
-        for verdict, height, sent_ms in self._verdicts.values():
-            if state.height >= height + RESEND_HEIGHTS and state.block.time_ms >= sent_ms + wait_ms:
-                self._verdicts[verdict.bundle_id] = verdict, state.height, state.block.time_ms
-                if would_take_effect(state, verdict):
-                    yield verdict
+    def _revise_lists(self, state: ChainState, pool: Pool) -> Iterator[VerdictList]:
+        """Predict the verdicts again, and yield the lists that are due (A14)."""
+        for verdict in Walk(state, self.seat.rollup, pool.list_believed(), self.client).verdicts:
+            self.verdicts[verdict.bundle_id] = verdict
+        for list_id, entries in group_undecided(state).items():
+            verdicts = tuple(self.verdicts[entry.item_id] for entry in entries if entry.item_id in self.verdicts)
+            if list_id.rollup != self.seat.rollup or not verdicts:
+                continue
+            last = self._revisions.get(list_id)
+            if last is not None and not is_revision_due(state, verdicts, last):
+                continue
+            revision = 0 if last is None else last.signed.revision + 1
+            if revision < compute_allowance(state, entries[0]) or count_missing_final(state, verdicts):
+                signed = VerdictList(*list_id, revision, verdicts)
+                self._revisions[list_id] = SignedRevision(signed, state.height, state.block.time_ms)
+                yield signed

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from sequencer_spec.execution.certificates import check_attestation, find_undecided
+from sequencer_spec.attestation.lists import ListId, group_undecided
+from sequencer_spec.attestation.part import Part
+from sequencer_spec.encoding import encode
+from sequencer_spec.execution.certificates import check_attestation
 from sequencer_spec.execution.security.bonds import is_bonded, list_accounts
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.hashing import Tag, hash_tagged
@@ -15,13 +18,13 @@ from sequencer_spec.types.attestation import (
     BundleVerdict,
     ExecutorCertificate,
     ExecutorVote,
+    VerdictList,
+    combine_votes,
     compute_attestation_signing_bytes,
 )
-from sequencer_spec.types.primitives import Digest, RollupId
+from sequencer_spec.types.primitives import Digest, Height, RollupId
 
-MAX_VOTES_PER_BUNDLE = 8
-MAX_OUTPUTS_PER_EXECUTOR = 65_536
-MAX_EARLY_WEIGHT = 16_384
+EARLY_HEIGHTS = 32
 
 
 def would_take_effect(state: ChainState, attestation: Attestation) -> bool:
@@ -31,97 +34,88 @@ def would_take_effect(state: ChainState, attestation: Attestation) -> bool:
 
 def compute_subject(attestation: Attestation) -> Digest:
     """Return the digest by which validators are ranked."""
-    if isinstance(attestation, BundleVerdict):
-        return hash_tagged(Tag.RANK, attestation.bundle_id, attestation.rollup.to_bytes(4))
+    if isinstance(attestation, VerdictList):
+        return hash_tagged(Tag.RANK, encode((attestation.rollup, attestation.height, attestation.part)))
     return attestation.digest
 
 
+def lacks_bond(state: ChainState, rollup: RollupId, seat: int) -> bool:
+    """Return whether the seat's signatures do not count because its rollup is secured and it has no bond (W5)."""
+    return rollup in state.secured and not is_bonded(state, *list_accounts(state, rollup, [seat]))
+
+
 class Pool:
-    """The valid votes that a node has received."""
+    """The votes that a node holds. A *report* is any attestation other than a list of verdicts."""
 
     def __init__(self) -> None:
-        self._signatures: dict[Attestation, dict[int, bytes]] = {}
-        self._latest: dict[tuple[Digest, int], Attestation] = {}
-        """By subject and seat."""
-        self._held: dict[tuple[RollupId, int], dict[Attestation, None]] = {}
-        """What each seat has signed, oldest first."""
-        self._ordered: set[Digest] = set()
+        self._parts: dict[ListId, Part] = {}
+        self._reports: dict[Attestation, dict[int, ExecutorVote]] = {}
+        self._early: list[ExecutorVote] = []
+        """The unverified lists on blocks that the node has not executed."""
         self._keys: dict[RollupId, list[bytes]] = {}
 
-    def follow_directory(self, state: ChainState) -> None:
-        """Drop the votes of each rollup in which a key has changed (A52)."""
-        keys = {rollup.id: [each.public_key for each in rollup.executors] for rollup in state.genesis.rollups}
-        for attestation in [each for each in self._signatures if keys[each.rollup] != self._keys[each.rollup]]:
-            del self._signatures[attestation]
+    def follow_log(self, state: ChainState) -> None:
+        """Expect lists on the undecided bundles, and drop the votes of each rollup in which a key has changed (A52)."""
+        keys = {rollup.id: [seat.public_key for seat in rollup.executors] for rollup in state.genesis.rollups}
+        changed = [rollup for rollup in keys if keys[rollup] != self._keys.get(rollup)]
         self._keys = keys
+        self._reports = {report: votes for report, votes in self._reports.items() if report.rollup not in changed}
+        previous = self._parts
+        self._parts = {}
+        for list_id, entries in group_undecided(state).items():
+            part = previous.get(list_id) or Part(entries, state.genesis.get_rollup(list_id.rollup).executor_threshold)
+            self._parts[list_id] = Part(part.entries, part.threshold) if list_id.rollup in changed else part
+        early = self._early
+        self._early = []
+        for vote in early:
+            self._add_vote(state, vote)
 
     def add_votes(self, state: ChainState, votes: Iterable[ExecutorVote]) -> None:
-        """Take the votes of a gossip message up to the first invalid one, except those of unbonded seats."""
-        self.follow_directory(state)
+        """Take the votes of a gossip message, up to the first one that turns out to be invalid."""
         for vote in votes:
-            attestation, seat, rollup = vote.attestation, vote.executor, vote.attestation.rollup
-            keys, message = (
-                self._keys.get(rollup, []),
-                compute_attestation_signing_bytes(state.genesis.hash, attestation),
-            )
-            if seat >= len(keys) or not verify(keys[seat], message, vote.signature):
+            if not self._add_vote(state, vote):
                 return
-            if rollup not in state.secured or is_bonded(state, *list_accounts(state, rollup, [seat])):
-                self._signatures.setdefault(attestation, {})[seat] = vote.signature
-                self._latest[compute_subject(attestation), seat] = attestation
-                self._enforce_bounds(state, attestation, seat)
 
-    def _enforce_bounds(self, state: ChainState, new: Attestation, seat: int) -> None:
-        """Drop the new vote or the seat's oldest ones (I11). No case fills the room for early votes from two seats."""
-        held = self._held.setdefault((new.rollup, seat), {})
-        held[new] = None
-        if not isinstance(new, BundleVerdict):
-            return
-        undecided = {entry.item_id for entry in state.undecided}
-        self._ordered |= undecided
-        verdicts = [each for each in held if isinstance(each, BundleVerdict)]
-        early = sum(1 + len(each.outputs) for each in verdicts if each.bundle_id not in self._ordered)
-        outputs = sum(len(each.outputs) for each in verdicts if each.bundle_id in undecided)
-        rivals = [each for each in verdicts if each.bundle_id == new.bundle_id]
+    def _add_vote(self, state: ChainState, vote: ExecutorVote) -> bool:
+        """Hold or ignore a vote, and return False if it turns out to be invalid."""
+        signed = vote.attestation
+        if vote.executor >= len(self._keys.get(signed.rollup, [])):
+            return False
+        if isinstance(signed, VerdictList) and state.height < signed.height <= state.height + EARLY_HEIGHTS:
+            self._early.append(vote)
+            return True
+        if lacks_bond(state, signed.rollup, vote.executor):
+            return True
+        message = compute_attestation_signing_bytes(state.genesis.hash, signed)
+        is_valid = verify(self._keys[signed.rollup][vote.executor], message, vote.signature)
+        if isinstance(signed, VerdictList):
+            part = self._parts.get(ListId(signed.rollup, signed.height, signed.part))
+            if part is None or not part.wants(state, vote.executor, signed):
+                return True  # A node does not verify this list, so it would not notice a forgery.
+            if is_valid:
+                part.hold(vote.executor, signed, vote.signature)
+        elif is_valid:
+            self._reports.setdefault(signed, {})[vote.executor] = vote
+        return is_valid
 
-        def drop(old: Attestation) -> int:
-            del held[old]
-            self._signatures.get(old, {}).pop(seat, None)
-            return len(old.outputs) if isinstance(old, BundleVerdict) and old.bundle_id in undecided else 0
+    def list_believed(self) -> list[BundleVerdict]:
+        """Return the verdicts whose result and outputs are in a threshold of the held lists."""
+        return [verdict for part in self._parts.values() for verdict in part.list_believed()]
 
-        if early > MAX_EARLY_WEIGHT // 2 + MAX_EARLY_WEIGHT // (2 * sum(map(len, self._keys.values()))):
-            drop(new)
-        elif len(rivals) > MAX_VOTES_PER_BUNDLE:
-            outputs -= drop(rivals[0])
-        while outputs > MAX_OUTPUTS_PER_EXECUTOR:
-            outputs -= drop(next(iter(held)))
+    def certify_lists(self, state: ChainState) -> Iterator[tuple[ExecutorCertificate, Height]]:
+        """Yield the certificate of each part that has one, with the height from which its turns count."""
+        for list_id, part in self._parts.items():
+            seats = [seat for seat in sorted(part.lists) if not lacks_bond(state, list_id.rollup, seat)]
+            part.update_certificate(state, seats)
+            if part.certificate is not None:
+                yield part.certificate, part.since
 
-    def list_certified(self, state: ChainState) -> list[Attestation]:
-        """Return what a threshold of executors have signed."""
-        return [
-            attestation
-            for attestation, signatures in self._signatures.items()
-            if len(signatures) >= state.genesis.get_rollup(attestation.rollup).executor_threshold
-        ]
-
-    def list_certificates(self, state: ChainState) -> Iterator[ExecutorCertificate]:
-        """Yield the certificates that a validator may add to its lane. Each has the first votes that arrived."""
-        for attestation in self.list_certified(state):
-            if would_take_effect(state, attestation) and self._is_current(state, attestation):
-                threshold, votes = (
-                    state.genesis.get_rollup(attestation.rollup).executor_threshold,
-                    self._signatures[attestation],
-                )
-                seats = tuple(sorted(list(votes)[:threshold]))
-                yield ExecutorCertificate(attestation, seats, tuple(votes[seat] for seat in seats))
-
-    def _is_current(self, state: ChainState, attestation: Attestation) -> bool:
-        rollup = attestation.rollup
-        if not isinstance(attestation, BundleVerdict):
-            others = (each for each in self.list_certified(state) if not isinstance(each, BundleVerdict))
-            return attestation.height == max(
-                each.height for each in others if (each.rollup, each.KIND) == (rollup, attestation.KIND)
-            )
-        entry, supporters = find_undecided(state, attestation.bundle_id), list(self._latest.values()).count(attestation)
-        assert entry is not None
-        return rollup in entry.ready or supporters >= state.genesis.get_rollup(rollup).executor_threshold
+    def certify_reports(self, state: ChainState) -> list[ExecutorCertificate]:
+        """Return each rollup's latest certificate of each kind if it would take effect, with the first votes."""
+        latest = {}
+        for report in sorted(self._reports, key=lambda report: report.height):
+            threshold = state.genesis.get_rollup(report.rollup).executor_threshold
+            votes = list(self._reports[report].values())
+            if len(votes) >= threshold:
+                latest[report.rollup, report.KIND] = combine_votes(votes[:threshold])
+        return [certificate for certificate in latest.values() if would_take_effect(state, certificate.attestation)]

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from sequencer_spec.attestation.client import Client
+from sequencer_spec.attestation.lists import is_final
 from sequencer_spec.execution.commitment import list_unresolved
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.legs import LegsResult, get_inputs, get_outputs, run_legs, select_outputs
@@ -15,7 +16,6 @@ from sequencer_spec.execution.transfers import compute_credit
 from sequencer_spec.execution.vm import Outputs, write_all
 from sequencer_spec.types.attestation import (
     AncestorOutcome,
-    Attestation,
     BundleVerdict,
     Verdict,
     compute_assumption,
@@ -27,10 +27,11 @@ from sequencer_spec.types.primitives import Digest, RollupId
 class Walk:
     """One pass of the executor of `rollup` over the unresolved items. It changes nothing."""
 
-    def __init__(self, state: ChainState, rollup: RollupId, certified: Sequence[Attestation], client: Client) -> None:
+    def __init__(self, state: ChainState, rollup: RollupId, gossiped: Sequence[BundleVerdict], client: Client) -> None:
         self.verdicts: list[BundleVerdict] = []
         self._state, self._rollup, self._client = state, rollup, client
-        self._certified = [each for each in certified if isinstance(each, BundleVerdict)]
+        self._gossiped = gossiped
+        """The verdicts on which a threshold of the held lists agree."""
         self._states = {
             key: each for key, each in state.states.items() if key == rollup or key not in state.rollups.external
         }
@@ -46,7 +47,8 @@ class Walk:
         # Values flow only forward (A15), so one round per leg reaches the fixed point.
         for _ in range(len(entry.bundle.legs) if entry.bundle else 1):
             for rollup in entry.rollups:
-                if entry.is_undecided and rollup not in results and self._assume(entry, rollup, None):
+                is_remote = rollup not in self._states
+                if entry.is_undecided and rollup not in results and (is_remote or self._assume(entry, rollup, None)):
                     result = self._find_result(entry, rollup, outputs)
                     outputs |= result.outputs
                     has_inputs = rollup != self._rollup or self._assume(entry, rollup, outputs)
@@ -85,7 +87,7 @@ class Walk:
     def _find_result(self, entry: LogEntry, rollup: RollupId, outputs: Mapping[int, Outputs]) -> LegsResult:
         state, bundle = self._state, entry.bundle
         if rollup not in self._states:
-            return self._find_certified_result(entry, rollup, outputs)
+            return self._find_believed_result(entry, rollup)
         before = self._states[rollup]
         if bundle is None:
             assert entry.transfer is not None
@@ -98,16 +100,21 @@ class Walk:
             return LegsResult({}, rejection=run.reason, is_complete=not run.reason, writes=run.writes)
         return run_legs(bundle, rollup, before, outputs, state.rollups, entry.block)
 
-    def _find_certified_result(self, entry: LogEntry, rollup: RollupId, outputs: Mapping[int, Outputs]) -> LegsResult:
-        subject = rollup, entry.item_id, self._assume(entry, rollup, outputs)
-        for each in (*entry.certificates.values(), *self._certified):
-            if entry.bundle and (each.rollup, each.bundle_id, each.assumption) == subject:
-                legs = [
-                    index for index, leg in enumerate(entry.bundle.legs) if leg.rollup == rollup and not each.reason
-                ]
-                stated = {index: {name: amount for at, name, amount in each.outputs if at == index} for index in legs}
-                return LegsResult({}, stated, each.reason, is_complete=not each.reason)
-        return LegsResult({})
+    def _find_believed_result(self, entry: LogEntry, rollup: RollupId) -> LegsResult:
+        """Return the result on a rollup that this node does not execute, whatever its verdict assumes."""
+        stored = entry.list_stored_verdicts(rollup)
+        final = [verdict for verdict in stored if is_final(self._state, verdict)]
+        gossiped = [
+            verdict for verdict in self._gossiped if (verdict.rollup, verdict.bundle_id) == (rollup, entry.item_id)
+        ]
+        believed = next(iter(final + gossiped + stored[-1:]), None)
+        if believed is None or entry.bundle is None:
+            return LegsResult({})
+        if believed.verdict is Verdict.NO:
+            return LegsResult({}, rejection=believed.reason)
+        legs = [index for index, leg in enumerate(entry.bundle.legs) if leg.rollup == rollup]
+        stated = {index: {name: amount for leg, name, amount in believed.outputs if leg == index} for index in legs}
+        return LegsResult({}, stated, is_complete=True)
 
     def _predict(self, entry: LogEntry, results: Mapping[RollupId, LegsResult]) -> Status:
         if not entry.is_undecided:

@@ -16,7 +16,7 @@ class Certificate:
 
     id: bytes
     subject: bytes
-    """H(RANK ‖ bundle id ‖ rollup), which certificates with different signers share."""
+    """H(RANK ‖ [rollup, height, part]), which certificates with different signers share."""
     deadline: int
 
 

@@ -24,7 +24,7 @@ from sequencer_spec.generators.coverage import Coverage, read_exclusions
 from sequencer_spec.generators.replication.scenario import NO_OFFER
 from sequencer_spec.generators.requirements import read_sections
 from sequencer_spec.peer_messages import MESSAGES, Batches, EpochChanges, SnapshotOffer, SyncResponse
-from sequencer_spec.types.attestation import ExecutorVote
+from sequencer_spec.types.attestation import ExecutorVote, VerdictList
 from sequencer_spec.types.genesis import Genesis
 
 MEMPOOL = "which transactions a node admits, and when it batches them"
@@ -62,7 +62,7 @@ _REQUIRED_BY = {
     "changes": "E6.6 E13.1",
     "commitment_certificate": "E5.2 F8.2",
     "hello": "E6.2 E6.3 E6.8 F5.1 U1.1",
-    "lane": "A13.9 A14.8 A14.9 A14.10 A14.11 A14.12 A14.13 A14.15",
+    "lane": "A13.9 A14.11 A14.12 A14.14 A14.15 A14.16 A14.17 A14.18 A14.20",
     "pings": "p2p#keepalive-and-closing.1",
 }
 """Outputs that bind only in a case that cites one of these requirements."""
@@ -221,7 +221,7 @@ def _list_choices(transcript: _Transcript, cited: set[str]) -> Iterator[str]:
             yield PROPOSALS
     if "L8" in cited:
         yield PROPOSALS
-    if "lane" in transcript.outputs and _has_spare_votes(transcript):
+    if "lane" in transcript.outputs and _has_choice_of_certificate(transcript):
         yield SIGNERS
 
 
@@ -239,14 +239,16 @@ def _list_choices_of_response(step: Json, transcript: _Transcript, cited: set[st
             yield SNAPSHOTS
 
 
-def _has_spare_votes(transcript: _Transcript) -> bool:
-    """Return whether more executors vote for one attestation than its certificate needs."""
+def _has_choice_of_certificate(transcript: _Transcript) -> bool:
+    """Return whether a validator can choose the signers of a certificate, or the order of its verdicts."""
     genesis = decode(from_hex(transcript.input["genesis"]), Genesis)
     thresholds = {rollup.id: rollup.executor_threshold for rollup in genesis.rollups}
     seats = defaultdict(set)
     for step in transcript.steps:
         for text in step.get("votes", ()):
             vote = decode(from_hex(text), ExecutorVote)
+            if isinstance(vote.attestation, VerdictList) and len(vote.attestation.verdicts) > 1:
+                return True
             seats[vote.attestation].add(vote.executor)
     return any(0 < thresholds.get(signed.rollup, 0) < len(signers) for signed, signers in seats.items())
 

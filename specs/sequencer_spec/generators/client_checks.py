@@ -89,7 +89,7 @@ def _list_request_cases() -> list[Case]:
         ("effects", {"id": to_hex(effects.list_transactions(GENESIS)[-1])}, effects),
         ("list", alpha | {"height": 5}, get_sample_file(proofs.ListProof)),
         ("list", {"rollup": "blobs", "height": 5}, get_sample_file(proofs.AbsenceProof)),
-        ("verdict", {"rollup": "gamma", "id": to_hex(verdict.attestation.bundle_id)}, verdict),
+        ("verdict", {"rollup": "gamma", "id": to_hex(verdict.attestation.verdicts[0].bundle_id)}, verdict),
         ("solvency", {"address": alice, "asset": "usd", "epoch": 0}, claims.prove_sample()),
     ]
     others = {"rollup": "beta", "key": "kv/b", "height": 4, "id": to_hex(fill(0xEE))}
@@ -100,7 +100,10 @@ def _list_request_cases() -> list[Case]:
         return {"genesis": to_wire(genesis), "request": {"kind": kind, **request}, "file": to_wire(file)}
 
     heartbeat = samples.certify(HeartbeatAttestation(samples.EXTERNAL, 9))
-    unrelated = proofs.CertificateFile(heartbeat.attestation, b"\5", heartbeat.signatures)
+    unrelated = proofs.CertificateFile(heartbeat.attestation, b"\5", (), heartbeat.signatures)
+    (requested,) = verdict.attestation.verdicts
+    longer = samples.certify(samples.make_list(requested, replace(requested, bundle_id=fill(9))))
+    two_verdicts = proofs.CertificateFile(longer.attestation, b"\5", (), longer.signatures)
     valid: Rows = [("A state of any height", rule, give("state", alpha | {"key": "kv/a"}, answers[0][2]))]
     invalid: Rows = [
         ("An inclusion proof in place of a receipt", rule, give("outcome", answers[4][1], inclusion)),
@@ -109,6 +112,7 @@ def _list_request_cases() -> list[Case]:
             rule,
             give("outcome", {"id": to_hex(receipt.legs[0][0])}, receipt),
         ),
+        ("Two verdicts in place of one", rule, give("verdict", answers[8][1], two_verdicts)),
         ("A heartbeat in place of a verdict", rule, give("verdict", answers[8][1], unrelated)),
         ("A sequence number of a rollup", rule, give(*answers[1][:2], prove_key(ALPHA, sequence, genesis=GENESIS))),
         ("A fee balance of a rollup", rule, give(*answers[2][:2], prove_key(ALPHA, deposit, genesis=GENESIS))),

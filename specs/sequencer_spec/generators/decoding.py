@@ -76,6 +76,7 @@ def _derive_object_rows() -> tuple[Rows, Rows]:
     }
     leg = make_leg(access=tuple((f"kv/{i}", AccessMode.READ) for i in four), entries=(b"a",))
     verdict = BundleVerdict(3, fill(1), Verdict.YES, "", tuple((i, "a", 1) for i in four), fill(2))
+    refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
     assertion = Assertion(3, 5, 0, fill(1), (Void(fill(3)), Applied(fill(2))))
     step, signed = Step(None, samples.TRANSFER, 5, 6, ((0, "a", 1),)), [(fill(i), SIGNATURE) for i in (1, 2)]
     segments = [ProvenSegments(i + 1, 0, 1, fill(1), 2, tuple(four)) for i in four]
@@ -90,8 +91,9 @@ def _derive_object_rows() -> tuple[Rows, Rows]:
         ("A bundle", "bundle", samples.make_bundle(make_leg(operations=()), deps=(fill(1),))),
         ("A batch header", "batchheader", BATCH.header),
         ("A block header", "blockheader", HEADER),
-        ("A YES", "verdictattestation", verdict),
-        ("A NO", "verdictattestation", replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())),
+        ("A YES", "bundleverdict", samples.make_list(verdict)),
+        ("A NO", "bundleverdict", samples.make_list(refusal)),
+        ("A list", "verdictlist", samples.make_list(refusal, replace(refusal, bundle_id=fill(3)))),
         ("A root", "rootattestation", RootAttestation(3, 5, 4, fill(1), fill(2))),
         ("An assertion", "assertion", assertion),
         ("A transfer", "transfer", samples.TRANSFER),
@@ -136,8 +138,10 @@ def _list_object_cases() -> list[Case]:
     def leg(*operations: Operation, **changes: Any) -> tuple[str, Leg]:
         return "Leg", replace(make_leg(1, *operations), **changes)
 
-    def verdict(**changes: Any) -> tuple[str, BundleVerdict]:
-        return "Attestation", replace(BundleVerdict(3, fill(1), Verdict.YES, "", (), fill(2)), **changes)
+    def verdict(**changes: Any) -> tuple[str, Attestation]:
+        return "Attestation", samples.make_list(
+            replace(BundleVerdict(3, fill(1), Verdict.YES, "", (), fill(2)), **changes)
+        )
 
     def assertion(*results: object) -> tuple[str, object]:
         return "Attestation", (Assertion.KIND, 3, 5, 0, fill(1), results)
@@ -145,7 +149,7 @@ def _list_object_cases() -> list[Case]:
     references, read = (Operation("put", (OutputReference(0, "a"),) * 8),) * 4, AccessMode.READ
     no = {"verdict": Verdict.NO, "reason": "TOO_LOW@legs[1].conditions[0]"}
     zero = fill(0), SIGNATURE
-    legs, attestations = "objects#leg", "objects#verdictattestation"
+    legs, attestations = "objects#leg", "objects#bundleverdict"
     valid = [
         ("The largest integer", "1 2", operation(U64_MAX)),
         ("An operation with arguments of the largest sizes", "2", operation("é" * 64, bytes(1_024), *range(6))),

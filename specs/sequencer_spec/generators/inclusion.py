@@ -32,18 +32,18 @@ def _make_input(rank: int, epoch: int = 0, seen: int | None = None, deadline: in
 
 def _list_cases() -> Iterator[Case]:
     for rank in range(VALIDATORS):
-        yield Case(f"Rank {rank} waits {2 * rank} heights", "A14.9", _make_input(rank))
-        yield Case(f"Rank {rank} of epoch 0 is rank {(rank - 1) % 4} in epoch 1", "A14.9", _make_input(rank, epoch=1))
-    yield Case("Rank 0 ignores a certificate in another lane", "A14.10", _make_input(0, seen=FIRST_HEIGHT))
-    yield Case("Rank 1 waits 8 heights for another lane", "A14.10", _make_input(1, seen=FIRST_HEIGHT + 1), True)
+        yield Case(f"Rank {rank} waits {2 * rank} heights", "A14.14", _make_input(rank))
+        yield Case(f"Rank {rank} of epoch 0 is rank {(rank - 1) % 4} in epoch 1", "A14.14", _make_input(rank, epoch=1))
+    yield Case("Rank 0 ignores a certificate in another lane", "A14.15", _make_input(0, seen=FIRST_HEIGHT))
+    yield Case("Rank 1 waits 8 heights for another lane", "A14.15", _make_input(1, seen=FIRST_HEIGHT + 1), True)
     for minimum in (6, 9):
         given = _make_input(3, seen=FIRST_HEIGHT, deadline=FIRST_HEIGHT + 9, min_decide_within=minimum)
-        yield Case(f"Nobody waits within {minimum - 1} heights of the deadline", "A14.11", given)
+        yield Case(f"Nobody waits within {minimum - 1} heights of the deadline", "A14.16", given)
     yield Case(
-        "Two certificates on one subject take two heights", "A14.12", _make_input(0, subjects=[SUBJECT] * 2), True
+        "Two certificates on one subject take two heights", "A14.17", _make_input(0, subjects=[SUBJECT] * 2), True
     )
     given = _make_input(0, deadline=FIRST_HEIGHT + 1, subjects=[SUBJECT, fill(8)])
-    yield Case("Certificates on different subjects share a height", "A14.12", given)
+    yield Case("Certificates on different subjects share a height", "A14.17", given)
 
 
 HANDLERS = (

@@ -17,6 +17,7 @@ from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.certificates import Draft, certify_as_executors, list_certificate_rows
 from sequencer_spec.generators.samples import ALPHA, BETA, DATA, EXTERNAL, GENESIS, TRANSFER, fill, make_leg, to_wire
 from sequencer_spec.generators.variants import Constraints, Rows, list_tamperings, name_positions, put
+from sequencer_spec.generators.verdict_lists import list_certificates
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.proofs import (
@@ -42,6 +43,7 @@ from sequencer_spec.state_tree import TreeProof, compute_state_root, get_digit
 from sequencer_spec.types.attestation import (
     Assertion,
     BundleVerdict,
+    ExecutorCertificate,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
@@ -475,11 +477,17 @@ def _list_certificates() -> tuple[Rows, Rows]:
     verdict = BundleVerdict(EXTERNAL, fill(1), Verdict.YES, "", ((0, "amount", 5),), fill(2))
 
     def sign(attestation: Any, signers: tuple[int, ...] = (0, 2)) -> CertificateFile:
-        return CertificateFile(attestation, encode_signers(signers), samples.certify(attestation, signers).signatures)
+        if isinstance(attestation, BundleVerdict):
+            attestation = samples.make_list(attestation)
+        return make_file(samples.certify(attestation, signers))
+
+    def make_file(certificate: ExecutorCertificate) -> CertificateFile:
+        bitmap = encode_signers(certificate.signers)
+        return CertificateFile(certificate.attestation, bitmap, certificate.differences, certificate.signatures)
 
     def build(draft: Draft) -> Json:
         genesis, certificate = certify_as_executors(draft)
-        return _give(CertificateFile(certificate.attestation, draft.bitmap, certificate.signatures), genesis)
+        return _give(CertificateFile(certificate.attestation, draft.bitmap, (), certificate.signatures), genesis)
 
     constraints, assertion = (
         Constraints(),
@@ -492,6 +500,9 @@ def _list_certificates() -> tuple[Rows, Rows]:
     refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]")
     by_leg = ((2, "b", 5), (10, "a", 5))
     signed, unsigned = list_certificate_rows("A heartbeat", "25", "26", build, of_executors=True)
+    for reason, certificates in list_certificates().items():
+        rows = unsigned if reason else signed
+        rows.extend((subject, "1 26", make_file(certificate)) for subject, certificate in certificates)
     return [
         ("A verdict by two of three executors", "25 26", sign(verdict)),
         ("A YES with outputs of leg 2 and then leg 10", "25 26", sign(replace(verdict, outputs=by_leg))),
@@ -508,7 +519,11 @@ def _list_certificates() -> tuple[Rows, Rows]:
         ("A YES with outputs of leg 10 and then leg 2", "1", sign(replace(verdict, outputs=by_leg[::-1]))),
         *((subject, rules, sign(attestation)) for subject, rules, attestation in constraints.invalid),
         ("A verdict for an embedded rollup", "25", sign(replace(verdict, rollup=ALPHA))),
-        ("A verdict whose output has changed", "26", replace(sign(verdict), attestation=replace(verdict, outputs=()))),
+        (
+            "A verdict whose output has changed",
+            "26",
+            replace(sign(verdict), attestation=samples.make_list(replace(verdict, outputs=()))),
+        ),
         *unsigned,
     ]
 

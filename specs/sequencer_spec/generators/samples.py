@@ -18,7 +18,13 @@ from sequencer_spec.ethereum import (
 )
 from sequencer_spec.generators.case import Case, Json, from_hex, to_hex
 from sequencer_spec.signatures import SCHEME, compute_signing_bytes, encode_signers, get_public_key, sign
-from sequencer_spec.types.attestation import Attestation, ExecutorCertificate, compute_attestation_signing_bytes
+from sequencer_spec.types.attestation import (
+    Attestation,
+    BundleVerdict,
+    ExecutorCertificate,
+    VerdictList,
+    compute_attestation_signing_bytes,
+)
 from sequencer_spec.types.bundle import Bundle, Leg, Operation
 from sequencer_spec.types.commitment import Commitment
 from sequencer_spec.types.genesis import (
@@ -139,6 +145,11 @@ def sign_quorum(
 ) -> tuple[bytes, tuple[bytes, ...]]:
     """Return the bitmap and the signatures of a certificate. The options are those of `sign_digest`."""
     return encode_signers(signers), tuple(sign_digest(signer, kind, number, digest, **options) for signer in signers)
+
+
+def make_list(*verdicts: BundleVerdict) -> VerdictList:
+    """Return the first revision of a list on block 1."""
+    return VerdictList(verdicts[0].rollup, height=1, part=0, revision=0, verdicts=verdicts)
 
 
 def certify(attestation: Attestation, signers: tuple[int, ...] = (0, 2)) -> ExecutorCertificate:

@@ -315,7 +315,7 @@ def advance(node: Node) -> None:
     node.is_paused &= not node.is_lane_confirmed
     inbox.sign_ranges(node)
     inbox.verify_votes(node)
-    node.pool.follow_directory(node.ledger.state)
+    node.pool.follow_log(node.ledger.state)
     lane.add_items(node)
     if node.attester is not None and not node.has_alarm:
         closed_height = node.changes[-1].commitment.height if node.changes else 0

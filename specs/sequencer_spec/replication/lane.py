@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
+from sequencer_spec.attestation.lists import is_missing
 from sequencer_spec.attestation.pool import compute_subject
 from sequencer_spec.consensus.inclusion import (
     HEIGHTS_PER_RANK,
@@ -14,12 +15,11 @@ from sequencer_spec.consensus.inclusion import (
     compute_rank,
 )
 from sequencer_spec.evidence import Equivocation
-from sequencer_spec.execution.certificates import find_undecided
 from sequencer_spec.execution.vm import Revert
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.replication import inbox
 from sequencer_spec.replication.node import Node
-from sequencer_spec.types.attestation import BundleVerdict, ExecutorCertificate
+from sequencer_spec.types.attestation import ExecutorCertificate
 from sequencer_spec.types.batch import Batch, decode_payload
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.primitives import Address, Digest
@@ -36,6 +36,8 @@ class Candidate(NamedTuple):
     item: bytes
     heights_per_rank: int
     is_urgent: bool = False
+    since: int | None = None
+    """The height from which the turns count, unless it is the first in this epoch at which the item is a candidate."""
 
 
 def on_batch(node: Node, batch: Batch) -> None:
@@ -48,11 +50,21 @@ def on_batch(node: Node, batch: Batch) -> None:
 def list_certificates(node: Node) -> Iterator[Candidate]:
     """Yield the executor certificates (A14)."""
     state = node.ledger.state
-    for certificate in node.pool.list_certificates(state):
-        attestation, item = certificate.attestation, certificate.item_bytes
-        entry = find_undecided(state, attestation.bundle_id) if isinstance(attestation, BundleVerdict) else None
-        is_urgent = entry is not None and entry.deadline - state.tick < node.genesis.min_decide_within
-        yield Candidate(item, compute_subject(attestation), item, HEIGHTS_PER_RANK, is_urgent)
+    for certificate, since in node.pool.certify_lists(state):
+        item = certificate.item_bytes
+        missing = [verdict.bundle_id for verdict in certificate.verdicts if is_missing(state, verdict)]
+        deadline = min(entry.deadline for entry in state.undecided if entry.item_id in missing)
+        yield Candidate(
+            id=item + since.to_bytes(8),
+            subject=compute_subject(certificate.attestation),
+            item=item,
+            heights_per_rank=HEIGHTS_PER_RANK,
+            is_urgent=deadline - state.tick < node.genesis.min_decide_within,
+            since=since,
+        )
+    for certificate in node.pool.certify_reports(state):
+        item = certificate.item_bytes
+        yield Candidate(item, compute_subject(certificate.attestation), item, HEIGHTS_PER_RANK)
 
 
 def list_accusations(node: Node, accuser: Address) -> Iterator[Candidate]:
@@ -79,7 +91,8 @@ def add_items(node: Node) -> None:
     epoch.first_heights = {each.id: epoch.first_heights.get(each.id, height) for each in candidates}
     for each in candidates:
         rank = compute_rank(Includer(node.committee.size, index, epoch.number, 0), each.subject)
-        due = epoch.first_heights[each.id] + rank * each.heights_per_rank
+        since = epoch.first_heights[each.id] if each.since is None else each.since
+        due = since + rank * each.heights_per_rank
         if rank > 0 and each.subject in epoch.seen_heights:
             due = max(due, epoch.seen_heights[each.subject] + SEEN_HEIGHTS)
         is_new = each.id not in epoch.added and (each.subject, height) not in epoch.added.values()

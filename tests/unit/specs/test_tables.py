@@ -46,6 +46,7 @@ OBJECTS = {
         l1.L1Vote,
         inbox.RangeVote,
         outcome.OutcomeLeaf,
+        attestation.VerdictList,
         attestation.BundleVerdict,
         attestation.HeartbeatAttestation,
         attestation.RootAttestation,

@@ -23,6 +23,7 @@ from sequencer_spec.state_tree import TreeProof, compute_state_root
 from sequencer_spec.types.attestation import (
     BundleVerdict,
     Verdict,
+    VerdictList,
     compute_assumption,
     compute_attestation_signing_bytes,
 )
@@ -116,7 +117,9 @@ def test_E2_commitment_digest_matches_the_worked_example() -> None:
 
 def test_A9_attestation_matches_the_worked_example() -> None:
     assumption = compute_assumption([(fill(0x33), Status.COMMIT, compute_assumption((), ()))], [(0, "amount", 5)])
-    attestation = BundleVerdict(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
+    verdict = BundleVerdict(3, fill(0x22), Verdict.NO, "TOO_LOW@legs[1].conditions[0]", (), assumption)
+    attestation = VerdictList(rollup=3, height=9, part=0, revision=1, verdicts=(verdict,))
+    assert verdict.digest == read_hex(OBJECTS, "verdict-digest")
     assert [
         assumption,
         encode(attestation),

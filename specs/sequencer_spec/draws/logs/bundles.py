@@ -52,6 +52,14 @@ def add_burst(log: Log) -> None:
         log.add_bundle(draw_terms(log, log.make_bundle(log.rng.choice(payers), legs)))
 
 
+def add_external_queue(log: Log) -> None:
+    """Add bundles that write one key on the same external rollups, so that a reversal can renew them (A25)."""
+    external = [rollup for rollup in list_builtin(log) if rollup.executors and rollup.vm != "data"]
+    legs = [leg(rollup.id, op("set", KEYS[0], 1)) for rollup in log.rng.shuffled(external)[:2]]
+    for _ in log.rng.parts(log.rng.randint(3, 6) if legs else 0):
+        log.add_bundle(draw_terms(log, log.make_bundle(log.rng.choice(USERS), legs)))
+
+
 def add_sends(log: Log) -> None:
     """Add a bundle that sends small amounts to several rollups."""
     rng = log.rng

@@ -13,13 +13,15 @@ from sequencer_spec.execution.legs import get_inputs, get_outputs, select_output
 from sequencer_spec.execution.verdicts import run_on_rollup
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.types.attestation import (
+    MAX_LISTED_VERDICTS,
     Attestation,
     BundleVerdict,
     ExecutorCertificate,
     HeartbeatAttestation,
+    ListDifference,
     Verdict,
+    VerdictList,
     compute_assumption,
-    compute_attestation_signing_bytes,
 )
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import Digest, RollupId
@@ -31,16 +33,64 @@ def add_certificate(log: Log, attestation: Attestation, text: str) -> None:
     seats = range(len(rollup.executors))
     count = rollup.executor_threshold - 1 if log.errs() else log.rng.randint(rollup.executor_threshold, len(seats))
     signers = tuple(sorted(log.rng.sample(seats, count)))
-    message = compute_attestation_signing_bytes(log.genesis.hash, attestation)
-    signatures = tuple(log.sign(rollup.executors[seat].public_key, message) for seat in signers)
-    log.add(ExecutorCertificate(attestation, signers, signatures).item_bytes, f"executors of {rollup.id}: {text}")
+    certificate = ExecutorCertificate(attestation, signers, ())
+    if isinstance(attestation, VerdictList) and attestation.revision == 0 and log.rng.chance(0.5):
+        certificate = replace(certificate, differences=tuple(_draw_difference(log) for _ in signers))
+    messages = zip(signers, certificate.list_signing_bytes(log.genesis.hash), strict=True)
+    signatures = tuple(log.sign(rollup.executors[seat].public_key, message) for seat, message in messages)
+    if certificate.differences and log.errs():
+        certificate = replace(certificate, differences=certificate.differences[1:])
+    log.add(replace(certificate, signatures=signatures).item_bytes, f"executors of {rollup.id}: {text}")
+
+
+def _draw_difference(log: Log) -> ListDifference:
+    omitted = tuple(log.rng.randbytes(32) for _ in range(log.rng.randint(0, 2)))
+    return ListDifference(log.rng.randint(0, 3), omitted)
+
+
+def _add_list(log: Log, verdicts: list[BundleVerdict]) -> None:
+    """Certify verdicts of one rollup. Execution ignores the height and the part, so those are arbitrary."""
+    if not verdicts or verdicts[0].rollup in log.silent_rollups:
+        return
+    signed = VerdictList(
+        rollup=verdicts[0].rollup,
+        height=log.rng.randint(0, log.state.height + 1),
+        part=log.rng.randint(0, 2),
+        revision=log.rng.choice((0, 0, 1)),
+        verdicts=tuple(verdicts[:MAX_LISTED_VERDICTS]),
+    )
+    text = ", ".join(f"{verdict.verdict.name} on {to_hex(verdict.bundle_id[:4])}" for verdict in signed.verdicts)
+    add_certificate(log, signed, text)
 
 
 def add_verdicts(log: Log) -> None:
-    """Certify most of the verdicts whose premises are final, in any order."""
-    due = [(entry, rollup) for entry in log.state.undecided for rollup in entry.ready if rollup not in entry.verdicts]
-    for entry, rollup in log.rng.shuffled(log.rng.subset(due, 0.8)):
-        _add_verdict(log, entry, rollup, entry.compute_assumption(rollup))
+    """Certify most of the verdicts whose premises are final, in any order and with some that are already stored."""
+    for rollup in log.rng.shuffled(sorted(log.state.rollups.external)):
+        ready = [entry for entry in log.state.undecided if rollup in entry.ready]
+        chosen = [entry for entry in ready if log.rng.chance(0.1 if rollup in entry.verdicts else 0.8)]
+        verdicts = [_draw_verdict(log, entry, rollup, entry.compute_assumption(rollup)) for entry in chosen]
+        _add_list(log, log.rng.shuffled(verdicts))
+
+
+def add_predicted_list(log: Log) -> None:
+    """Certify verdicts on a rollup's whole queue under one guess of the outcomes. Some are reversed later (A25)."""
+    for rollup in log.rng.subset(sorted(log.state.rollups.external), 0.6):
+        aborted = [entry for entry in log.state.entries if _guess_abort(log, entry)]
+        verdicts = []
+        for entry in log.state.undecided:
+            if entry.needs_executors and rollup in entry.access:
+                others = [other for other in aborted if other is not entry]
+                verdict = _draw_verdict(log, entry, rollup, _assume(entry, rollup, others, {}))
+                verdicts.append(_reverse(log, verdict) if log.rng.chance(0.6) else verdict)
+        _add_list(log, verdicts)
+
+
+def _reverse(log: Log, verdict: BundleVerdict) -> BundleVerdict:
+    """Return the opposite verdict under an assumption that never comes true."""
+    verdict = replace(verdict, outputs=(), assumption=log.rng.randbytes(32))
+    if verdict.verdict is Verdict.NO:
+        return replace(verdict, verdict=Verdict.YES, reason="")
+    return replace(verdict, verdict=Verdict.NO, reason="REVERT@legs[0]")
 
 
 def add_speculative_verdicts(log: Log) -> None:
@@ -54,7 +104,7 @@ def add_speculative_verdicts(log: Log) -> None:
     for index in rng.parts(rng.choice((1, 1, 1, 2, 2, 11))):
         aborted = [other for other in log.state.entries if other is not entry and _guess_abort(log, other)]
         assumption = _assume(entry, rollup, aborted, {}) if index < 2 else rng.randbytes(32)
-        _add_verdict(log, entry, rollup, assumption)
+        _add_list(log, [_draw_verdict(log, entry, rollup, assumption)])
 
 
 def _guess_abort(log: Log, entry: LogEntry) -> bool:
@@ -75,10 +125,8 @@ def _assume(entry: LogEntry, rollup: RollupId, aborted: Collection[LogEntry], kn
     return known[entry]
 
 
-def _add_verdict(log: Log, entry: LogEntry, rollup: RollupId, assumption: Digest) -> None:
+def _draw_verdict(log: Log, entry: LogEntry, rollup: RollupId, assumption: Digest) -> BundleVerdict:
     assert entry.bundle is not None
-    if rollup in log.silent_rollups:
-        return
     run = run_on_rollup(log.state, entry, entry.bundle, rollup)
     reason = "" if entry.item_id in log.overdrafts else run.rejection
     outputs = get_outputs(entry.bundle, rollup, run.outputs)
@@ -87,8 +135,7 @@ def _add_verdict(log: Log, entry: LogEntry, rollup: RollupId, assumption: Digest
     if log.errs():
         outputs = tuple((leg, name, log.rng.integer(0, U64_MAX)) for leg, name, _ in outputs or [(0, "value", 0)])
     verdict = Verdict.NO if reason else Verdict.YES
-    attestation = BundleVerdict(rollup, entry.item_id, verdict, reason, () if reason else outputs, assumption)
-    add_certificate(log, attestation, f"{verdict.name} on {to_hex(entry.item_id[:4])}")
+    return BundleVerdict(rollup, entry.item_id, verdict, reason, () if reason else outputs, assumption)
 
 
 def add_heartbeats(log: Log) -> None:

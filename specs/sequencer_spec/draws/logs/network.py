@@ -97,15 +97,12 @@ def draw_parameters(rng: Sampler, features: Feature, old: Parameters, probabilit
         ranges["epoch_ms"] = (500, 8_000)
     if Feature.CONGESTION in features:
         ranges["max_pending_items_per_rollup"] = (1, 40)
-        ranges["max_joint_bundles_per_rollup"] = (1, 24)
         ranges["evm_gas_per_second"] = (1, 200_000)
         ranges["evm_gas_burst"] = (1, 2_000_000)
     if rng.option(0.2):  # Fees of this size are inexact in floating point, and their products exceed 64 bits.
         ranges[rng.choice(("fee_base", "fee_per_work", "fee_per_state_byte", "registration_fee"))] = (2**24, 2**46)
     values = {name: rng.integer(low, high) for name, (low, high) in ranges.items()}
-    new = replace(old, **{name: values[name] for name in rng.subset(list(values), probability)})
-    joint_limit = min(new.max_joint_bundles_per_rollup, new.max_pending_items_per_rollup)
-    return replace(new, max_joint_bundles_per_rollup=joint_limit)
+    return replace(old, **{name: values[name] for name in rng.subset(list(values), probability)})
 
 
 def draw_validators(rng: Sampler, features: Feature, prefix: str) -> tuple[GenesisValidator, ...]:

@@ -153,7 +153,7 @@ def _list_batching() -> Iterator[Case]:
     )
     yield case(
         "Each new certificate precedes the queued items",
-        "A14.14",
+        "A14.19",
         {"items": [60_000] * 4},
         *({"certificates": [20_000], "delivered": position} for position in (1, 2, 3)),
         max_batch_bytes=65_552,
@@ -161,7 +161,7 @@ def _list_batching() -> Iterator[Case]:
     )
     yield case(
         "Certificates that arrive together all precede the queued items",
-        "A14.14",
+        "A14.19",
         {"certificates": [20_000], "items": [60_000] * 2},
         {"certificates": [10_000] * 3, "delivered": 1},
         max_batch_bytes=65_552,

@@ -264,7 +264,6 @@ def _(s: Scenario) -> None:
     "a destination at its pending limit delays no other, and is served in the block of a timeout",
     "A19.3 A19.4 A19.7 A28.4 S2.1",
     max_pending_items_per_rollup=1,
-    max_joint_bundles_per_rollup=1,
     epoch_ms=3_000,
 )
 def _(s: Scenario) -> None:

@@ -141,7 +141,7 @@ def _(s: Scenario) -> None:
     s.bundle(*legs, put(DELTA, value=ref(1, "value")), expect="BAD_REFERENCE")
 
 
-@ADMISSION.case("an embedded leg of a joint bundle needs an access set", "A7.2 A7.3", has_executors=True)
+@ADMISSION.case("an embedded leg of a partly external bundle needs an access set", "A7.2 A7.3", has_executors=True)
 def _(s: Scenario) -> None:
     s.bundle(put(ALPHA), put(DELTA), undeclared=[ALPHA], expect="ACCESS_REQUIRED")
     s.bundle(put(ALPHA), put(DELTA), undeclared=[DELTA], expect="PENDING")
@@ -178,9 +178,9 @@ def _add_reader(s: Scenario, key: int, ancestors: int, expect: str = "PENDING") 
     return s.bundle(leg(DELTA, access=access), expect=expect)
 
 
-def limits(items: int, joint: int = 1) -> dict[str, int]:
-    """Return the parameters N and C of A3."""
-    return {"max_pending_items_per_rollup": items, "max_joint_bundles_per_rollup": joint}
+def limits(items: int) -> dict[str, int]:
+    """Return the parameter N of A3."""
+    return {"max_pending_items_per_rollup": items}
 
 
 @LIMITS.case("a full backlog excludes only bundles that would wait", "A3.3", **limits(2))
@@ -194,14 +194,7 @@ def _(s: Scenario) -> None:
     s.repeat(excluded)
 
 
-@LIMITS.case("the limit on joint bundles spares bundles on one rollup", "A3.3", **limits(8))
-def _(s: Scenario) -> None:
-    s.hold(expect="PENDING")
-    s.hold("kv/b", expect="PENDING_FULL")
-    s.bundle(put(DELTA, "kv/b"), expect="PENDING")
-
-
-@LIMITS.case("one partner can take three quarters of the joint slots", "A3.3", **limits(16, 4))
+@LIMITS.case("one partner can take three quarters of the slots", "A3.3", **limits(4))
 def _(s: Scenario) -> None:
     for key in ("kv/a", "kv/b", "kv/c"):
         s.hold(key, expect="PENDING")
@@ -209,7 +202,7 @@ def _(s: Scenario) -> None:
     s.bundle(put(ALPHA, "kv/d"), put(EPSILON), expect="PENDING")
 
 
-@LIMITS.case("bundles with several partners count as having one common partner", "A3.3", **limits(16, 4))
+@LIMITS.case("bundles with several partners count as having one common partner", "A3.3", **limits(4))
 def _(s: Scenario) -> None:
     for first, second in ((DELTA, EPSILON), (DELTA, ZETA), (EPSILON, ZETA)):
         s.bundle(leg(ALPHA), leg(first), leg(second), expect="PENDING")
@@ -235,7 +228,7 @@ def _(s: Scenario) -> None:
     s.bundle(leg(DELTA, access={"other": READ}), expect="PENDING")
 
 
-@LIMITS.case("the limit on excess bytes excludes only large bundles", "A3.3", **limits(2, 2))
+@LIMITS.case("the limit on excess bytes excludes only large bundles", "A3.3", **limits(2))
 def _(s: Scenario) -> None:
     s.bundle(leg(FEED, entries=[bytes(8200)]), leg(DELTA), expect="PENDING")
     s.bundle(leg(FEED, entries=[bytes(4100)]), leg(EPSILON), expect="PENDING_FULL")
@@ -297,7 +290,7 @@ def _(s: Scenario) -> None:
     s.bundle(put(DELTA), put(EPSILON), expect="SUSPENDED:delta")
 
 
-@LIMITS.case("a decided joint bundle frees its slot and its partner's share at once", "A3.3 A54.3", **limits(8))
+@LIMITS.case("a decided bundle frees its slot and its partner's share at once", "A3.3 A54.3", **limits(4))
 def _(s: Scenario) -> None:
     for _ in range(3):
         s.yes(s.hold())
@@ -307,14 +300,14 @@ def _(s: Scenario) -> None:
     s.advance(interval_ms=300)
 
 
-@LIMITS.case("bundles without a partner can take all joint slots", "A3.3", **limits(16, 4))
+@LIMITS.case("bundles without a partner can take all slots", "A3.3", **limits(4))
 def _(s: Scenario) -> None:
     for rollup in (ALPHA, ALPHA, BETA, BETA):
         s.bundle(leg(rollup), leg(DELTA), expect="PENDING")
     s.bundle(leg(FEED), leg(DELTA), expect="PENDING_FULL")
 
 
-@LIMITS.case("work congests a rollup and takes slots until it is resolved", "A25.2 A54.3", **limits(4, 4))
+@LIMITS.case("work congests a rollup and takes slots until it is resolved", "A25.2 A54.3", **limits(4))
 def _(s: Scenario) -> None:
     heavy = s.bundle(fail(DELTA), *[leg(DELTA, *[op("x")] * 64)] * 3, expect="NO:*")
     s.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")
@@ -325,7 +318,7 @@ def _(s: Scenario) -> None:
 
 
 @LIMITS.case(
-    "excess bytes congest a rollup and take slots, and 2,048 for each slot fill it", "A3.3 A25.2 A54.3", **limits(4, 4)
+    "excess bytes congest a rollup and take slots, and 2,048 for each slot fill it", "A3.3 A25.2 A54.3", **limits(4)
 )
 def _(s: Scenario) -> None:
     large = s.bundle(leg(FEED, entries=[bytes(10_000)]), leg(DELTA))
@@ -338,9 +331,7 @@ def _(s: Scenario) -> None:
     s.advance()
 
 
-@LIMITS.case(
-    "dependency edges congest a rollup and take slots until they are resolved", "A25.2 A54.3", **limits(74, 74)
-)
+@LIMITS.case("dependency edges congest a rollup and take slots until they are resolved", "A25.2 A54.3", **limits(74))
 def _(s: Scenario) -> None:
     bundles = [_add_reader(s, count, count, "COMMIT" if count < 4 else "PENDING") for count in range(35)]
     s.bundle(leg(DELTA), leg(EPSILON), expect="PENDING")

@@ -118,7 +118,6 @@ def _(s: Scenario) -> None:
     "S2.1 S12.1",
     has_executors=True,
     max_pending_items_per_rollup=1,
-    max_joint_bundles_per_rollup=1,
 )
 def _(s: Scenario) -> None:
     s.bundle(leg(DELTA, op("read_balance", "usd", BOB)), expect="PENDING")

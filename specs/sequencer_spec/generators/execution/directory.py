@@ -384,9 +384,7 @@ def _(s: Scenario) -> None:
     s.yes(s.bundle(put(NEW + 1)), NEW + 1, signers={0: 2})
 
 
-@DIRECTORY.case(
-    "bundles cannot take the room of deliveries", "A19", max_pending_items_per_rollup=4, max_joint_bundles_per_rollup=4
-)
+@DIRECTORY.case("bundles cannot take the room of deliveries", "A19", max_pending_items_per_rollup=4)
 def _(s: Scenario) -> None:
     for _ in range(4):
         s.bundle(leg(DELTA, op("transfer", "usd", BOB, 1)), expect="PENDING")

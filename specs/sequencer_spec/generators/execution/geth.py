@@ -34,6 +34,18 @@ def _(s: Scenario) -> None:
     s.advance()
 
 
+@GETH_BLOCKS.case("a verdict within 18 blocks renews the bundles behind it", "A25.3 A25.4")
+def _(s: Scenario) -> None:
+    bundles = [
+        wrap(s, pay(GETH, nonce), pay(REMOTE, 5 + nonce), within=40, expect="NO:*" if nonce < 3 else "PENDING")
+        for nonce in range(5)
+    ]
+    for bundle, blocks, deadline in zip(bundles[:3], (9, 9, 1), (20, 29, 29), strict=True):
+        s.advance(blocks)
+        s.no(bundle, GETH, "REVERT@legs[0]")
+        assert s.state.undecided[0].deadline == deadline
+
+
 @GETH_BLOCKS.case("a block stops at the first item that exceeds its gas limit", "A38.1")
 def _(s: Scenario) -> None:
     waiting = wrap(s, pay(GETH), pay(REMOTE, 5), expect="NO:*")

@@ -94,7 +94,6 @@ def _(s: Scenario) -> None:
     "deposits and forced bundles wait in a full table and a full state",
     "B5.1 B8.2 B8.3",
     max_pending_items_per_rollup=1,
-    max_joint_bundles_per_rollup=1,
     epoch_ms=2_000,
     room=108,
 )

@@ -119,7 +119,7 @@ def _(s: Scenario) -> None:
     s.yes(waiting)
 
 
-@EXTERNAL.case("a joint bundle has no effect until a YES is certified", "A8.1 A9.7 A11.4 A11.5 A17.2 A17.3")
+@EXTERNAL.case("a partly external bundle has no effect until a YES is certified", "A8.1 A9.7 A11.4 A11.5 A17.2 A17.3")
 def _(s: Scenario) -> None:
     bundle = s.hold(at=3)
     s.advance(2)
@@ -152,7 +152,7 @@ def _(s: Scenario) -> None:
     s.yes(bundle)
 
 
-@EXTERNAL.case("an embedded NO aborts a joint bundle at its position", "A8.8")
+@EXTERNAL.case("an embedded NO aborts a partly external bundle at its position", "A8.8")
 def _(s: Scenario) -> None:
     s.bundle(put(DELTA), put(ALPHA), fail(ALPHA), expect="NO:alpha:*", at=1)
     s.bundle(put(ALPHA), at=1)
@@ -317,7 +317,7 @@ def _(s: Scenario) -> None:
     s.yes(first)
 
 
-@CERTIFICATES.case("a stored verdict that assumed the wrong outcome does not count", "A9.5 A14.2")
+@CERTIFICATES.case("a stored verdict that assumed the wrong outcome does not count", "A9.5 A14.3")
 def _(s: Scenario) -> None:
     first = s.bundle(fail(DELTA), put(DELTA), expect="NO:*")
     second = s.bundle(leg(DELTA, Equals("kv/a", 1)), expect="NO:delta:NOT_EQUAL*", at=2)
@@ -372,17 +372,38 @@ def _(s: Scenario) -> None:
     s.yes(s.bundle(leg(DELTA, op("read", "kv/n")), expect="PENDING"), outputs=[(0, "value", 7)], expect="STALE")
 
 
-@CERTIFICATES.case("eight assumptions are stored, and a ninth only once it is known to be final", "A9.6")
+@CERTIFICATES.case("a ninth verdict evicts the oldest, which can be stored again", "A9.6 A9.7")
 def _(s: Scenario) -> None:
-    first, second = s.bundle(put(DELTA)), s.bundle(put(DELTA))
-    stored = [s.yes(second, assumption=bytes([number]) * 32) for number in range(8)]
-    s.repeat(stored[0], expect="DUPLICATE")
-    s.yes(second, expect="PENDING_FULL")
-    s.advance()
+    first = s.bundle(put(DELTA))
+    second = s.bundle(put(DELTA), at=3)
+    oldest = s.yes(second)
+    stored = [s.yes(second, assumption=bytes([number]) * 32) for number in range(7)]
+    s.repeat(oldest, expect="DUPLICATE")
+    s.advance(restart=True)
+    s.yes(second, assumption=bytes([7]) * 32)
     s.yes(first)
     s.repeat(stored[0], expect="DUPLICATE")
     s.yes(second, assumption=UNKNOWN, expect="STALE")
-    s.yes(second)
+    s.advance()
+    s.repeat(oldest)
+
+
+@CERTIFICATES.case("all verdicts of a list are stored before its bundles are decided in log order", "A9.7")
+def _(s: Scenario) -> None:
+    bundles = [s.bundle(put(DELTA, key)) for key in ("kv/a", "kv/a", "kv/b")]
+    s.advance()
+    s.yes_to_all(*reversed(bundles))
+    assert [entry.item_id for entry in s.state.decided] == bundles
+
+
+@CERTIFICATES.case("a list is rejected only if all its verdicts are skipped, with the reason of the first", "A9.6")
+def _(s: Scenario) -> None:
+    decided = s.bundle(put(DELTA))
+    stored = s.bundle(put(DELTA), put(EPSILON), expect="PENDING")
+    s.yes_to_all(decided, stored)
+    s.yes_to_all(decided, stored, expect="STALE")
+    s.yes_to_all(stored, decided, expect="DUPLICATE")
+    s.yes_to_all(decided, s.bundle(put(DELTA, "kv/b")), stored)
 
 
 @CERTIFICATES.case("an external rollup keeps its genesis roots until others are certified", "A11.6")

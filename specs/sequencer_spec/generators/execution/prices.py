@@ -57,7 +57,6 @@ def _(s: Scenario) -> None:
     "a full backlog raises the price of slots",
     "A54.3 A54.4",
     max_pending_items_per_rollup=2,
-    max_joint_bundles_per_rollup=2,
 )
 def _(s: Scenario) -> None:
     first, second = (s.bundle(put(DELTA, key), within=256) for key in ("kv/a", "kv/b"))
@@ -72,13 +71,13 @@ def _(s: Scenario) -> None:
 @PRICES.case(
     "a raised price of slots shortens the wait of a bundle that has paid the lowest one",
     "A54.5",
-    max_pending_items_per_rollup=4,
-    max_joint_bundles_per_rollup=1,
+    max_pending_items_per_rollup=3,
 )
 def _(s: Scenario) -> None:
-    s.hold(within=256, max_price=1, expect="TIMEOUT:*")
+    for key in ("kv/a", "kv/c"):
+        s.hold(key, within=256, max_price=1, expect="TIMEOUT:*")
     s.bundle(put(DELTA, "kv/b"), within=256, max_price=1, expect="PENDING")
-    s.advance(30)
+    s.advance(62)
 
 
 @PRICES.case("waiting sends take slots on their source", "A54.3")
@@ -91,12 +90,12 @@ def _(s: Scenario) -> None:
 @PRICES.case("a slow bundle that blocks another raises the price of keys", "A54.3 A54.4", idle_ms=1_000)
 def _(s: Scenario) -> None:
     unnoticed = s.hold(within=20)
-    s.advance(9)
+    s.advance(10)
     s.yes(unnoticed)
     for _ in range(4):
         blocking = s.hold(within=20, max_price=1)
         s.bundle(put(ALPHA))
-        s.advance(9, restart=True)
+        s.advance(10, restart=True)
         s.yes(blocking)
     s.hold(max_price=1, expect="UNDERPRICED")
     slow = s.hold()

@@ -26,7 +26,7 @@ from sequencer_spec.generators.encrypted_bundles import ShareSource, read_shares
 from sequencer_spec.generators.plugins import PLUGIN_VMS
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.item_checks import check_item
-from sequencer_spec.types.attestation import BundleVerdict, ExecutorCertificate
+from sequencer_spec.types.attestation import ExecutorCertificate
 from sequencer_spec.types.block import FLAG_LAGGING, compute_flags, make_base_header
 from sequencer_spec.types.commitment import ExecutionEntry
 from sequencer_spec.types.genesis import Genesis
@@ -235,8 +235,8 @@ def _render_executor(state: ChainState, rollup: RollupId, certificates: list[Exe
     disputes: list[Json] = []
     for certificate in certificates:
         attested = certificate.attestation
-        if isinstance(attested, BundleVerdict):
-            disputes.append({"bundle": to_hex(attested.bundle_id), "signers": list(certificate.signers)})
+        if certificate.verdicts:
+            disputes.append({"bundle": to_hex(certificate.verdicts[0].bundle_id), "signers": list(certificate.signers)})
         else:
             disputes.append({"height": attested.height, "signers": list(certificate.signers)})
     if rollup in state.frozen or rollup not in state.base:

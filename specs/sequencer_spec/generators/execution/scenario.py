@@ -40,7 +40,7 @@ from sequencer_spec.generators.execution.network import (
 from sequencer_spec.generators.execution.run import BLOCK_INTERVAL_MS, Chain, run_until
 from sequencer_spec.generators.inbox import certify, force
 from sequencer_spec.generators.plugins import PLUGIN_VMS
-from sequencer_spec.generators.samples import get_seed
+from sequencer_spec.generators.samples import get_seed, make_list
 from sequencer_spec.item_checks import check_forced_item, check_item
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import (
@@ -346,8 +346,16 @@ class Scenario:
         if is_false:
             self._false_verdicts.add((bundle, rollup))
         verdict = Verdict.NO if reason else Verdict.YES
-        attestation = BundleVerdict(rollup, bundle, verdict, reason, tuple(outputs), assumption)
+        attestation = make_list(BundleVerdict(rollup, bundle, verdict, reason, tuple(outputs), assumption))
         return self.certify(attestation, "false " * is_false + text, **options)
+
+    def yes_to_all(self, *bundles: Digest, expect: str = "COMMIT") -> Digest:
+        """Certify one list of delta with a YES on each bundle. It assumes that undecided ancestors commit."""
+        verdicts = [
+            BundleVerdict(DELTA, bundle, Verdict.YES, "", (), self._assume(self._entries[bundle], DELTA, (), None))
+            for bundle in bundles
+        ]
+        return self.certify(make_list(*verdicts), f"YES on {', '.join(map(_shorten, bundles))}", expect=expect)
 
     def _assume(
         self, entry: LogEntry, rollup: RollupId, aborted: Collection[Digest], inputs: Sequence[LegOutput] | None

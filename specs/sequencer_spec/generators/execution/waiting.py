@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+from typing import Any
+
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, DELTA, EPSILON, FLAT_FEES, ZETA
 from sequencer_spec.generators.execution.scenario import WRITE, Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.types.bundle import Equals
+from sequencer_spec.types.primitives import Digest
 
 TIMEOUTS, BLOCKING = Suite(has_executors=True), Suite(has_executors=True)
 POOR_BOB = {ALICE: 10**9, BOB: 5000}
 """Fee balances with which Bob can pay a flat fee but no deposit."""
 
 
-@TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8.9 A13.1 A17.1 A17.3 A25.3")
+@TIMEOUTS.case("a bundle without a verdict times out at its deadline", "A8.9 A13.1 A17.1 A17.3 A25.4")
 def _(s: Scenario) -> None:
     s.hold(within=6, expect="TIMEOUT:delta", at=7)
     s.advance(5)
@@ -145,7 +149,7 @@ def _(s: Scenario) -> None:
     s.heartbeat(8, expect="STALE")
 
 
-@BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays for ten heights", "A25.3 A25.4")
+@BLOCKING.case("a bundle that blocks nobody keeps its deadline and pays for ten heights", "A25.4 A25.5")
 def _(s: Scenario) -> None:
     holder = s.hold(at=21)
     s.advance(20)
@@ -185,7 +189,6 @@ def _(s: Scenario) -> None:
     "a half-full backlog shortens the deadlines of new bundles",
     "A25.2",
     max_pending_items_per_rollup=3,
-    max_joint_bundles_per_rollup=3,
 )
 def _(s: Scenario) -> None:
     s.hold(expect="PENDING")
@@ -194,36 +197,106 @@ def _(s: Scenario) -> None:
     s.advance(10)
 
 
-@BLOCKING.case(
-    "a quarter of the joint slots congests a rollup for bundles with several partners",
-    "A25.2",
-    max_joint_bundles_per_rollup=4,
-)
+def _add_swap(s: Scenario, **options: Any) -> Digest:
+    """Add a bundle that writes one key on each of two external rollups."""
+    return s.bundle(put(DELTA), put(EPSILON), **options)
+
+
+def _commit_swap(s: Scenario, bundle: Digest) -> int:
+    """Certify both verdicts on a swap, and return its key fee in units of `fee_base`."""
+    entry = next(entry for entry in s.state.undecided if entry.item_id == bundle)
+    paid = entry.fee
+    s.yes(bundle)
+    s.yes(bundle, EPSILON)
+    return (entry.fee - paid) // s.state.parameters.fee_base
+
+
+@BLOCKING.case("a reversed bundle renews its descendants that touch only external rollups", "A25.3")
 def _(s: Scenario) -> None:
-    s.hold(expect="PENDING")
-    s.hold("kv/b", expect="PENDING")
-    s.bundle(leg(ALPHA), leg(EPSILON), leg(ZETA), expect="TIMEOUT:*", at=11)
+    first = _add_swap(s)
+    second = _add_swap(s)
+    s.bundle(put(ALPHA), put(DELTA), put(EPSILON), expect="PENDING")
+    for within in (20, 12, 40):
+        _add_swap(s, within=within, expect="PENDING")
+    s.no(second, aborted=[first])
+    s.advance(5, restart=True)
+    _commit_swap(s, first)
+    assert [entry.deadline for entry in s.state.undecided] == [11, 11, 11, 11, 41]
+    s.advance()
+    _commit_swap(s, second)
+    assert [entry.deadline for entry in s.state.undecided] == [11, 17, 13, 41]
+
+
+@BLOCKING.case("renewals end three blocking limits after a bundle was ordered", "A25.3")
+def _(s: Scenario) -> None:
+    chain = [_add_swap(s, within=40) for _ in range(4)]
+    _add_swap(s, within=40, expect="TIMEOUT:*", at=31)
+    _add_swap(s, within=40, expect="PENDING")
+    for earlier, later in pairwise(chain):
+        s.no(later, aborted=[earlier])
+    _commit_swap(s, chain[0])
+    for bundle in chain[1:]:
+        s.advance(9)
+        _commit_swap(s, bundle)
+    s.advance(3)
+
+
+@BLOCKING.case("a reversed bundle that times out renews nothing", "A25.3")
+def _(s: Scenario) -> None:
+    first = _add_swap(s)
+    second = _add_swap(s, expect="TIMEOUT:epsilon", at=11)
+    _add_swap(s, expect="TIMEOUT:*", at=11)
+    _add_swap(s, expect="PENDING")
+    s.no(second, aborted=[first])
+    _commit_swap(s, first)
+    s.yes(second)
     s.advance(10)
 
 
-@BLOCKING.case("keys are free for three heights", "A25.3 A25.4")
+@BLOCKING.case("on external rollups, a bundle pays for its time at the front and for a reversal", "A25.4")
+def _(s: Scenario) -> None:
+    first, second, third = (_add_swap(s) for _ in range(3))
+    s.no(third, aborted=[second])
+    s.advance(10)
+    assert [_commit_swap(s, bundle) for bundle in (first, second, third)] == [2 * 7, 0, 2 * 1]
+
+
+@BLOCKING.case("a bundle pays for its whole wait on an external rollup where it has inputs", "A25.4")
+def _(s: Scenario) -> None:
+    bundle = s.bundle(leg(DELTA, op("read", "kv/n")), put(EPSILON, value=ref(0, "value")))
+    s.advance(10)
+    s.yes(bundle, outputs=[(0, "value", 7)])
+    s.yes(bundle, EPSILON)
+
+
+@BLOCKING.case("keys are free for nine blocks", "A25.4 A25.5")
 def _(s: Scenario) -> None:
     first, second = s.hold(), s.hold("kv/b")
-    s.advance(3)
+    s.advance(9)
     s.yes(first)
     s.advance()
     s.yes(second)
 
 
-@BLOCKING.case("a bundle that only queues pays for the keys beyond eight", "A25.3")
+@BLOCKING.case("keys are free for three ticks, however many blocks those have", "A25.4 A25.5", idle_ms=1_000)
+def _(s: Scenario) -> None:
+    first = _add_swap(s)
+    s.advance(12, interval_ms=250)
+    assert _commit_swap(s, first) == 0
+    second = _add_swap(s)
+    s.advance(16, interval_ms=250)
+    assert _commit_swap(s, second) == 2
+
+
+@BLOCKING.case("a bundle that only queues pays for the keys beyond eight", "A25.4")
 def _(s: Scenario) -> None:
     holder = s.hold()
     s.bundle(leg(ALPHA, access={f"kv/{key}": WRITE for key in "abcdefghij"}))
-    s.advance(5)
+    s.advance(10)
     s.yes(holder)
 
 
-@BLOCKING.case("a bundle that aborts behind an ancestor pays for its further keys in advance", "A25.3")
+@BLOCKING.case("a bundle that aborts behind an ancestor pays for its further keys in advance", "A25.4")
 def _(s: Scenario) -> None:
     s.hold(expect="PENDING")
     bundle = s.bundle(fail(EPSILON), leg(ALPHA, access={f"kv/{key}": WRITE for key in "abcdefghij"}), expect="NO:*")
@@ -231,10 +304,10 @@ def _(s: Scenario) -> None:
     s.no(bundle, EPSILON)
 
 
-@BLOCKING.case("a claim on a whole rollup counts as 256 keys", "A25.3 A25.4")
+@BLOCKING.case("a claim on a whole rollup counts as 256 keys", "A25.4 A25.5")
 def _(s: Scenario) -> None:
     bundle = s.bundle(put(DELTA), put(EPSILON), undeclared=[DELTA])
-    s.advance(4)
+    s.advance(10)
     s.yes(bundle)
     s.yes(bundle, EPSILON)
 
@@ -266,7 +339,7 @@ def _(s: Scenario) -> None:
 
 @BLOCKING.case(
     "a waiting bundle needs the fee and the whole deposit",
-    "A26.2 A25.4 A17.2",
+    "A26.2 A25.5 A17.2",
     fee_balances={ALICE: 11_000, BOB: 10_999},
     **FLAT_FEES,
 )
@@ -312,19 +385,6 @@ def _(s: Scenario) -> None:
     s.yes(bundle)
     s.advance(interval_ms=1)
     assert s.state.clock_backlog == 0
-
-
-@BLOCKING.case(
-    "a quarter of the joint slots shortens only the long deadlines of joint bundles with a dep",
-    "A25.2",
-    max_joint_bundles_per_rollup=4,
-)
-def _(s: Scenario) -> None:
-    deps = [s.hold(expect="PENDING")]
-    s.bundle(leg(DELTA), deps=deps, expect="PENDING")
-    for within in (20, 6):
-        s.bundle(leg(BETA), leg(DELTA), deps=deps, within=within, expect="PENDING")
-    assert [each.deadline for each in s.state.undecided] == [21, 21, 11, 7]
 
 
 @BLOCKING.case("nothing happens at a deadline that was lowered", "A25.1")

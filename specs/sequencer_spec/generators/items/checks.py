@@ -39,6 +39,7 @@ from sequencer_spec.generators.samples import (
     to_wire,
 )
 from sequencer_spec.generators.variants import name_positions, put
+from sequencer_spec.generators.verdict_lists import list_certificates
 from sequencer_spec.item_checks import check_item
 from sequencer_spec.signatures import sign
 from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation, RootAttestation, Verdict
@@ -102,7 +103,7 @@ def _list_item_cases() -> list[Case]:
         return make_leg(0, Operation("decrypt", arguments), **{"entries": (b"?",), **changes})
 
     verdict = BundleVerdict(EXTERNAL, fill(1), Verdict.YES, "", (), fill(2))
-    certificate = certify(verdict)
+    certificate = certify(samples.make_list(verdict))
     bare_signature = sign(samples.get_seed("alice"), good.bundle.id)
     executors, bitmap = "objects#attestations.1", "objects#signer-bitmaps"
     return _make_cases(
@@ -111,7 +112,11 @@ def _list_item_cases() -> list[Case]:
                 ("A transfer", "A1", good),
                 ("A bundle with two signers", "A1", joint),
                 ("An item of 65,536 bytes", "A22", _pad(MAX_ITEM_BYTES)),
-                ("A joint bundle with the minimum timeout", "A7 A21", _sign(declared, outer, decide_within=6)),
+                (
+                    "A partly external bundle with the minimum timeout",
+                    "A7 A21",
+                    _sign(declared, outer, decide_within=6),
+                ),
                 ("A reference cycle between embedded rollups", "A15", _sign(make_leg(), use(BETA, 0), use(ALPHA, 1))),
                 ("A reference within an external rollup", "A15", _sign(outer, use(EXTERNAL, 0), decide_within=256)),
                 ("A burn that two mints share", "A20", _sign(burn(5), mint(2, 3))),
@@ -173,7 +178,7 @@ def _list_item_cases() -> list[Case]:
                 (
                     "One signature for an embedded rollup",
                     ORDER,
-                    certify(replace(verdict, rollup=ALPHA), (0,)).item_bytes,
+                    certify(samples.make_list(replace(verdict, rollup=ALPHA)), (0,)).item_bytes,
                 ),
             ],
             "BAD_DECIDE_WITHIN": [
@@ -210,7 +215,7 @@ def _list_item_cases() -> list[Case]:
             ],
             "ACCESS_REQUIRED": [
                 (
-                    "A joint bundle without an access set and with a false signature",
+                    "A partly external bundle without an access set and with a false signature",
                     f"A7 {ORDER}",
                     replace(_sign(make_leg(), outer, decide_within=6), signatures=good.signatures),
                 ),
@@ -230,7 +235,9 @@ def _list_item_cases() -> list[Case]:
                 (
                     "A certificate of signatures on another verdict",
                     executors,
-                    replace(certificate, attestation=replace(verdict, assumption=fill(3))).item_bytes,
+                    replace(
+                        certificate, attestation=samples.make_list(replace(verdict, assumption=fill(3)))
+                    ).item_bytes,
                 ),
             ],
         }
@@ -240,15 +247,21 @@ def _list_item_cases() -> list[Case]:
 def _list_certificate_cases() -> list[Case]:
     def build(draft: Draft) -> Json:
         genesis, certificate = certify_as_executors(draft)
-        body = (certificate.attestation.to_fields(), draft.bitmap)
+        body = (certificate.attestation.to_fields(), draft.bitmap, ())
         return {"genesis": to_wire(genesis), "item": to_wire((HeartbeatAttestation.KIND, body, certificate.signatures))}
 
     def run(given: Json) -> Json:
         return {"valid": _check(given)["reason"] is None}
 
     rule = "objects#attestations.1"
-    rows = list_certificate_rows("A heartbeat", rule, rule, build, of_executors=True)
-    return samples.list_validity_cases(run, lambda given: given, *rows)
+    valid, invalid = list_certificate_rows("A heartbeat", rule, rule, build, of_executors=True)
+    for reason, certificates in list_certificates().items():
+        for subject, certificate in certificates:
+            given = {"genesis": to_wire(samples.GENESIS), "item": to_hex(certificate.item_bytes)}
+            assert (_check(given)["reason"] or "") == reason, subject
+            rows = invalid if reason else valid
+            rows.append((subject, "objects#verdictlist.1 objects#verdictlist.2", given))
+    return samples.list_validity_cases(run, lambda given: given, valid, invalid)
 
 
 def _list_position_cases() -> list[Case]:
@@ -268,7 +281,9 @@ def _list_position_cases() -> list[Case]:
             item = _sign(*put(legs, [i], replace(legs[i], **changes)))
             rows[reason].append((f"A bundle whose {position} leg {text}", rules, item))
         joint = _sign(make_leg(EXTERNAL), *put(legs, [i], replace(legs[i], access=None)), decide_within=6)
-        rows["ACCESS_REQUIRED"].append((f"A joint bundle whose {position} embedded leg has no access set", "A7", joint))
+        rows["ACCESS_REQUIRED"].append(
+            (f"A partly external bundle whose {position} embedded leg has no access set", "A7", joint)
+        )
         false = put(_sign(*legs), [1, i], _sign().signatures[0])
         rows["BAD_SIGNATURE"].append((f"A bundle whose {position} signature is false", "A1", false))
     return _make_cases(rows)

@@ -165,7 +165,7 @@ def _list_bundle_cases() -> Iterator[Case]:
     payment, burn = leg(VALIDITY, op("transfer", "usd", BOB, 1)), op("burn", "usd", 1)
     for subject, rules, reason, legs in (
         ("An embedded cycle beside an external leg", "A15", None, (_DECLARED, use(BETA, 0), use(ALPHA, 1), payment)),
-        ("A joint bundle with six sends to a validity rollup", "W4", "OVERSIZE", (sends,)),
+        ("A partly external bundle with six sends to a validity rollup", "W4", "OVERSIZE", (sends,)),
         ("A burn after a payment", "W3", "NOT_FINAL", (payment, leg(OPTIMISTIC, burn, op("mint", "usd", BOB, 1)))),
         ("A malformed payment whose output leaves", "W3 Z1.1", "NOT_FINAL", (leg(VALIDITY), use(ALPHA, 0))),
     ):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from sequencer_spec.evidence import InvalidBatch
 from sequencer_spec.generators.case import to_hex
@@ -13,7 +14,7 @@ from sequencer_spec.generators.replication.network import PEERS, Network
 from sequencer_spec.generators.replication.relays import add_ranked
 from sequencer_spec.generators.replication.rollups import ALPHA, OWN, STEP_MS, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows, Scenario, start_follower, start_member
-from sequencer_spec.generators.samples import BOB, fill, get_seed, to_wire
+from sequencer_spec.generators.samples import BOB, get_seed, to_wire
 from sequencer_spec.peer_messages import (
     BlockShares,
     DecryptionShares,
@@ -22,10 +23,9 @@ from sequencer_spec.peer_messages import (
     GetEpochChanges,
     SyncResponse,
 )
-from sequencer_spec.types.attestation import HeartbeatAttestation
+from sequencer_spec.types.attestation import BundleVerdict
 from sequencer_spec.types.batch import Batch
 from sequencer_spec.types.encryption import ValidatorShares
-from sequencer_spec.types.primitives import Digest
 
 RULE = "I11.1"
 
@@ -33,8 +33,6 @@ RULE = "I11.1"
 def list_rows() -> Rows:
     """Yield the cases."""
     for group in (
-        _evict_votes,
-        _evict_outputs,
         _hold_votes,
         _verify_votes,
         _submit,
@@ -49,49 +47,39 @@ def list_rows() -> Rows:
         yield from group()
 
 
-def _flood(s: RollupScenario, bundles: Sequence[Digest], count: int, outputs: int = 0) -> RollupScenario:
-    """Deliver `count` votes of seat 1 on each bundle."""
+def _flood(s: RollupScenario, verdict: BundleVerdict, count: int, outputs: int = 0) -> RollupScenario:
+    """Deliver `count` revisions of seat 1 with other verdicts on the same bundle."""
+    signed = s.make_list(verdict)
     seat = {"rollup": OWN, "seat": 1, "secret_key": to_hex(get_seed("own-b"))}
-    return s.step(flood=seat | {"bundles": [*map(to_hex, bundles)], "count": count, "outputs": outputs}, wait=STEP_MS)
-
-
-def _evict_votes() -> Rows:
-    for count, outcome in ((7, "counts"), (8, "is forgotten")):
-        s = RollupScenario("lane exceeded")
-        parent, bundle = s.add(put(OWN)), add_ranked(s, 0)
-        one, two = s.sign(yes := s.block().predict(bundle))
-        _flood(s.gossip(one), [bundle], count).gossip(two).block(s.predict(parent))
-        s.expect_lane(*[s.certify(yes)] * (count == 7))
-        yield f"A vote {outcome} after {count} others of its executor on the bundle", RULE, s
-
-
-def _evict_outputs() -> Rows:
-    s = RollupScenario("lane exceeded")
-    kept, evicted = add_ranked(s, 0, put(OWN, "kv/a")), add_ranked(s, 0)
-    others = [s.add(put(OWN)) for _ in range(9)]
-    first, second = s.block().predict(kept), s.predict(evicted)
-    s.gossip(HeartbeatAttestation(OWN, 1), *s.sign(first, 1), *s.sign(second, 1))
-    _flood(s, others[:8], 8, 1_024).gossip(*s.sign(first, 2)).expect_lane(s.certify(first)).block(first)
-    _flood(s, others[8:], 1, 1).gossip(*s.sign(second, 2)).block().expect_lane()
-    s.gossip(second).expect_lane(s.certify(second))
-    yield "An executor's oldest votes are forgotten once it has more than 65,536 outputs", RULE, s
+    subject = {"height": signed.height, "part": signed.part, "bundle": to_hex(verdict.bundle_id)}
+    return s.step(flood=seat | subject | {"count": count, "outputs": outputs}, wait=STEP_MS)
 
 
 def _hold_votes() -> Rows:
     s = RollupScenario("lane exceeded")
     bundle, block = add_ranked(s, 0), s.extend()
     yes = s.predict(bundle)
-    _flood(s, [*map(fill, range(16))], 1, 1_023).gossip(*s.sign(yes, 1)).deliver(block).expect_lane()
+    _flood(s, yes, count=17, outputs=1_023).deliver(block).expect_lane()
     s.gossip(yes).expect_lane(s.certify(yes))
-    yield "Early votes stay within their bound, and a vote that is resent after its block counts", RULE, s
+    yield "Early votes stay within their bound, and a vote that follows its block counts", RULE, s
 
 
 def _verify_votes() -> Rows:
-    s = RollupScenario("lane exceeded")
-    bundle, others = add_ranked(s, 0), [s.add(put(OWN)) for _ in range(128)]
-    yes = s.block().predict(bundle)
-    _flood(s, others, 16).block().gossip(yes).expect_lane(s.certify(yes))
-    yield "After 2,048 votes of an executor, the next block lets its votes count again", "A14.9", s
+    for name, rule, count, is_final in (
+        ("A seat's 64th revision is taken", "A14.11", 63, False),
+        ("A seat's 65th revision is taken only after a tick", "A14.13", 64, False),
+        ("A missing final verdict is taken beyond the allowance", "A14.12", 64, True),
+    ):
+        s = RollupScenario("lane")
+        if not is_final:
+            s.add(put(OWN))
+        bundle = add_ranked(s, 0)
+        yes = s.block().predict(bundle)
+        signed = replace(s.make_list(yes), revision=count)
+        _flood(s, yes, count).gossip(signed)
+        if count == 64 and not is_final:
+            s.expect_lane().block().gossip(signed)
+        yield name, rule, s.expect_lane(s.certify(signed))
 
 
 def _submit() -> Rows:
@@ -175,7 +163,7 @@ def _check_batches() -> Rows:
     _push(s, 2, *[junk] * 16)
     _push(s, 1, [*junk[1:], s.certify(yes)])
     s.step(observe=["exceeded"]).gossip(yes).idle(8).expect_lane(s.certify(yes))
-    yield "A lane full of junk neither overfills the checked batches nor hides a certificate", f"{RULE} A14.10", s
+    yield "A lane full of junk neither overfills the checked batches nor hides a certificate", f"{RULE} A14.15", s
 
     s = RollupScenario("lane")
     bundle = add_ranked(s, 1)
@@ -184,7 +172,7 @@ def _check_batches() -> Rows:
         s.deliver(s.network.extend(*junk, lane=1))
     s.receive(1, s.network.make_batch(s.network.headers[-1], [s.certify(yes)], lane=1))
     s.gossip(yes).idle(8).expect_lane(s.certify(yes))
-    yield "A certificate in a lane that has delivered 16,384 items still delays a validator", "A14.10", s
+    yield "A certificate in a lane that has delivered 16,384 items still delays a validator", "A14.15", s
 
 
 def _store_invalid_batches() -> Rows:

@@ -13,7 +13,7 @@ from sequencer_spec.generators.replication.rollups import ALPHA, NEW, OPTIMISTIC
 from sequencer_spec.generators.replication.scenario import Rows, strip_batches
 from sequencer_spec.generators.samples import ALICE, BOB, CAROL, fill
 from sequencer_spec.peer_messages import Batches, EpochChanges, HeadProof, SyncResponse
-from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation, Verdict, compute_assumption
+from sequencer_spec.types.attestation import HeartbeatAttestation, Verdict
 from sequencer_spec.types.batch import decode_payload
 from sequencer_spec.types.block import FLAG_SUFFIX, FinalizedBlock
 from sequencer_spec.types.bundle import Argument, Leg
@@ -31,24 +31,24 @@ def _list_head_proof_cases() -> Rows:
     for name, epoch_ms in (("its epoch", 60_000), ("the next epoch", 3_000), ("a later epoch", 1_000)):
         s, blocks = _start_behind(epoch_ms)
         s.deliver(blocks[0], head=s.prove_head()).expect_published().deliver(blocks[1]).expect_published("verdict")
-        yield f"An executor does not attest while a proven head in {name} is too far ahead", "A13.6 A14.7", s
+        yield f"An executor does not attest while a proven head in {name} is too far ahead", "A13.6 A14.9", s
 
     s, blocks = _start_behind(4_000)
     s.receive(0, EpochChanges((s.network.end_epoch(0),))).deliver(blocks[0]).expect_published()
-    yield "An executor does not attest while the end of its epoch is too far ahead", "A13.6 A14.7", s
+    yield "An executor does not attest while the end of its epoch is too far ahead", "A13.6 A14.9", s
 
     s, blocks = _start_behind()
     s.receive(s.node.block_sync.last, SyncResponse((blocks[0],), None, 1, 99), wait=STEP_MS)
-    yield "A height that a peer only claims does not silence an executor", "A14.3", s.expect_published("verdict")
+    yield "A height that a peer only claims does not silence an executor", "A14.4", s.expect_published("verdict")
 
     s, blocks = _start_behind(3_000)
     s.deliver(blocks[0], head=replace(s.prove_head(), changes=()))
-    yield "A head of an unknown epoch does not silence an executor", "A14.3", s.expect_published("verdict")
+    yield "A head of an unknown epoch does not silence an executor", "A14.4", s.expect_published("verdict")
 
     s, blocks = _start_behind()
     suffix = replace(blocks[-1].header, flags=FLAG_SUFFIX)
     s.deliver(blocks[0], head=HeadProof(suffix, s.network.finalize(suffix), ()))
-    yield "A finalized suffix block does not silence an executor", "A14.3", s.expect_published("verdict")
+    yield "A finalized suffix block does not silence an executor", "A14.4", s.expect_published("verdict")
 
     s, blocks = _start_behind()
     proof = s.prove_head()
@@ -64,7 +64,7 @@ def _list_head_proof_cases() -> Rows:
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_predict, _pass_values, _publish, _sign_roots, _recover):
+    for group in (_predict, _believe, _divide_lists, _revise, _pass_values, _publish, _sign_roots, _recover):
         yield from group()
 
 
@@ -85,7 +85,7 @@ def _predict() -> Rows:
         s.restart().expect_verdicts(third, no=[second])
         yield (
             f"Each verdict on {name} rollup sees the writes of the predicted commits alone",
-            "A9.3 A9.4 A14.1 A14.3 A14.4",
+            "A9.3 A9.4 A14.1 A14.4 A14.5",
             s,
         )
 
@@ -95,12 +95,9 @@ def _predict() -> Rows:
         first, second = s.add(_spend(OWN), put(OTHER), fail(OTHER)), s.add(_spend(OWN))
         no = s.block().expect_verdicts(first, no=[second]).predict(first, OTHER)
         learn = s.gossip if source == "votes" else s.block
-        learn(replace(no, assumption=fill(9))).expect_verdicts()
-        yield (
-            f"A NO from {source} changes later verdicts if it has the predicted assumption",
-            "A14.1 A14.5",
-            learn(no).expect_verdicts(second),
-        )
+        learn(replace(no, assumption=fill(9))).expect_verdicts(second)
+        learn(no).expect_verdicts()
+        yield f"A NO from {source} changes later verdicts whatever it assumes", "A14.1 A14.2 A14.6", s
 
     s = RollupScenario("verdict", key="other-a", executes=OTHER)
     first, second = s.add(_spend(OTHER), fail(OWN)), s.add(_spend(OTHER))
@@ -112,26 +109,27 @@ def _predict() -> Rows:
     first, second = s.add(_spend(ALPHA), put(OTHER), fail(OTHER)), s.add(_spend(ALPHA), _spend(OWN))
     third = s.add(_spend(OWN))
     s.block().expect_verdicts(second, third).gossip(s.predict(first, OTHER)).expect_verdicts(no=[third])
-    yield "A predicted NO of an embedded rollup makes a bundle abort", "A14.1 A14.5", s
+    yield "A predicted NO of an embedded rollup makes a bundle abort", "A14.1 A14.6", s
 
     s = RollupScenario("verdict")
     first = s.add(fail(OTHER))
     second, third = s.add(_spend(OWN), deps=(first,)), s.add(_spend(OWN))
     s.block().expect_verdicts(second, no=[third]).gossip(s.predict(first, OTHER)).expect_verdicts(third)
-    yield "A bundle is predicted to abort with its dep", "A14.1 A14.5", s
+    yield "A bundle is predicted to abort with its dep", "A14.1 A14.6", s
 
     s = RollupScenario("verdict")
     first, second, third = s.add(_spend(OWN, 1)), s.add(_spend(OWN), fail(OTHER)), s.add(_spend(OWN))
     s.block().block(s.predict(second, OTHER)).expect_verdicts(third).restart().expect_verdicts(first, third)
     s.deliver(s.extend(s.predict(first)), merge=True).restart().expect_verdicts(third)
-    yield "An aborted ancestor gets no verdict, and stays in later assumptions", "A9.4 A14.5", s
+    yield "An aborted ancestor gets no verdict, and stays in later assumptions", "A9.4 A14.6", s
 
     s = RollupScenario("verdict")
     s.add(put(OTHER, "kv/b"), within=6)
     s.skip(4)
     first, second = s.add(_spend(OWN), put(OTHER)), s.add(_spend(OWN))
-    s.idle(3).expect_verdicts(second).gossip(s.predict(first, OTHER)).expect_verdicts(no=[second])
-    yield "A bundle is predicted to abort only while it awaits the verdict of a suspended rollup", "A14.1 A14.5", s
+    s.idle(3).expect_verdicts(second).gossip(s.predict(first, OTHER), merge=True).block()
+    s.expect_verdicts(no=[second])
+    yield "A bundle is predicted to abort only while it awaits the verdict of a suspended rollup", "A14.1 A14.6", s
 
     s = RollupScenario("verdict", OPTIMISTIC)
     first = s.add(_spend(OWN, 1))
@@ -153,9 +151,74 @@ def _predict() -> Rows:
     s = RollupScenario("verdict")
     chain, last = [s.add(put(OWN), fail(OTHER)) for _ in range(9)], s.add(put(OWN))
     s.block()
-    for number in reversed(range(9)):
-        s.gossip(s.predict(chain[number], OTHER)).expect_verdicts(*chain[number + 1 :], last).idle(number == 2)
-    yield "An executor votes 8 times on a bundle between two blocks, and again after the next", "A14.5", s
+    s.gossip(s.make_list(*(s.predict(bundle, OTHER) for bundle in chain))).expect_verdicts(*chain[1:], last)
+    yield "One list reveals all failures of another rollup", "A14.2 A14.6", s
+
+
+def _believe() -> Rows:
+    s = RollupScenario("verdict")
+    parent = s.add(put(OTHER))
+    first = s.add(_spend(OWN), put(OTHER))
+    second = s.add(_spend(OWN))
+    yes = s.block().predict(first, OTHER)
+    no = replace(yes, verdict=Verdict.NO, reason=DIFFER, assumption=fill(9))
+    s.block(no).expect_verdicts(second)
+    s.block(yes).expect_verdicts(no=[second])
+    s.gossip(no).expect_verdicts(second)
+    s.block(s.predict(parent, OTHER)).expect_verdicts(no=[second])
+    yield "A final verdict overrides the held lists, which override the verdict that was stored last", "A14.2", s
+
+    s = RollupScenario("verdict", key="other-a", executes=OTHER)
+    first = s.add(_spend(OTHER), fail(OWN))
+    second = s.add(_spend(OTHER))
+    no = s.block().predict(first)
+    s.gossip(*s.sign(no, 0), *s.sign(replace(no, assumption=fill(9)), 1)).expect_verdicts(second)
+    yield "Lists agree on a NO although their assumptions differ", "A14.2", s
+
+
+def _divide_lists() -> Rows:
+    s = RollupScenario("list")
+    s.pad(126)
+    for _ in range(3):
+        s.add(put(OWN))
+    s.block().expect_published("list 1 0 0", "list 1 2 0")
+    s.add(put(OWN))
+    s.block().expect_published("list 2 0 0")
+    yield "Each run of 128 items in a block has its own list", "A14.4", s
+
+    s = RollupScenario("list")
+    for count in (8, 9):
+        writes = [op("put", "kv/a", ref(index, "value")) for index in range(count)]
+        s.add(*[_read(OWN)] * count, leg(OTHER, *writes))
+    s.block().expect_published("list 1 0 0", "list 1 3 0")
+    yield "A verdict with more than 8 outputs has its own list", "A14.4", s
+
+
+def _revise() -> Rows:
+    s = RollupScenario("list")
+    first = s.add(_spend(OWN), fail(OTHER))
+    s.add(_read(OTHER), put(OWN, value=ref(0, "value")))
+    s.block().expect_published("list 1 0 0")
+    s.block(s.predict(first)).expect_published()
+    s.block(s.predict(first, OTHER)).expect_published()
+    s.gossip(s.predict(s.state.undecided[0].item_id, OTHER)).expect_published("list 1 0 1")
+    yield "Revisions go on counting after all bundles that had a verdict are decided", "A14.6", s
+
+    s = RollupScenario("list")
+    s.network.block_interval_ms = 1
+    source = _read(OTHER), put(OWN, value=ref(0, "value"))
+    first = s.add(*source)
+    s.block()
+    second = s.add(*source)
+    s.block()
+    true = [s.predict(first, OTHER), s.predict(second, OTHER)]
+    # Two lists of the other rollup take turns, so that neither of them uses up its own allowance.
+    for number in range(68):
+        s.idle(number % 24 == 23)  # A block renews the budget of walks.
+        s.gossip(replace(true[number % 2], outputs=((0, "value", 100 + number),)))
+    s.expect_published()
+    s.block(*true, s.predict(first, OWN, *true)).expect_published("list 2 0 64")
+    yield "Beyond the allowance, only a list with a missing final verdict is signed", "A14.6 A14.8", s
 
 
 def _pass_values() -> Rows:
@@ -164,7 +227,7 @@ def _pass_values() -> Rows:
     s.add(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
     second, third = s.block().add(_spend(OWN, 94)), s.add(put(OWN))
     s.block().expect_verdicts(third).gossip(s.predict(first, OTHER)).expect_verdicts(first, no=[second])
-    yield "A verdict and its descendants wait for inputs that pass through an embedded rollup", "A14.1 A14.3", s
+    yield "A verdict and its descendants wait for inputs that pass through an embedded rollup", "A14.1 A14.4", s
 
     s = RollupScenario("verdict")
     first = s.add(_read(OTHER), _spend(OWN, ref(0, "value")))
@@ -180,8 +243,8 @@ def _pass_values() -> Rows:
 
     s = RollupScenario("verdict")
     first = s.add(_read(OTHER), put(OWN, value=ref(0, "missing")))
-    s.block().gossip(s.predict(first, OTHER)).expect_verdicts(no=[first])
-    yield "A YES that lacks a referenced output gives a NO", "A14.3 A14.5", s
+    s.block().gossip(s.predict(first, OTHER), merge=True).block().expect_verdicts(no=[first])
+    yield "A YES that lacks a referenced output gives a NO", "A14.4 A14.6", s
 
     s = RollupScenario("verdict")
     first, second = s.add(fail(OWN), _read(OTHER), put(OWN, value=ref(1, "value"))), s.add(put(OWN))
@@ -209,15 +272,14 @@ def _pass_values() -> Rows:
     second, third = s.add(_read(ALPHA), put(OWN, value=ref(0, "value")), put(OTHER)), s.add(put(OWN))
     s.block().expect_verdicts(second, third).gossip(s.predict(second, OTHER)).block().expect_verdicts()
     s.gossip(s.predict(first, OTHER)).expect_verdicts(second, third)
-    yield "Another input changes the assumptions of a bundle and of its descendants", "A14.5", s
+    yield "Another input changes the assumptions of a bundle and of its descendants", "A14.6", s
 
     s = RollupScenario("verdict")
     s.add(_read(OTHER), put(ALPHA, "kv/n", ref(0, "value")))
     first, second = s.add(_read(ALPHA), put(OTHER, value=ref(0, "value")), put(OWN)), s.add(put(OTHER), put(OWN))
-    s.gossip(BundleVerdict(OTHER, first, Verdict.NO, DIFFER, (), compute_assumption((), ())))
     yield (
         "A verdict does not wait for the inputs of other rollups",
-        "A14.1 A14.3",
+        "A14.1 A14.4",
         s.block().expect_verdicts(first, second),
     )
 
@@ -225,27 +287,28 @@ def _pass_values() -> Rows:
     first = s.add(put(ALPHA, "kv/n", 200), fail(OTHER))
     second, third = s.add(_read(ALPHA), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER)), s.add(_spend(OWN))
     no = s.block().predict(first, OTHER)
-    s.gossip(no).expect_verdicts().gossip(s.predict(second, OTHER, no)).expect_verdicts(third)
-    yield "Another rollup's NO counts under the input that is predicted last", "A14.1 A14.5", s
+    s.gossip(no).expect_verdicts().gossip(s.make_list(no, s.predict(second, OTHER, no))).expect_verdicts(third)
+    yield "A revision of another rollup adds a NO that follows from its first one", "A14.1 A14.6", s
 
 
 def _publish() -> Rows:
     s = RollupScenario("verdict")
     first, second, third = s.add(put(OWN, "kv/a")), s.add(put(OWN, "kv/b"), put(OTHER)), s.add(put(OWN, "kv/c"))
-    s.block().block(s.predict(second), s.predict(third)).idle(3).expect_verdicts(first).idle(4).expect_verdicts(first)
-    yield "A verdict is sent again every 4 heights unless the log has it", "A14.6", s
+    s.block().block(s.predict(second), s.predict(third)).idle(3).expect_verdicts(first, second)
+    s.idle(4).expect_verdicts(first, second).block(s.predict(first)).idle(3).expect_verdicts()
+    yield "A list is signed again every 4 heights while the log lacks one of its verdicts", "A14.7", s
 
     s = RollupScenario("verdict")
     s.network.block_interval_ms = s.state.parameters.idle_ms // 4
     first = s.add(put(OWN, "kv/a"))
     s.block().idle(4).expect_verdicts().idle(4).expect_verdicts(first)
-    yield "Frequent blocks do not make an executor send a verdict again sooner", "A14.6", s
+    yield "Frequent blocks do not make an executor send a verdict again sooner", "A14.7", s
 
     s = RollupScenario("verdict roots", max_delivery_lag=2)
     _deliver_to(s).add(put(OWN))
     blocks = [s.extend() for _ in range(4)]
     s.deliver(blocks[0], certified=4).expect_published().deliver(blocks[1]).expect_published("roots 2", "verdict")
-    yield "An executor does not attest while a certificate is more than max_delivery_lag ahead", "A13.6 A14.7", s
+    yield "An executor does not attest while a certificate is more than max_delivery_lag ahead", "A13.6 A14.9", s
     yield from _list_head_proof_cases()
 
     s = _deliver_to(RollupScenario("roots", max_delivery_lag=2))
@@ -284,10 +347,10 @@ def _publish() -> Rows:
     first, second = s.add(_spend(OWN), fail(OTHER)), s.add(_spend(OWN))
     s.set_key(OTHER, "new key")
     s.block().gossip(s.predict(first, OTHER)).block().expect_verdicts(no=[second])
-    yield "A prediction forgets the votes of a replaced key", "A52.3 A14.5", s
+    yield "A prediction forgets the votes of a replaced key", "A52.3 A14.6", s
 
     first = (s := _register()).idle(2).add(put(NEW))
-    yield "The executor of a registered rollup votes once that has started", "A14.3", s.block().expect_verdicts(first)
+    yield "The executor of a registered rollup votes once that has started", "A14.4", s.block().expect_verdicts(first)
 
     s = _deliver_to(_register().idle(2), NEW)
     for height in (3, 4):

@@ -65,7 +65,7 @@ def _simulate() -> Rows:
     s.step(client="slow").restart().gossip(s.predict(dep, OTHER)).step(client="ready").expect_verdicts(
         first, second, third
     )
-    yield "A bundle that is predicted to abort gets a verdict, but later ones do not see it", "A38 A14.5", s
+    yield "A bundle that is predicted to abort gets a verdict, but later ones do not see it", "A38 A14.6", s
 
     first = _wrap(s := _start("verdict"), 0)
     second = _wrap(s.block(), 1)
@@ -183,7 +183,7 @@ def _lose_blocks() -> Rows:
 
 
 def _forget_results() -> Rows:
-    s = _start("verdict exceeded", max_pending_items_per_rollup=2, max_joint_bundles_per_rollup=1)
+    s = _start("verdict exceeded", max_pending_items_per_rollup=2)
     for nonce in range(17):
         bundle = _wrap(s, nonce)
         s.block().expect_verdicts(bundle).block(s.predict(bundle))
@@ -191,7 +191,7 @@ def _forget_results() -> Rows:
 
 
 def _limit_results() -> Rows:
-    s = _start("exceeded", max_pending_items_per_rollup=24, max_joint_bundles_per_rollup=24)
+    s = _start("exceeded", max_pending_items_per_rollup=24)
     deps = [s.add(fail(OTHER)) for _ in range(12)]
     for number in range(24):
         _wrap(s, 0, bytes([number]), deps=tuple(deps[number : number + 1]))
@@ -199,7 +199,7 @@ def _limit_results() -> Rows:
     known: list[BundleVerdict] = []
     for dep in deps:
         known.append(s.predict(dep, OTHER, *known))
-        s.gossip(known[-1]).block()
+        s.gossip(s.make_list(*known)).block()
     yield "The results of simulations stay bounded while the predictions change 12 times", "I11.1", s
 
 

@@ -22,7 +22,15 @@ from sequencer_spec.generators.samples import CAROL, fill, get_key, make_transac
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import EvidenceMessage
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types.attestation import BundleVerdict, HeartbeatAttestation, RootAttestation, Verdict
+from sequencer_spec.types.attestation import (
+    MAX_LISTED_VERDICTS,
+    BundleVerdict,
+    HeartbeatAttestation,
+    RootAttestation,
+    Verdict,
+    VerdictList,
+    combine_votes,
+)
 from sequencer_spec.types.bundle import Leg
 from sequencer_spec.types.genesis import RollupKind
 from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
@@ -32,7 +40,7 @@ from sequencer_spec.types.staking import Accusation, ConsensusOffence
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_count_votes, _take_turns, _relay_inbox, _accuse):
+    for group in (_count_votes, _combine_lists, _take_turns, _relay_inbox, _accuse):
         yield from group()
 
 
@@ -41,12 +49,12 @@ def _get_rank(subject: bytes, epoch: int = 0) -> int:
 
 
 def add_ranked(s: RollupScenario, rank: int, *legs: Leg, **options: Any) -> Digest:
-    """Add a bundle on whose verdicts the node has this rank in epoch 0."""
-
-    def has_rank(bundle: Digest) -> bool:
-        return _get_rank(compute_subject(BundleVerdict(OWN, bundle, Verdict.YES, "", (), ZERO_DIGEST))) == rank
-
-    return s.add(*legs or [put(OWN)], accepts=has_rank, **options)
+    """Add a bundle in the next part of the block for whose list the node has this rank in epoch 0."""
+    run = s.next_index // MAX_LISTED_VERDICTS
+    while _get_rank(compute_subject(VerdictList(OWN, s.state.height + 1, 2 * run, 0, ()))) != rank:
+        run += 1
+    s.pad(run * MAX_LISTED_VERDICTS)
+    return s.add(*legs or [put(OWN)], **options)
 
 
 def _start(rank: int = 0, is_final: bool = True, **options: Any) -> tuple[RollupScenario, BundleVerdict]:
@@ -65,54 +73,96 @@ def _count_votes() -> Rows:
     s.gossip(two).expect_lane(s.certify(yes)).gossip(*s.sign(yes, 0)).block().expect_lane().block(yes).gossip(
         yes
     ).expect_lane()
-    yield "A threshold of equal votes gives one certificate", "A14.8 A14.9", s
+    yield "A threshold of equal votes gives one certificate", "A14.14", s
     for name, invalid in (
         ("a forged signature", replace(one, executor=0)),
-        ("a forged copy of a known vote", replace(one, signature=two.signature)),
         ("an unknown seat", replace(one, executor=3)),
-        ("a rollup without executors", replace(one, attestation=replace(yes, rollup=ALPHA))),
+        ("a rollup without executors", replace(one, attestation=HeartbeatAttestation(ALPHA, 1))),
     ):
         s = _start()[0].gossip(one, invalid, two).expect_lane().gossip(two).expect_lane(s.certify(yes))
         s.is_negative = True
-        yield f"A vote with {name} ends its message", "A14.15", s
+        yield f"A vote with {name} ends its message", "A14.20", s
 
     s = RollupScenario("lane")
     add_ranked(s, 0)
     yield (
         "Votes that arrive before their bundle count",
-        "A14.9",
+        "A14.14",
         s.gossip(one, one, two).expect_lane().block().expect_lane(s.certify(yes)),
     )
 
     s, yes = _start(own=OPTIMISTIC)
     s.add(leg(0, op("unbond", 10**8), signer=CAROL), within=0)
     s.block().gossip(*s.sign(yes, 0, 1)).expect_lane().gossip(*s.sign(yes, 2)).expect_lane(s.certify(yes))
-    yield "The vote of an unbonded seat does not count", "A14.13 W5.3", s
+    yield "The vote of an unbonded seat does not count", "A14.18 W5.3", s
 
-    for name in ("its executor repeats it", "its assumption is final"):
-        s, yes = _start(is_final=False)
-        one, two = s.sign(yes)
-        s.gossip(one, *s.sign(replace(yes, assumption=fill(9)), 1), two).block().expect_lane()
-        s.gossip(one) if "repeats" in name else s.block(s.predict(s.state.entries[0].item_id))
-        yield f"A superseded vote counts again once {name}", "A14.8", s.expect_lane(s.certify(yes))
+    s, yes = _start(is_final=False)
+    one, two = s.sign(yes)
+    s.gossip(one, *s.sign(replace(yes, assumption=fill(9)), 1), two).block().expect_lane()
+    revised = replace(s.make_list(yes), revision=2)
+    s.gossip(revised).expect_lane(s.certify(revised))
+    yield "A higher revision replaces the list of its seat", "A14.11", s
+
+    s, yes = _start(is_final=False)
+    one, two = s.sign(yes)
+    s.gossip(*s.sign(replace(yes, assumption=fill(9)), 1), one, two).expect_lane()
+    yield "A replayed list does not replace a higher revision", "A14.13", s
+
+    s, yes = _start()
+    one, two = s.sign(yes)
+    s.gossip(*s.sign(replace(yes, assumption=fill(9)), 1), one, two).expect_lane(s.certify(yes))
+    yield "A lower revision replaces a list if it has more missing final verdicts", "A14.12", s
 
     s, yes = _start(is_final=False)
     flood = [vote for byte in range(12) for vote in s.sign(replace(yes, assumption=fill(byte)), 0)]
-    s.gossip(*s.sign(yes, 1, 0)[:1], *flood, *flood[:2], *s.sign(yes, 2)).expect_lane(s.certify(yes))
-    yield "One executor's many votes displace no other's", "A14.8", s.block(s.predict(s.state.entries[0].item_id), yes)
+    s.gossip(*s.sign(yes, 1), *flood, *flood[:2], *s.sign(yes, 2)).expect_lane(s.certify(yes))
+    yield "One executor's many revisions displace no other's list", "A14.11", s
 
     s, yes = _start(is_final=False)
-    s.block(*(replace(yes, assumption=fill(byte)) for byte in range(8))).gossip(yes).expect_lane()
-    s.block(s.predict(s.state.entries[0].item_id)).expect_lane(s.certify(yes))
-    yield "A certificate waits while the log has 8 others and the assumption is not final", "A14.13", s
+    others = [replace(yes, assumption=fill(byte)) for byte in range(8)]
+    s.block(yes).gossip(yes).expect_lane().block(*others).expect_lane(s.certify(yes))
+    yield "A verdict that the log has evicted is added again", "A14.14 A14.18", s
 
     s, yes = _start(1)
-    yield "A certificate that the log has is not added", "A14.13", s.gossip(yes).block(yes).block().expect_lane()
+    yield "A certificate that the log has is not added", "A14.18", s.gossip(yes).block(yes).block().expect_lane()
 
-    s, yes = _start(is_final=False)
-    s.gossip(*(vote for byte in range(16) for vote in s.sign(replace(yes, assumption=fill(byte)), 1)))
-    s.block(s.predict(s.state.entries[0].item_id)).gossip(yes).expect_lane(s.certify(yes))
-    yield "A vote with the final assumption counts after 16 speculative ones", "A14.9", s
+
+def _start_with_two(rank: int, key: str) -> tuple[RollupScenario, BundleVerdict, BundleVerdict]:
+    """Return a validator and the verdicts on two bundles of one part. The second is final unless `key` is kv/a."""
+    s = RollupScenario("lane")
+    s.add(put(OWN, "kv/a"))
+    first = add_ranked(s, rank, put(OWN, "kv/a"))
+    second = s.add(put(OWN, key))
+    s.block()
+    return s, s.predict(first), s.predict(second)
+
+
+def _combine_lists() -> Rows:
+    s, first, second = _start_with_two(0, "kv/a")
+    outdated = s.sign(s.make_list(first, replace(second, assumption=fill(9))), 1)
+    one, two = s.sign(s.make_list(first, second))
+    common = combine_votes([*outdated, two]).item_bytes
+    s.gossip(*outdated, two).expect_lane(common)
+    s.block(common).gossip(one).expect_lane(combine_votes([one, two]).select([second.bundle_id]).item_bytes)
+    yield "A certificate has the missing verdicts that different lists have in common", "A14.11 A14.14", s
+
+    for key, name in (("kv/a", "earlier"), ("kv/b", "final")):
+        s, first, second = _start_with_two(0, key)
+        votes = [*s.sign(first, 0), *s.sign(s.make_list(first, second), 1), *s.sign(second, 2)]
+        s.gossip(*votes).expect_lane(combine_votes(votes[1:] if name == "final" else votes[:2]).item_bytes)
+        yield f"Of two verdicts with different signers, the {name} one is taken", "A14.14", s
+
+    s, first, second = _start_with_two(1, "kv/a")
+    s.gossip(first).block()
+    both = s.make_list(first, second)
+    s.gossip(both).block().expect_lane(s.certify(both))
+    yield "A revision of later verdicts does not postpone a validator's turn", "A14.14", s
+
+    for name in ("a bundle of another part", "an unreferenced output"):
+        s, first, second = _start_with_two(0, "kv/a")
+        wrong = replace(second, bundle_id=fill(9)) if "part" in name else replace(second, outputs=((0, "a", 1),))
+        s.gossip(s.make_list(first, wrong)).expect_lane()
+        yield f"A list with {name} is ignored", "A14.10", s
 
 
 def _take_turns() -> Rows:
@@ -120,7 +170,7 @@ def _take_turns() -> Rows:
         s, yes = _start(rank)
         yield (
             f"Rank {rank} adds a certificate after {2 * rank} heights",
-            "A14.9",
+            "A14.14",
             s.gossip(yes).idle(2 * rank).expect_lane(s.certify(yes)),
         )
 
@@ -129,28 +179,27 @@ def _take_turns() -> Rows:
     yes = s.block().predict(bundle)
     yield (
         "The last rank adds a certificate 5 heights before the deadline",
-        "A14.11",
+        "A14.16",
         s.gossip(yes).idle(2).expect_lane(s.certify(yes)),
     )
 
     s, yes = _start(1, epoch_ms=10_000)
     batch = s.network.make_batch(s.genesis.header, [s.certify(replace(yes, assumption=fill(9)))], lane=1)
     s.receive(1, batch).gossip(yes).idle(8).expect_lane(s.certify(yes))
-    yield "A certificate on the same bundle in another lane delays a validator by 8 heights", "A14.10", s
+    yield "A certificate on the same part in another lane delays a validator by 8 heights", "A14.15", s
 
     s, yes = _start(2, epoch_ms=3_000)
-    s.receive(1, s.network.make_batch(s.genesis.header, [s.certify(yes)], lane=1)).gossip(yes).idle(4).expect_lane(
-        s.certify(yes)
-    )
-    yield "Each epoch lowers the rank and forgets the old lanes", "A14.9 A14.10", s.idle(2).expect_lane(s.certify(yes))
+    s.receive(1, s.network.make_batch(s.genesis.header, [s.certify(yes)], lane=1)).gossip(yes)
+    s.idle(3).expect_lane(s.certify(yes))
+    yield "Each epoch lowers the rank and forgets the old lanes", "A14.14 A14.15", s
 
     for rank in (0, 1):
         s, yes = _start(rank, is_final=False)
         other = replace(yes, assumption=fill(9))
         s.gossip(other).idle(2 * rank).expect_lane(s.certify(other)).gossip(yes).expect_lane().idle(1 + rank)
         yield (
-            f"Rank {rank} adds a second certificate on a bundle in its next turn",
-            "A14.9 A14.12",
+            f"Rank {rank} adds a second certificate on a part in its next turn",
+            "A14.14 A14.17",
             s.expect_lane(s.certify(yes)),
         )
 
@@ -160,7 +209,7 @@ def _take_turns() -> Rows:
     s.gossip(roots[1], roots[3], roots[2]).idle(2).expect_lane(s.certify(roots[3]))
     yield "Only the latest roots are added", "A13.9", s
     s = RollupScenario("lane").skip(3).gossip(roots[4]).idle(3).expect_lane(s.certify(roots[4]))
-    yield "Roots wait until their height is executed", "A14.13", s
+    yield "Roots wait until their height is executed", "A14.18", s
 
     for rollup, name in ((OWN, "its rollup"), (OTHER, "no other rollup")):
         s, yes = _start(1, epoch_ms=3_000)
@@ -169,7 +218,7 @@ def _take_turns() -> Rows:
             *[s.certify(yes)] * (rollup != OWN)
         ).gossip(*s.sign(yes, 0, 1)).expect_lane()
         s.gossip(yes).expect_lane(*[s.certify(yes)] * (rollup == OWN))
-        yield f"A new key voids the votes of {name}", "A52.3 A14.13", s.block(yes)
+        yield f"A new key voids the votes of {name}", "A52.3 A14.18", s.block(yes)
 
         s = RollupScenario("lane", epoch_ms=2_000)
         s.set_key(rollup, "new key")
@@ -184,19 +233,20 @@ def _take_turns() -> Rows:
     yes = s.block().predict(bundle)
     yield (
         "After a snapshot, a validator adds the certificates of new bundles",
-        "A14.9",
+        "A14.14",
         s.gossip(yes).expect_lane(s.certify(yes)),
     )
 
+    unused = s.make_list(yes)
     s = RollupScenario("lane", epoch_ms=35_000)
     s.set_key(OWN, "new key")
-    s.gossip(yes, *s.sign(roots[1], 1), HeartbeatAttestation(OTHER, 1)).skip(35).set_key(OTHER, "another key")
+    s.gossip(unused, *s.sign(roots[1], 1), HeartbeatAttestation(OTHER, 1)).skip(35).set_key(OTHER, "another key")
     s.skip(35)
     bundle = add_ranked(s, 2)
     yes = s.block().predict(bundle)
     yield (
         "Votes that have been of no use for 64 heights do not hinder later ones",
-        "A14.9",
+        "A14.14",
         s.gossip(yes).expect_lane(s.certify(yes)),
     )
 
@@ -204,7 +254,7 @@ def _take_turns() -> Rows:
     first = s.network.make_batch(s.genesis.header, [b"item"], lane=1)
     second = s.network.make_batch(s.network.make_block(s.genesis.header, first).header, [s.certify(yes)], lane=1)
     s.receive(1, second).receive(1, first).gossip(yes).idle(8).expect_lane(s.certify(yes))
-    yield "A certificate in the second batch of another lane delays a validator too", "A14.10", s
+    yield "A certificate in the second batch of another lane delays a validator too", "A14.15", s
 
 
 def _vote_on_range(s: Scenario, entries: Sequence[bytes], *peers: int) -> Scenario:

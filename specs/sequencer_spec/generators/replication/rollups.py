@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Self
 
 from sequencer_spec.attestation.attester import Seat
+from sequencer_spec.attestation.lists import ListId, group_undecided
 from sequencer_spec.attestation.prediction import Walk
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
@@ -15,6 +16,7 @@ from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import READ, WRITE, leg, op
 from sequencer_spec.generators.replication.network import Network
 from sequencer_spec.generators.replication.scenario import MEMBER, Scenario, prove_by_last
+from sequencer_spec.generators.replication.steps import describe_verdict
 from sequencer_spec.generators.samples import (
     ALICE,
     CAROL,
@@ -28,7 +30,13 @@ from sequencer_spec.generators.samples import (
 from sequencer_spec.peer_messages import EpochChanges, HeadProof, SyncResponse
 from sequencer_spec.replication.state_sync import is_pruned
 from sequencer_spec.signatures import sign
-from sequencer_spec.types.attestation import Attestation, BundleVerdict, ExecutorCertificate, ExecutorVote
+from sequencer_spec.types.attestation import (
+    Attestation,
+    BundleVerdict,
+    ExecutorVote,
+    VerdictList,
+    combine_votes,
+)
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Bundle, Leg
 from sequencer_spec.types.directory import ExecutorKey, compute_possession_bytes
@@ -75,8 +83,30 @@ class RollupScenario(Scenario):
             **(MEMBER if self._is_member else seat),
         )
         self.state, self._items, self._sequences = self.network.ledger.state, list[bytes](), Counter[bytes]()
+        self._list_ids: dict[tuple[int, Digest], ListId] = {}
+        self._revisions: dict[ListId, dict[tuple[BundleVerdict, ...], int]] = {}
+        self._known: set[str] = set()
+        """The executor's verdicts before the latest result."""
+        self._is_merging = False
 
-    def add(self, *legs: Leg, within: int = 40, accepts: Callable[[Digest], bool] = bool, **changes: Any) -> Digest:
+    @property
+    def next_index(self) -> int:
+        """The index in the next block of the bundle that is added next."""
+        return len(self._items)
+
+    def pad(self, index: int) -> None:
+        """Fill the next block with undecodable items up to an index."""
+        self._items += [b"x"] * (index - self.next_index)
+
+    def step(self, **step: Any) -> Self:
+        if "restart" in step:
+            self._known = set()
+        elif self.node.attester is not None and not self._is_merging:
+            self._known = set(map(describe_verdict, self.node.attester.verdicts.values()))
+        self._is_merging = step.get("merge", False)
+        return super().step(**step)
+
+    def add(self, *legs: Leg, within: int = 40, **changes: Any) -> Digest:
         """Put a bundle in the next block. Its first signer pays, and its legs declare their implied access sets."""
         payer = legs[0].signer
         bundle = make_bundle(
@@ -90,8 +120,6 @@ class RollupScenario(Scenario):
         self._sequences[payer] += 1
         if within:
             bundle = replace(bundle, legs=tuple(each if each.gas else self._declare(bundle, each) for each in legs))
-        while not accepts(bundle.id):
-            bundle = replace(bundle, valid_until=bundle.valid_until - 1)
         self._items.append(sign_bundle(bundle).item_bytes)
         return bundle.id
 
@@ -109,10 +137,15 @@ class RollupScenario(Scenario):
             leg(0, op("set_executor", encode(ExecutorKey(rollup, 0, get_key(key), proof))), signer=CAROL), within=0
         )
 
-    def extend(self, *items: bytes | Attestation) -> FinalizedBlock:
+    def extend(self, *items: bytes | Attestation | BundleVerdict) -> FinalizedBlock:
         """Return the next block, which has the added bundles and then these items or certificates."""
         added, self._items = self._items, []
-        return self.network.extend(*added, *(each if isinstance(each, bytes) else self.certify(each) for each in items))
+        block = self.network.extend(
+            *added, *(item if isinstance(item, bytes) else self.certify(item) for item in items)
+        )
+        for list_id, entries in group_undecided(self.state).items():
+            self._list_ids |= {(list_id.rollup, entry.item_id): list_id for entry in entries}
+        return block
 
     def deliver(
         self, *blocks: FinalizedBlock, certified: int = 0, head: HeadProof | None = None, **options: Any
@@ -147,7 +180,7 @@ class RollupScenario(Scenario):
         """Tell the node that its peer has no newer block."""
         return self.receive(self.node.block_sync.last, SyncResponse((), None, 1, self.node.head.height), wait=STEP_MS)
 
-    def block(self, *items: bytes | Attestation) -> Self:
+    def block(self, *items: bytes | Attestation | BundleVerdict) -> Self:
         return self.deliver(self.extend(*items))
 
     def idle(self, count: int) -> Self:
@@ -173,13 +206,21 @@ class RollupScenario(Scenario):
     def send_state(self, rollup: int = OWN) -> Self:
         return self.step(rollup_state=to_wire(sorted(self.state.states[rollup].items())), wait=STEP_MS)
 
-    def predict(self, bundle: Digest, rollup: int = OWN, *known: Attestation) -> BundleVerdict:
-        """Return the verdict of an executor that knows these certified verdicts."""
+    def predict(self, bundle: Digest, rollup: int = OWN, *known: BundleVerdict) -> BundleVerdict:
+        """Return the verdict of an executor that believes these verdicts."""
         verdicts = Walk(self.state, rollup, known, self.node.client).verdicts
         return next(each for each in verdicts if each.bundle_id == bundle)
 
-    def sign(self, attestation: Attestation, *seats: int) -> list[ExecutorVote]:
+    def make_list(self, *verdicts: BundleVerdict) -> VerdictList:
+        """Return the list of some verdicts. It has the next revision of their part, unless it was made before."""
+        list_id = self._list_ids[verdicts[0].rollup, verdicts[0].bundle_id]
+        revisions = self._revisions.setdefault(list_id, {})
+        return VerdictList(*list_id, revisions.setdefault(verdicts, len(revisions)), verdicts)
+
+    def sign(self, attestation: Attestation | BundleVerdict, *seats: int) -> list[ExecutorVote]:
         """Return the votes of some seats, by default those of the last ones that form a threshold."""
+        if isinstance(attestation, BundleVerdict):
+            attestation = self.make_list(attestation)
         rollup = self.state.genesis.get_rollup(attestation.rollup)
         chosen = seats or range(len(rollup.executors))[-rollup.executor_threshold :]
         return [
@@ -187,18 +228,18 @@ class RollupScenario(Scenario):
             for seat in chosen
         ]
 
-    def certify(self, attestation: Attestation) -> bytes:
-        votes = self.sign(attestation)
-        return ExecutorCertificate(
-            attestation, tuple(each.executor for each in votes), tuple(each.signature for each in votes)
-        ).item_bytes
+    def certify(self, attestation: Attestation | BundleVerdict) -> bytes:
+        return combine_votes(self.sign(attestation)).item_bytes
 
-    def gossip(self, *entries: ExecutorVote | Attestation) -> Self:
-        """Deliver one message. An attestation stands for the votes of its certificate."""
+    def gossip(self, *entries: ExecutorVote | Attestation | BundleVerdict, **options: Any) -> Self:
+        """Deliver one message. An attestation or a verdict stands for the votes of its certificate."""
         votes = [vote for each in entries for vote in ([each] if isinstance(each, ExecutorVote) else self.sign(each))]
-        return self.step(votes=[*map(to_wire, votes)], wait=STEP_MS)
+        return self.step(votes=[*map(to_wire, votes)], wait=STEP_MS, **options)
 
     def expect_verdicts(self, *yes: Digest, no: Sequence[Digest] = ()) -> Self:
-        return self.expect_published(
-            *(f"verdict {to_hex(each[:4])} {'YES' if each in yes else 'NO'}" for each in (*yes, *no))
-        )
+        """Check the new verdicts in the published lists, or all their verdicts if none is new."""
+        published = {text for text in self._result.get("published", ()) if text.startswith("verdict")}
+        actual = sorted(text.rpartition(" ")[0] for text in published - self._known or published)
+        expected = sorted(f"verdict {to_hex(bundle[:4])} {'YES' if bundle in yes else 'NO'}" for bundle in (*yes, *no))
+        assert actual == expected, (expected, actual)
+        return self

@@ -6,7 +6,6 @@ import re
 from dataclasses import replace
 from functools import cache
 from hashlib import sha256
-from itertools import product
 from typing import Any
 
 from sequencer_spec import peer_messages as messages
@@ -26,6 +25,7 @@ from sequencer_spec.types.attestation import (
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
+    VerdictList,
 )
 from sequencer_spec.types.block import FinalizedBlock
 from sequencer_spec.types.bundle import Bundle
@@ -63,9 +63,9 @@ DESCRIPTION = """
     contain <N> too.
     - {gossip}: one gossip message brings these items.
     - {votes}: one gossip message brings these encoded ExecutorVotes.
-    - {flood}: {rollup, seat, secret_key, bundles, count, outputs}. For each of the bundle ids and each i below `count`,
-    a gossip message brings the seat's YES whose assumption is i as 32 big-endian bytes. It has `outputs` outputs, of
-    leg 0 and with the amount 0, which are named o0000, o0001 and so on.
+    - {flood}: {rollup, seat, secret_key, height, part, bundle, count, outputs}. For each i below `count`, a gossip
+    message brings the seat's list of revision i. Its only verdict is a YES on the bundle whose assumption is i as 32
+    big-endian bytes. That has `outputs` outputs, of leg 0 and with the amount 0, named o0000, o0001 and so on.
     - {add_keys}: the operator provides the keys of a node with `late_keys` (K2).
     - {restart}: the node restarts, and the same peers connect but send no HELLO. If the value is `without_blocks`, the
     node has lost everything but its vote log, and does not notice that at startup. With `without_keys`, it starts as
@@ -93,7 +93,8 @@ DESCRIPTION = """
     and the height of its head proof if it has one.
     The following fields appear only if `observe` names them. HASH is the first 8 bytes of SHA-256, in hex.
     - `lane`: "KIND HASH" for each item in the node's batches that it has sent for the first time, sorted. A certificate
-    has the first votes that reached its threshold, and an accusation the first evidence. A node that batches
+    of verdicts has the lowest seats that have listed them, and any other has the first votes that reached its
+    threshold. An accusation has the first evidence. A node that batches
     less often than every `batch_interval_ms` reports an item as soon as it is queued for the next batch.
     - `batched`: how many items of the latest {submit} are in the batches that the node has sent in its epoch.
     - `gossiped`: the number of items that the node has published since the case began. Only cases in which it must
@@ -138,9 +139,10 @@ EXECUTOR_DESCRIPTION = """
     SHA-256 of its parent's hash, its timestamp as a u64, its extra data and its raw transactions. That of block 0 is
     the SHA-256 of no bytes.
     Results have further fields, which are omitted if they are empty:
-    - `published`: the distinct gossiped entries whose first word is in `observe`, sorted. They are "verdict BUNDLE YES
-    HASH" or the same with NO, where BUNDLE is the first 4 bytes of the id; "roots HEIGHT HASH"; "heartbeat HEIGHT
-    HASH"; "assertion HEIGHT HASH"; and "upload SEQUENCE MAX_PRICE CONTENT". A vote's HASH is that of its encoding.
+    - `published`: the distinct gossiped entries whose first word is in `observe`, sorted. A list gives "list HEIGHT
+    PART REVISION HASH" with the hash of its signature, and for each of its verdicts "verdict BUNDLE YES HASH" or the
+    same with NO, where BUNDLE is the first 4 bytes of the id. The others are "roots HEIGHT HASH"; "heartbeat HEIGHT
+    HASH"; "assertion HEIGHT HASH"; and "upload SEQUENCE MAX_PRICE CONTENT". HASH covers the encoded verdict or vote.
     CONTENT is "announcement", "assertion HASH" or "challenge INDEX HASH", with the hash of the encoded assertion. An
     upload has one part, on nonce key 0.
     - `needs_state`: while the node waits for a download, [the lowest height of an offer that counts, the certified root
@@ -234,9 +236,12 @@ class Run:
             case {"flood": flood}:
                 seat = Seat(flood["rollup"], flood["seat"], from_hex(flood["secret_key"]))
                 outputs = tuple((0, f"o{number:04}", 0) for number in range(flood["outputs"]))
-                for bundle, number in product(map(from_hex, flood["bundles"]), range(flood["count"])):
-                    yes = BundleVerdict(seat.rollup, bundle, Verdict.YES, "", outputs, number.to_bytes(32))
-                    node.pool.add_votes(node.ledger.state, [seat.sign(node.genesis.hash, yes)])
+                for number in range(flood["count"]):
+                    yes = BundleVerdict(
+                        seat.rollup, from_hex(flood["bundle"]), Verdict.YES, "", outputs, number.to_bytes(32)
+                    )
+                    signed = VerdictList(yes.rollup, flood["height"], flood["part"], number, (yes,))
+                    node.pool.add_votes(node.ledger.state, [seat.sign(node.genesis.hash, signed)])
             case {"add_keys": _}:
                 events.add_keys(node, self._settings)
             case {"restart": kind}:
@@ -266,11 +271,12 @@ class Run:
             if (fields := _describe(message))[0] in observed:
                 fields += _list_details(message) * ("details" in observed)
                 sent.setdefault(" ".join(map(str, fields)), set()).add(peer)
+        published = {text for entry in node.published for text in _describe_entry(entry)}
         optional = {
             "alarm": node.has_alarm,
             "banned": sorted(node.banned),
             "evidence": [to_hex(compute_evidence_id(each)) for each in node.evidence[self._reported_evidence :]],
-            "published": sorted({each for each in map(_describe_entry, node.published) if each.split()[0] in observed}),
+            "published": sorted(text for text in published if text.split()[0] in observed),
             "needs_state": needed and [needed[0], needed[1] and to_hex(needed[1])],
         }
         named = {
@@ -313,17 +319,23 @@ def describe_item(item: bytes) -> str:
     return f"{item[1]} {_hash(item)}"
 
 
-def _describe_entry(entry: ExecutorVote | Bundle) -> str:
+def _describe_entry(entry: ExecutorVote | Bundle) -> list[str]:
     if isinstance(entry, Bundle):
         content, text = decode(entry.legs[0].entries[0], UploadContent), "announcement"
         if not isinstance(content, Announcement):
             text = f"challenge {content.index}" if isinstance(content, Challenge) else "assertion"
             text += f" {_hash(encode(content.assertion))}"
-        return f"upload {entry.sequence} {entry.max_price} {text}"
-    if isinstance(signed := entry.attestation, BundleVerdict):
-        return f"verdict {to_hex(signed.bundle_id[:4])} {signed.verdict.name} {_hash(encode(entry))}"
+        return [f"upload {entry.sequence} {entry.max_price} {text}"]
+    if isinstance(signed := entry.attestation, VerdictList):
+        header = f"list {signed.height} {signed.part} {signed.revision} {_hash(entry.signature)}"
+        return [header, *map(describe_verdict, signed.verdicts)]
     name = {RootAttestation: "roots", HeartbeatAttestation: "heartbeat", Assertion: "assertion"}[type(signed)]
-    return f"{name} {signed.height} {_hash(encode(entry))}"
+    return [f"{name} {signed.height} {_hash(encode(entry))}"]
+
+
+def describe_verdict(verdict: BundleVerdict) -> str:
+    """Return the element of `published` for one verdict of a list."""
+    return f"verdict {to_hex(verdict.bundle_id[:4])} {verdict.verdict.name} {_hash(encode(verdict))}"
 
 
 def _list_details(message: Any) -> tuple[int, ...]:

@@ -12,7 +12,6 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError
-from sequencer.protocol.items.attestation import BundleVerdict
 from sequencer.protocol.items.item import CertifiedRange, SignedBundle, check_item
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -187,8 +186,8 @@ def _render_executor(engine: ExecutionEngine, rollup: RollupId) -> Json:
     disputes: list[Json] = []
     for certificate in (dispute.certificate for dispute in engine.disputes):
         attested = certificate.attestation
-        if isinstance(attested, BundleVerdict):
-            disputes.append({"bundle": to_hex(attested.bundle_id), "signers": list(certificate.signers)})
+        if certificate.verdicts:
+            disputes.append({"bundle": to_hex(certificate.verdicts[0].bundle_id), "signers": list(certificate.signers)})
         else:
             disputes.append({"height": attested.height, "signers": list(certificate.signers)})
     own = engine.get_local_entry(rollup)

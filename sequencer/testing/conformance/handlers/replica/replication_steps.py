@@ -7,7 +7,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Iterable
 from dataclasses import replace
 from hashlib import sha256
-from itertools import count, product
+from itertools import count
 
 from sequencer.api.encoding import to_hex
 from sequencer.node.store.interface import StoreEffect
@@ -33,6 +33,7 @@ from sequencer.protocol.items.attestation import (
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
+    VerdictList,
     compute_attestation_signing_bytes,
 )
 from sequencer.protocol.items.bundle import Bundle
@@ -256,10 +257,13 @@ class _Driver(ReplicaDriver):
     def _flood(self, flood: Json) -> None:
         signer = Ed25519Signer(from_hex(flood["secret_key"]))
         outputs = tuple((0, f"o{number:04}", 0) for number in range(flood["outputs"]))
-        for bundle, number in product(map(from_hex, flood["bundles"]), range(flood["count"])):
-            yes = BundleVerdict(flood["rollup"], bundle, Verdict.YES, "", outputs, number.to_bytes(32))
-            signature = signer.sign(compute_attestation_signing_bytes(self._genesis.hash, yes))
-            self._handle(events.ExecutorVotesReceived((ExecutorVote(yes, flood["seat"], signature),)))
+        for number in range(flood["count"]):
+            yes = BundleVerdict(
+                flood["rollup"], from_hex(flood["bundle"]), Verdict.YES, "", outputs, number.to_bytes(32)
+            )
+            signed = VerdictList(yes.rollup, flood["height"], flood["part"], number, (yes,))
+            signature = signer.sign(compute_attestation_signing_bytes(self._genesis.hash, signed))
+            self._handle(events.ExecutorVotesReceived((ExecutorVote(signed, flood["seat"], signature),)))
 
     def _connect(self, peer: int) -> None:
         self._peers.add(peer)
@@ -292,11 +296,11 @@ class _Driver(ReplicaDriver):
                 for peer in self._peers:
                     self._record_sent(peer, message)
             case out.PublishExecutorVotes(votes):
-                self._published.update(map(_describe_entry, votes))
+                self._published.update(*map(_describe_entry, votes))
             case out.PublishItems(items) if self._replica.config.executor is not None:
                 for checked in check_items(items, self._replica.engine.genesis.item_rules, verify_ed25519):
                     assert isinstance(checked, SignedBundle)
-                    self._published.add(_describe_entry(checked.bundle))
+                    self._published.update(_describe_entry(checked.bundle))
             case out.PublishItems(items):
                 self._gossiped += len(items)
             case out.RespondToSubmission(request, results) if len(results) == len(self._requests[request]):
@@ -430,18 +434,24 @@ def _hash(data: bytes) -> str:
     return to_hex(sha256(data).digest()[:8])
 
 
-def _describe_entry(entry: ExecutorVote | Bundle) -> str:
+def _describe_entry(entry: ExecutorVote | Bundle) -> list[str]:
     if isinstance(entry, Bundle):
         content = decode(entry.legs[0].entries[0], UploadContent, "upload")
         text = "announcement"
         if isinstance(content, Challenge | AccountAssertion):
             text = f"challenge {content.index}" if isinstance(content, Challenge) else "assertion"
             text += f" {_hash(encode(content.assertion))}"
-        return f"upload {entry.sequence} {entry.max_price} {text}"
-    if isinstance(signed := entry.attestation, BundleVerdict):
-        return f"verdict {to_hex(signed.bundle_id[:4])} {signed.verdict.name} {_hash(encode(entry))}"
+        return [f"upload {entry.sequence} {entry.max_price} {text}"]
+    if isinstance(signed := entry.attestation, VerdictList):
+        header = f"list {signed.height} {signed.part} {signed.revision} {_hash(entry.signature)}"
+        return [header, *map(describe_verdict, signed.verdicts)]
     name = {RootAttestation: "roots", HeartbeatAttestation: "heartbeat", Assertion: "assertion"}[type(signed)]
-    return f"{name} {signed.height} {_hash(encode(entry))}"
+    return [f"{name} {signed.height} {_hash(encode(entry))}"]
+
+
+def describe_verdict(verdict: BundleVerdict) -> str:
+    """Return the element of `published` for one verdict of a list."""
+    return f"verdict {to_hex(verdict.bundle_id[:4])} {verdict.verdict.name} {_hash(encode(verdict))}"
 
 
 def _list_details(message: messages.PeerMessage) -> tuple[int, ...]:

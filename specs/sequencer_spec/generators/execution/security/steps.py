@@ -189,6 +189,17 @@ def _(s: Scenario) -> None:
 # Bonds
 
 
+@STEPS.case("the signers of each listed YES are kept until it is evicted", "W5.4 A9.7")
+def _(s: Scenario) -> None:
+    _, second, third = (s.bundle(put(DELTA), expect="PENDING") for _ in range(3))
+    s.yes_to_all(second, third)
+    assert len(s.state.signers) == 2
+    s.advance(restart=True)
+    for number in range(8):
+        s.no(second, assumption=fill(number))
+    assert len(s.state.signers) == 1
+
+
 @STEPS.case("a stake unit may be bonded although the executor bond is larger", "K1.3 W5.2")
 def _(s: Scenario) -> None:
     run(s, ALICE, "bond", BOND // 2 - 1, fails="BELOW_MINIMUM")

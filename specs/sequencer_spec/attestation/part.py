@@ -1,0 +1,90 @@
+"""Hold each seat's latest list on one part of a block, and build the part's certificate (A14)."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from sequencer_spec.attestation.lists import compute_allowance, count_missing_final, is_final, is_missing
+from sequencer_spec.execution.certificates import are_outputs_referenced
+from sequencer_spec.execution.entry import LogEntry
+from sequencer_spec.execution.state import ChainState
+from sequencer_spec.types.attestation import (
+    BundleVerdict,
+    ExecutorCertificate,
+    ExecutorVote,
+    VerdictList,
+    combine_votes,
+)
+
+
+class Part:
+    """The bundles on which a rollup owes one list, and what its executors have sent."""
+
+    def __init__(self, entries: list[LogEntry], threshold: int) -> None:
+        self.entries = entries
+        """In log order. Decided bundles stay, because an executor that is behind still lists them."""
+        self.threshold = threshold
+        self.lists: dict[int, VerdictList] = {}
+        """By seat."""
+        self._signatures: dict[int, bytes] = {}
+        self._verified: defaultdict[int, list[int]] = defaultdict(list)
+        """The revisions that were verified for each seat."""
+        self.certificate: ExecutorCertificate | None = None
+        self.since = 0
+        """The executed height from which the validators' turns to add the certificate count."""
+
+    def wants(self, state: ChainState, seat: int, signed: VerdictList) -> bool:
+        """Return whether a node verifies the list, which then replaces the one that it holds for the seat."""
+        bundles = {entry.item_id: entry.bundle for entry in self.entries}
+        for verdict in signed.verdicts:
+            bundle = bundles.get(verdict.bundle_id)
+            if bundle is None or not are_outputs_referenced(verdict, bundle):
+                return False
+        verified = self._verified[seat]
+        is_newer = all(signed.revision > revision for revision in verified)
+        if is_newer and len(verified) < compute_allowance(state, self.entries[0]):
+            return True
+        return count_missing_final(state, signed.verdicts) > count_missing_final(state, self.lists[seat].verdicts)
+
+    def hold(self, seat: int, signed: VerdictList, signature: bytes) -> None:
+        """Replace a seat's list with a verified one."""
+        self.lists[seat] = signed
+        self._signatures[seat] = signature
+        self._verified[seat].append(signed.revision)
+
+    def list_believed(self) -> list[BundleVerdict]:
+        """Return the verdicts whose result and outputs are in a threshold of the lists."""
+        verdicts = list(self._list_verdicts())
+        results = [(verdict.bundle_id, verdict.verdict, verdict.outputs) for verdict in verdicts]
+        return [
+            verdict
+            for verdict, result in zip(verdicts, results, strict=True)
+            if results.count(result) >= self.threshold
+        ]
+
+    def update_certificate(self, state: ChainState, seats: list[int]) -> None:
+        """Choose the certificate that a validator offers now, from the lists of these ascending seats."""
+        missing = [verdict for verdict in dict.fromkeys(self._list_verdicts()) if is_missing(state, verdict)]
+        taken = []
+        for verdict in sorted(missing, key=lambda verdict: not is_final(state, verdict)):
+            supporters = [seat for seat in seats if verdict in self.lists[seat].verdicts]
+            if len(supporters) >= self.threshold:
+                seats = supporters
+                taken.append(verdict)
+        ordered = [item for item, _ in state.items]
+        if not taken or (self.certificate and self.certificate.item_bytes in ordered):
+            self.certificate = None
+        offered = self.certificate.verdicts if self.certificate else ()
+        if all(verdict in offered for verdict in taken):
+            return
+        if taken[0] not in offered:
+            self.since = state.height
+        votes = [ExecutorVote(self.lists[seat], seat, self._signatures[seat]) for seat in seats[: self.threshold]]
+        self.certificate = combine_votes(votes).select([verdict.bundle_id for verdict in taken])
+
+    def _list_verdicts(self) -> Iterator[BundleVerdict]:
+        """Yield the verdicts of all lists, in log order and then by seat."""
+        for entry in self.entries:
+            for seat in sorted(self.lists):
+                yield from (verdict for verdict in self.lists[seat].verdicts if verdict.bundle_id == entry.item_id)
