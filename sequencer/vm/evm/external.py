@@ -6,6 +6,7 @@ Each committed bundle and each valid plain transaction is a block of its own, an
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from msgspec import structs
 
@@ -20,6 +21,7 @@ from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.evm.wrapper_cache import WrapperCache
 from sequencer.vm.interface import BlockContext, LegFailure, Outputs
 from sequencer.vm.journal_vm import JournalVM
+from sequencer.vm.run_cache import RunCache
 from sequencer.vm.versioned_journal import SealedBlock, VersionedJournal
 
 
@@ -27,24 +29,33 @@ class ExternalEvmVM(JournalVM):
     """Executes an external EVM rollup. All of a bundle's legs on the rollup run when the first one is executed."""
 
     def __init__(
-        self, rollup: RollupId, make_vm: Callable[[StateTree], EvmVM], wrappers: WrapperCache, state: StateTree
+        self,
+        rollup: RollupId,
+        make_vm: Callable[[StateTree], EvmVM],
+        wrappers: WrapperCache,
+        runs: RunCache[LegFailure | None],
+        state: StateTree,
     ) -> None:
         self.journal: VersionedJournal = VersionedJournal(state)
         self._rollup = rollup
         self._make_vm = make_vm
         self._wrappers = wrappers
+        self._runs = runs
 
     def execute_leg(
         self, bundle: Bundle, index: int, earlier_outputs: Sequence[Outputs | None], block: BlockContext
     ) -> Outputs | LegFailure:
         if any(leg.rollup == self._rollup for leg in bundle.legs[:index]):
             return {}
+        return self._runs.apply(self.journal, (bundle.id, block), partial(self._run, bundle, block)) or {}
+
+    def _run(self, bundle: Bundle, block: BlockContext) -> LegFailure | None:
         wrapper = self._wrappers.read(bundle)
         if not wrapper.is_plain:
-            return run_to_end(self.run_bundle(bundle.id, wrapper, block)) or {}
+            return run_to_end(self.run_bundle(bundle.id, wrapper, block))
         for leg in wrapper.legs:
             run_to_end(self.run_plain(bundle.id, leg.transaction, block))
-        return {}
+        return None
 
     def run_bundle(self, item_id: Digest, wrapper: Wrapper, block: BlockContext) -> Sliced[LegFailure | None]:
         """Run a bundle's legs on this rollup as one new block, or return a failure and change nothing."""

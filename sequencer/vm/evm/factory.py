@@ -13,6 +13,7 @@ from sequencer.vm.evm.upstream import Upstream
 from sequencer.vm.evm.vm import EvmVM, compute_gas_limit
 from sequencer.vm.evm.wrapper_cache import WrapperCache
 from sequencer.vm.interface import VMFactory
+from sequencer.vm.run_cache import RunCache
 
 
 def make_evm_factory(
@@ -48,4 +49,4 @@ def make_rollup_factory(
         return make_evm_factory(rollup, genesis, wait_seconds, upstream)
     # Only the replay of a secured rollup's step pauses between slices.
     make_vm = make_evm_factory(rollup, genesis, wait_seconds if rollup.is_secured else None)
-    return partial(ExternalEvmVM, rollup.id, make_vm, WrapperCache(rollup.id, genesis.item_rules))
+    return partial(ExternalEvmVM, rollup.id, make_vm, WrapperCache(rollup.id, genesis.item_rules), RunCache())

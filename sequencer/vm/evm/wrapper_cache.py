@@ -1,4 +1,4 @@
-"""Keep decoded wrappers, because an executor runs a pending one for each prediction and again when it is decided."""
+"""Keep decoded wrappers, because an executor runs a pending one again whenever the predicted state before it changes."""
 
 from __future__ import annotations
 

@@ -1,0 +1,108 @@
+"""Keep the results of speculative runs, so that an executor does not run a bundle again when it is decided (A14).
+
+A run is a function of the state before it, the bundle, and the block that ordered the bundle. The cache finds it only
+under all of those, so a wrong prediction, an eviction or a restart costs another run and never changes a result.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Hashable
+from typing import Generic, NamedTuple, TypeVar
+
+from sequencer.protocol.primitives import Digest
+from sequencer.protocol.state.journal import measure_entry
+from sequencer.protocol.state.state_tree import NodeSource, StateTree, Writes
+from sequencer.vm.versioned_journal import SealedBlock, VersionedJournal
+
+MAX_CACHE_BYTES = 32 << 20
+"""Limit on the memory of one rollup's runs. It suffices for about a thousand token transfers."""
+_RUN_BYTES = 2_048
+"""The memory of a run without writes, including the description of its failure."""
+_BLOCK_BYTES = 2_048
+_LOG_BYTES = 512
+_WRITE_BYTES = 192
+_Result = TypeVar("_Result")
+
+
+class _Run(NamedTuple, Generic[_Result]):
+    result: _Result
+    writes: Writes
+    blocks: list[SealedBlock]
+    replaced_bytes: int
+    """The `replaced_bytes` of the state before the run."""
+    size: int
+
+
+class RunCache(Generic[_Result]):
+    """The most recent runs of one rollup, which all its VMs in one engine share."""
+
+    def __init__(self) -> None:
+        self._runs: OrderedDict[tuple[Digest, Hashable], _Run[_Result]] = OrderedDict()
+        self._bytes = 0
+        self._source: NodeSource | None = None
+
+    def apply(self, journal: VersionedJournal, inputs: Hashable, execute: Callable[[], _Result]) -> _Result:
+        """Call `execute`, or repeat the writes, the blocks and the result of an equal earlier call.
+
+        `inputs` must identify everything that `execute` depends on, apart from the state in `journal`.
+        """
+        before = journal.compute_state()
+        self._follow_source(before)
+        run = self._runs.get((before.root, inputs))
+        if run is None:
+            run = _record(journal, execute)
+            self._add((before.root, inputs), run)
+        else:
+            _repeat(journal, run)
+        return run.result
+
+    def _follow_source(self, state: StateTree) -> None:
+        """Forget all runs once the store has saved a newer state, because their trees keep the older one alive."""
+        if state.source is not self._source:
+            self._source = state.source
+            self._runs.clear()
+            self._bytes = 0
+
+    def _add(self, key: tuple[Digest, Hashable], run: _Run[_Result]) -> None:
+        self._runs[key] = run
+        self._bytes += run.size
+        while self._bytes > MAX_CACHE_BYTES:
+            _, evicted = self._runs.popitem(last=False)
+            self._bytes -= evicted.size
+
+
+def _record(journal: VersionedJournal, execute: Callable[[], _Result]) -> _Run[_Result]:
+    """Call `execute`, and return its result with what it has added to the journal."""
+    before = journal.compute_state()
+    savepoint = journal.savepoint()
+    block_count = len(journal.sealed)
+    result = execute()
+    writes = journal.get_writes_since(savepoint)
+    blocks = journal.sealed[block_count:]
+    written_bytes = sum(_WRITE_BYTES + measure_entry(key, value) for key, value in writes.items())
+    # A new value is also in a block's tree, and a result may hold the values that the run has overwritten.
+    size = _RUN_BYTES + 2 * written_bytes + abs(journal.get_growth_since(savepoint))
+    if blocks:
+        size += blocks[-1].state.replaced_bytes - before.replaced_bytes
+        size += sum(map(_measure_block, blocks))
+    return _Run(result, writes, blocks, before.replaced_bytes, size)
+
+
+def _repeat(journal: VersionedJournal, run: _Run[_Result]) -> None:
+    """Add a run's writes and blocks to a journal that has the state before that run."""
+    # Equal trees can result from different numbers of updates, and histories subtract their counters.
+    offset = journal.compute_state().replaced_bytes - run.replaced_bytes
+    journal.apply_writes(run.writes)
+    for block, state, inputs in run.blocks:
+        adjusted = StateTree(state.node, state.root, state.replaced_bytes + offset, state.source)
+        journal.add_block(SealedBlock(block, adjusted, inputs))
+
+
+def _measure_block(sealed: SealedBlock) -> int:
+    """Return an upper estimate of a block's memory in bytes, without its state."""
+    size = _BLOCK_BYTES + sealed.inputs.measure()
+    for transaction in sealed.block.transactions:
+        size += len(transaction.raw) + len(transaction.revert_data)
+        size += sum(_LOG_BYTES + len(log.data) for log in transaction.logs)
+    return size
