@@ -127,7 +127,12 @@ class ItemChecks:
                 known[item] = result
         if not missing:
             return self._complete(check, known)
-        effect = CheckItems(self._next_request, tuple(missing), is_batch=isinstance(check, BatchCheck))
+        effect = CheckItems(
+            self._next_request,
+            tuple(missing),
+            is_batch=isinstance(check, BatchCheck),
+            is_from_client=isinstance(check, SubmissionCheck),
+        )
         self._next_request += 1
         self._open[effect.request] = check, known, effect.items
         self.output.append(effect)

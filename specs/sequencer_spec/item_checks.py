@@ -184,7 +184,9 @@ def check_plaintext(item: bytes, encrypted: Bundle, genesis: Genesis) -> Checked
             return Rejection(Reason.BAD_BINDING)
         if (gas := sum(leg.gas for leg in inner.legs)) > get_declared_gas(encrypted):
             return Rejection(Reason.OVERSIZE)
-        if gas and not all(each.transaction.payer_markers for each in wrappers.list_transactions(inner, genesis)):
+        has_transactions = gas and not judge_entries(inner, genesis)
+        wrapped = wrappers.list_transactions(inner, genesis) if has_transactions else []
+        if not all(each.transaction.payer_markers for each in wrapped):
             return Rejection(Reason.BAD_BINDING)
     return checked
 
@@ -264,7 +266,7 @@ def _check_secured_legs(bundle: Bundle, genesis: Genesis) -> None:
         check(leg.rollup not in secured or users <= {leg.rollup}, Reason.NOT_FINAL)
         if leg.rollup in secured and genesis.get_rollup(leg.rollup).security is Security.VALIDITY:
             _check_payment(bundle, leg)
-    if secured and any(leg.gas for leg in bundle.legs):
+    if secured and any(leg.gas for leg in bundle.legs) and not wrappers.is_opaque(bundle, genesis):
         chain_ids = {genesis.get_rollup(rollup).chain_id for rollup in secured}
         for _, rollup, _, messages in wrappers.list_transactions(bundle, genesis):
             check(not any(rollup in secured or each.chain_id in chain_ids for _, each in messages), Reason.NOT_FINAL)
@@ -364,21 +366,52 @@ def _check_wrapper(bundle: Bundle, genesis: Genesis) -> None:
     embedded = {rollup.id for rollup in genesis.rollups if rollup.vm == EVM_VM and not rollup.executors}
     check(not embedded.issuperset(bundle.rollups), Reason.UNKNOWN_ROLLUP)
     check(sum(leg.gas for leg in bundle.legs) <= wrappers.MAX_WRAPPER_GAS, Reason.OVERSIZE)
+    is_opaque = wrappers.is_opaque(bundle, genesis)
+    if wrappers.get_valid_until(bundle):
+        if is_opaque:
+            _check_opaque_legs(bundle)
+        else:
+            _check_bound_wrapper(bundle, _check_entries(bundle, genesis), genesis)
+        return
     first = bundle.legs[0]
-    if wrappers.is_opaque(bundle, genesis):
+    if is_opaque:
         check(first.gas >= sum(map(wrappers.compute_entry_gas, first.entries)), Reason.MALFORMED)
     else:
-        wrapped = wrappers.list_transactions(bundle, genesis)
-        for _, rollup, transaction, _ in wrapped:
-            if reason := wrappers.find_defect(transaction, genesis.get_rollup(rollup), bundle, genesis):
-                raise RejectedError(reason)
-        if wrappers.get_valid_until(bundle):
-            _check_bound_wrapper(bundle, wrapped, genesis)
-            return
-        check(first.gas == sum(leg.transaction.gas for leg in wrapped), Reason.MALFORMED)
+        check(first.gas == sum(leg.transaction.gas for leg in _check_entries(bundle, genesis)), Reason.MALFORMED)
     check(len(bundle.legs) == 1 and not bundle.deps, Reason.MALFORMED)
     check((first.signer, first.conditions, first.access) == (bundle.payer, (), None), Reason.MALFORMED)
     check(bundle.decide_within == 0, Reason.BAD_DECIDE_WITHIN)
+
+
+def _check_opaque_legs(bundle: Bundle) -> None:
+    """Apply the checks that replace steps 5 and 6 of A36 for an opaque wrapper."""
+    legs = [leg for leg in bundle.legs if leg.gas]
+    window = TimeWindow(0, 1_000 * wrappers.get_valid_until(bundle) + 999)
+    check(sum(len(leg.entries) - 1 for leg in legs) <= 16, Reason.MALFORMED)
+    for leg in legs:
+        check((leg.signer, leg.conditions, leg.access) == (bundle.payer, (window,), None), Reason.MALFORMED)
+        check(leg.gas >= wrappers.compute_entry_gas(leg.entries[0]), Reason.MALFORMED)
+
+
+def judge_entries(bundle: Bundle, genesis: Genesis) -> str:
+    """Return the reason for the executors' NO on an invalid wrapper, or an empty string for any other (A36)."""
+    if wrappers.get_valid_until(bundle) == 0 or not wrappers.is_opaque(bundle, genesis):
+        return ""
+    try:
+        _check_bound_wrapper(bundle, _check_entries(bundle, genesis), genesis)
+    except (DecodeError, RejectedError):
+        first = next(index for index, leg in enumerate(bundle.legs) if leg.gas)
+        return f"INVALID_WRAPPER@legs[{first}]"
+    return ""
+
+
+def _check_entries(bundle: Bundle, genesis: Genesis) -> list[wrappers.WrappedTransaction]:
+    """Return a wrapper's transactions if they pass steps 2 and 3 of A36."""
+    wrapped = wrappers.list_transactions(bundle, genesis)
+    for _, rollup, transaction, _ in wrapped:
+        if reason := wrappers.find_defect(transaction, genesis.get_rollup(rollup), bundle, genesis):
+            raise RejectedError(reason)
+    return wrapped
 
 
 def _check_bound_wrapper(bundle: Bundle, wrapped: Sequence[wrappers.WrappedTransaction], genesis: Genesis) -> None:

@@ -41,8 +41,8 @@ def get_valid_until(bundle: Bundle) -> int:
 
 def is_opaque(bundle: Bundle, genesis: Genesis) -> bool:
     """Return whether only executors check the wrapper's entries."""
-    rollup = genesis.get_rollup(next(leg.rollup for leg in bundle.legs if leg.gas))
-    return get_valid_until(bundle) == 0 and bool(rollup.executors) and not rollup.is_secured
+    rollups = [genesis.get_rollup(leg.rollup) for leg in bundle.legs if leg.gas]
+    return all(rollup.executors and not rollup.is_secured for rollup in rollups)
 
 
 def compute_entry_gas(entry: bytes) -> int:
@@ -85,8 +85,8 @@ def _list_opaque_transactions(bundle: Bundle, genesis: Genesis) -> list[WrappedT
 
 
 def list_transactions(bundle: Bundle, genesis: Genesis) -> list[WrappedTransaction]:
-    """Decode the entries of the Ethereum legs, or raise `DecodeError`. An opaque wrapper skips its bad entries."""
-    if is_opaque(bundle, genesis):
+    """Decode the entries of the Ethereum legs, or raise `DecodeError`. An opaque plain wrapper skips bad ones."""
+    if is_opaque(bundle, genesis) and get_valid_until(bundle) == 0:
         return _list_opaque_transactions(bundle, genesis)
     found = []
     for position, leg in enumerate(bundle.legs):

@@ -1,4 +1,4 @@
-"""Attacks on plain wrappers, whose entries only the executors of an attested rollup read (A36)."""
+"""Attacks on opaque wrappers, whose entries only the executors of an attested rollup read (A36)."""
 
 from __future__ import annotations
 
@@ -8,15 +8,24 @@ from unittest.mock import Mock
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec import structs
 
+from sequencer.execution.atomicity.dry_run import dry_run_item
+from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.node.rpc.eth.gateway.index import list_hashes
+from sequencer.node.rpc.eth.gateway.reports import describe_wrapper
+from sequencer.node.runtime.item_checker import ItemChecker
+from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.protocol.codec import encode
-from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.crypto.signatures import verify_ed25519, verify_ed25519_batch
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.ethereum.transaction import decode_transaction, parse_transaction
 from sequencer.protocol.items import wrapper
 from sequencer.protocol.items.bundle import TRANSACT, Bundle, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle, check_forced_item
+from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.replica.attestation.speculation import Speculation
+from sequencer.replica.item_checks import ItemChecks, RequeueCheck, SubmissionCheck
 from sequencer.sdk.evm.types import SignedItem
 from sequencer.sdk.evm.wrappers import open_wrapper
 from sequencer.vm.evm import wrapper_cache
@@ -52,6 +61,14 @@ class Network(InitNetwork):
     def bind(self) -> SignedBundle:
         return self.wrap(self.payer, self.transaction(LEFT, HONEST), nonce_key=1, decide_within=64)
 
+    def steal(self, *, is_truncated: bool = False) -> SignedBundle:
+        """Return a wrapper that needs a verdict, and has only the first leg of a bundle."""
+        transactions = (self.transaction(LEFT, HONEST), self.transaction(LEFT, ATTACKER))
+        leg, _ = self.wrap(self.payer, *transactions, nonce_key=2, decide_within=64).bundle.legs
+        if is_truncated:
+            leg = structs.replace(leg, entries=(leg.entries[0][:-1],))
+        return self.bundle(self.payer, leg, decide_within=64)
+
     def list_executed(self) -> list[bytes]:
         return [receipt.raw for block in self.block.evm_blocks for receipt in block.transactions]
 
@@ -67,6 +84,40 @@ def test_A36_stolen_leg_does_not_run_and_its_bundle_still_commits() -> None:
     (verdict,) = Speculation(network.engine, LEFT).predict(Mock())
     network.run(network.certify(verdict))
     assert network.list_executed() == [stolen]
+
+
+@pytest.mark.parametrize("is_truncated", [False, True])
+def test_A36_invalid_wrapper_gets_no_and_is_reported_without_transactions(is_truncated: bool) -> None:
+    network = Network()
+    invalid = network.steal(is_truncated=is_truncated)
+    network.run(invalid)
+    (verdict,) = Speculation(network.engine, LEFT).predict(Mock())
+    network.run(network.certify(verdict))
+    assert [decision.reason for decision in network.block.decisions] == ["NO:left:INVALID_WRAPPER@legs[0]"]
+    assert network.list_executed() == []
+    rules = network.genesis.item_rules
+    assert list_hashes(invalid.bundle, Status.ABORT, rules) == []
+    report = describe_wrapper(invalid.id, BundleTrace(invalid.id, bundle=invalid.bundle), rules)
+    assert (report["bundleHash"], report["legs"]) == (invalid.id, [])
+
+
+def test_A36_node_rejects_an_invalid_wrapper_only_if_its_own_client_sends_it() -> None:
+    network = Network(is_executor=False)
+    rules = network.genesis.item_rules
+    invalid = network.steal()
+    checks = ItemChecks({})
+    checks.start(SubmissionCheck(1, [invalid.item_bytes], ScreenedItems(), 0))
+    checks.start(RequeueCheck([invalid.item_bytes]))
+    report = Mock()
+    checker = ItemChecker(lambda: rules, verify_ed25519_batch, report)
+    for effect in checks.output:
+        checker.add(effect)
+    while checker.has_work:
+        checker.run_slice()
+    from_client, from_batch = (call.args[0].results[0] for call in report.call_args_list)
+    assert from_client.reason is Reason.BAD_BINDING
+    assert from_batch == invalid
+    assert dry_run_item(network.engine, invalid.item_bytes, rules, None).rejection == from_client
 
 
 def test_B8_forced_wrapper_skips_a_stolen_leg() -> None:
@@ -128,7 +179,7 @@ def test_A36_only_an_executor_parses_entries_and_commitments_agree(parser: Mock)
 def test_executor_parses_a_wrapper_once_for_all_its_runs(parser: Mock) -> None:
     network = Network()
     network.run(network.bind())
-    parser.reset_mock()
+    assert parser.call_count == 0
     for _ in range(3):
         (verdict,) = Speculation(network.engine, LEFT).predict(Mock())
     network.run(network.certify(verdict))

@@ -20,6 +20,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
+from sequencer.protocol.items.wrapper import find_defect
 from sequencer.protocol.primitives import RollupId
 from sequencer.vm.interface import LegFailure
 
@@ -53,7 +54,8 @@ def dry_run_item(engine: DryRunner, item: bytes, rules: ItemRules, verifier: Ver
     """
     checked = check_item(item, rules, verifier or _accept_any_signature)
     if isinstance(checked, SignedBundle):
-        return engine.dry_run(checked.bundle)
+        defect = find_defect(checked.bundle, rules)
+        return _reject(defect) if defect else engine.dry_run(checked.bundle)
     if not isinstance(checked, Rejection):
         detail = "must be a bundle; for Ethereum transactions use seq_simulateRawBundle"
         checked = Rejection(Reason.UNKNOWN_KIND, "item.kind", detail)

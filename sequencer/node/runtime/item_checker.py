@@ -160,7 +160,7 @@ class ItemChecker:
         stopwatch = Stopwatch()
         times = [time.perf_counter()]
         for item in items[check.decoded :]:
-            deferred.add(item)
+            deferred.add(item, is_from_client=check.effect.is_from_client)
             times.append(time.perf_counter())
             if deferred.signature_count >= CHUNK_SIGNATURES or times[-1] - times[0] >= CHECK_SLICE_SECONDS:
                 break

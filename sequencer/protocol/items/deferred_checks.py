@@ -13,7 +13,8 @@ from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import BatchVerifier, SignedMessage
 from sequencer.protocol.ethereum.signatures import SignedDigest, recover_addresses
 from sequencer.protocol.items.evm_bundle import ParsedEvmItem, check_parsed_item
-from sequencer.protocol.items.item import CheckedItem, begin_check, check_item
+from sequencer.protocol.items.item import CheckedItem, SignedBundle, begin_check, check_item
+from sequencer.protocol.items.wrapper import find_defect
 
 
 class DeferredChecks:
@@ -37,13 +38,18 @@ class DeferredChecks:
         """The number of signatures that `verify` has to verify or recover."""
         return len(self._signatures) + len(self._recoveries)
 
-    def add(self, item: bytes) -> None:
-        """Decode an untrusted item and run the checks that precede its signatures or do not depend on them."""
+    def add(self, item: bytes, *, is_from_client: bool = False) -> None:
+        """Decode an untrusted item and run the checks that precede its signatures or do not depend on them.
+
+        An item from one of this node's own clients is also rejected if it is an invalid wrapper (A36).
+        """
         start = len(self._signatures)
         count = self.signature_count
         result = begin_check(item, self._rules, self._record)
         if isinstance(result, ParsedEvmItem):
             self._recoveries += result.signatures.values()
+        elif is_from_client and isinstance(result, SignedBundle):
+            result = find_defect(result.bundle, self._rules) or result
         self.items.append(item)
         self.signature_counts.append(self.signature_count - count)
         self._provisional.append((result, slice(start, len(self._signatures))))

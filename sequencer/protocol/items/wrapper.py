@@ -7,8 +7,9 @@ the operation `transact(gas)`, and one transaction followed by the messages that
 A *plain wrapper* instead has one leg with many independent transactions, and commits without a verdict. A *mixed
 bundle* is a wrapper with a leg on an embedded EVM rollup.
 
-A plain wrapper on an attested rollup is *opaque*: its stateless checks do not decode the entries, so that other nodes
-spend almost nothing on them. The entries can therefore be anything, and only `read_wrapper` says which of them count.
+A wrapper whose Ethereum legs are all on attested rollups is *opaque*: its stateless checks do not decode the entries,
+so that other nodes spend almost nothing on them. The entries can therefore be anything, and only `read_wrapper` says
+which of them count. Executors skip an invalid entry of a plain wrapper, and give NO on any other invalid wrapper.
 """
 
 from __future__ import annotations
@@ -70,12 +71,22 @@ class EthereumLeg(NamedTuple):
         return [(message.compute_key(self.transaction.chain_id or 0), message) for message in self.messages]
 
 
+class Defect(NamedTuple):
+    """The reason that every executor gives NO on an opaque wrapper without running it."""
+
+    position: int
+    """The index of the first Ethereum leg, which the verdict names whichever entry is invalid."""
+    rejection: Rejection
+
+
 class Wrapper(NamedTuple):
     """The Ethereum transactions of a bundle."""
 
     legs: tuple[EthereumLeg, ...]
     valid_until: int
     """The last timestamp, in seconds, at which the legs may run. It is 0 for a plain wrapper."""
+    defect: Defect | None = None
+    """None unless the wrapper is invalid, in which case it has no `legs`."""
 
     @property
     def is_plain(self) -> bool:
@@ -144,9 +155,8 @@ def get_valid_until(bundle: Bundle) -> int:
 
 
 def is_opaque(bundle: Bundle, rules: ItemRules) -> bool:
-    """Return whether a wrapper is plain, and its first Ethereum leg is on an attested rollup."""
-    rollup = next(leg.rollup for leg in bundle.legs if leg.gas)
-    return rollup in rules.executor_sets and rollup not in rules.securities and not get_valid_until(bundle)
+    """Return whether all Ethereum legs of a wrapper are on attested rollups."""
+    return all(rollup in rules.executor_sets and rollup not in rules.securities for rollup in bundle.declared_gas)
 
 
 def compute_entry_gas(entry: bytes) -> int:
@@ -157,10 +167,17 @@ def compute_entry_gas(entry: bytes) -> int:
 def read_wrapper(bundle: Bundle, rules: ItemRules, rollups: Container[RollupId] = ()) -> Wrapper:
     """Return the transactions of a wrapper that has passed its checks, without the entries that executors skip.
 
-    At least the transactions on `rollups` get their signers.
+    At least the transactions on `rollups` get their signers. An opaque wrapper that needs verdicts can turn out to
+    have a `defect`.
     """
     if not is_opaque(bundle, rules):
         return read_transparent_wrapper(bundle, rollups)
+    if valid_until := get_valid_until(bundle):
+        checked = _check_entries(bundle, rules)
+        if isinstance(checked, Wrapper):
+            return checked
+        position = next(index for index, leg in enumerate(bundle.legs) if leg.gas)
+        return Wrapper((), valid_until, Defect(position, checked))
     rollup = bundle.legs[0].rollup
     transactions = _select_transactions(bundle, rules)
     if rollup in rollups:
@@ -198,7 +215,7 @@ def decode_entry(entry: bytes, rollup: RollupId, rules: ItemRules) -> Transactio
 
 
 def read_transparent_wrapper(bundle: Bundle, rollups: Container[RollupId]) -> Wrapper:
-    """Return the transactions of a checked wrapper that needs verdicts or is on a secured rollup.
+    """Return the transactions of a checked wrapper with an Ethereum leg on an embedded or a secured rollup.
 
     Such a wrapper is never opaque, so all its entries are valid.
     """
@@ -210,20 +227,38 @@ def read_transparent_wrapper(bundle: Bundle, rollups: Container[RollupId]) -> Wr
     return wrapper._replace(legs=tuple(legs))
 
 
-def check_wrapper(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
+def check_wrapper(bundle: Bundle, rules: ItemRules, *, decodes_opaque: bool = False) -> Wrapper | Rejection:
     """Run the stateless checks of a wrapper, and return its transactions or a rejection.
 
     The bundle must have a leg on an Ethereum rollup, and exactly such legs must declare gas.
 
-    The result for an opaque wrapper lists no transactions.
+    The result for an opaque wrapper lists no transactions, unless `decodes_opaque` asks to check it like any other.
     """
     if all(rules.chain_ids.get(leg.rollup) in rules.evm_rollups for leg in bundle.legs):
         detail = "are all on embedded EVM rollups; send their transactions with seq_sendRawBundle"
         return Rejection(Reason.UNKNOWN_ROLLUP, "item.body.legs", detail)
     if problem := admission.check_gas_cap(sum(bundle.declared_gas.values()), MAX_WRAPPER_GAS, "wrapper"):
         return Rejection(Reason.OVERSIZE, "item.body.legs", problem[1])
-    if is_opaque(bundle, rules):
-        return _check_entry_gas(bundle.legs[0]) or _check_plain(bundle, bundle.legs[0].gas) or Wrapper((), 0)
+    if decodes_opaque or not is_opaque(bundle, rules):
+        return _check_entries(bundle, rules)
+    if valid_until := get_valid_until(bundle):
+        return _check_opaque_legs(bundle, valid_until) or Wrapper((), valid_until)
+    return _check_entry_gas(bundle.legs[0]) or _check_plain(bundle, bundle.legs[0].gas) or Wrapper((), 0)
+
+
+def find_defect(bundle: Bundle, rules: ItemRules) -> Rejection | None:
+    """Return why executors would refuse a checked bundle as an invalid wrapper, or None if they would not.
+
+    A node tells this to its own clients, who would otherwise pay for the abort. It must not judge a peer's item by it.
+    """
+    if not (bundle.declared_gas and is_opaque(bundle, rules) and get_valid_until(bundle)):
+        return None
+    checked = _check_entries(bundle, rules)
+    return checked if isinstance(checked, Rejection) else None
+
+
+def _check_entries(bundle: Bundle, rules: ItemRules) -> Wrapper | Rejection:
+    """Decode all entries of a wrapper, recover their senders, and check them against each other and their legs."""
     try:
         wrapper = _decode(bundle, rules)
     except DecodeError as error:
@@ -299,6 +334,25 @@ def _decode(bundle: Bundle, rules: ItemRules | None) -> Wrapper:
                 raise DecodeError(path, str(error)) from None
             legs.append(EthereumLeg(position, leg.rollup, transaction, messages))
     return Wrapper(tuple(legs), valid_until)
+
+
+def _check_opaque_legs(bundle: Bundle, valid_until: int) -> Rejection | None:
+    """Check that each Ethereum leg claims its whole rollup and pays for the executors' checks, without decoding it."""
+    window = TimeWindow(0, 1_000 * min(valid_until, MAX_VALID_UNTIL) + 999)
+    message_count = 0
+    for position, leg in enumerate(bundle.legs):
+        if not leg.gas:
+            continue
+        path = f"item.body.legs[{position}]"
+        if (leg.signer, leg.conditions, leg.access) != (bundle.payer, (window,), None):
+            detail = "must have the payer as its signer, the time window of validUntil, and no access set"
+            return Rejection(Reason.MALFORMED, path, detail)
+        if leg.gas < compute_entry_gas(leg.entries[0]):
+            return Rejection(Reason.MALFORMED, path, "must declare the gas limit of its transaction")
+        message_count += len(leg.entries) - 1
+        if message_count > MAX_MESSAGES:
+            return Rejection(Reason.MALFORMED, f"{path}.entries", f"must declare at most {MAX_MESSAGES} messages")
+    return None
 
 
 def _check_entry_gas(leg: Leg) -> Rejection | None:

@@ -16,7 +16,7 @@ from sequencer.protocol.items.wrapper import Wrapper
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import Execution, Sliced, run_to_end
-from sequencer.vm.evm.legs import check_deadline, check_sender, make_receipt, run_legs, run_wrapper
+from sequencer.vm.evm.legs import check_deadline, check_sender, check_validity, make_receipt, run_legs, run_wrapper
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.evm.wrapper_cache import WrapperCache
 from sequencer.vm.interface import BlockContext, LegFailure, Outputs
@@ -59,6 +59,8 @@ class ExternalEvmVM(JournalVM):
 
     def run_bundle(self, item_id: Digest, wrapper: Wrapper, block: BlockContext) -> Sliced[LegFailure | None]:
         """Run a bundle's legs on this rollup as one new block, or return a failure and change nothing."""
+        if failure := check_validity(wrapper, self._rollup):
+            return failure
         transactions = [leg.transaction for leg in wrapper.legs if leg.rollup == self._rollup]
         vm = self._make_vm(self.journal.compute_state())
         executions = list[Execution]()

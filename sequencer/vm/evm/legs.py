@@ -76,6 +76,15 @@ def run_wrapper(
     return None
 
 
+def check_validity(wrapper: Wrapper, rollup: RollupId) -> LegFailure | None:
+    """Return the rollup's failure if the wrapper is opaque and its entries have turned out to be invalid."""
+    if wrapper.defect is None:
+        return None
+    position, rejection = wrapper.defect
+    problem = f"{rejection.reason.value} at {rejection.path}: {rejection.detail}"
+    return LegFailure(rollup, "INVALID_WRAPPER", f"legs[{position}]", "a valid wrapper", problem)
+
+
 def check_deadline(wrapper: Wrapper, rollups: Container[RollupId], block: BlockContext) -> LegFailure | None:
     """Return the failure of the first leg on `rollups` if the wrapper's `valid_until` has passed."""
     if (timestamp := block.time_ms // 1_000) <= wrapper.valid_until:

@@ -37,7 +37,7 @@ class WrapperCache:
 
 def _estimate_bytes(wrapper: Wrapper) -> int:
     """Return an upper estimate of the memory that a cached wrapper occupies."""
-    size = 512
+    size = 512 if wrapper.defect is None else 1_024 + len(wrapper.defect.rejection.detail)
     for leg in wrapper.legs:
         size += 2 * len(leg.transaction.raw) + leg.transaction.overhead_bytes
         size += sum(512 + len(message.payload) for message in leg.messages)

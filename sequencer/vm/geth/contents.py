@@ -24,6 +24,7 @@ from sequencer.vm.evm.legs import (
     UNTAKEN,
     check_deadline,
     check_sent,
+    check_validity,
     describe_output,
     make_failure,
 )
@@ -60,6 +61,8 @@ class BlockContents:
                 if self._admit(leg.transaction, self._accounts) is None:
                     self.transactions.append(leg.transaction)
             return None
+        if failure := check_validity(wrapper, self._rollup):
+            return failure
         if failure := check_deadline(wrapper, (self._rollup,), BlockContext(0, 1_000 * self._timestamp)):
             return failure
         accounts = {sender: self._accounts[sender] for sender in list_senders(wrapper, self._rollup)}
@@ -113,6 +116,8 @@ class BlockContents:
 
 def judge(wrapper: Wrapper, rollup: RollupId, receipts: Iterator[GethReceipt]) -> LegFailure | None:
     """Return the first failure of a bundle. This consumes a block's receipts up to those of its legs."""
+    if failure := check_validity(wrapper, rollup):
+        return failure
     chain_id = _get_chain_id(wrapper, rollup)
     untaken = dict[bytes, int]()
     for leg in wrapper.legs:

@@ -11,6 +11,7 @@ from sequencer_spec.encoding import decode
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.execution.evm.geth import Block, Cursor, Item
 from sequencer_spec.execution.state import ChainState
+from sequencer_spec.item_checks import judge_entries
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.item import SignedBundle
 from sequencer_spec.types.outcome import Status
@@ -82,6 +83,8 @@ class Client:
 
     def _run(self, state: ChainState, bundle: Bundle, earlier: list[Transaction]) -> str:
         """Append the admitted transactions of a wrapper to `earlier`, and return why it gets a NO, if it does."""
+        if reason := judge_entries(bundle, state.genesis):
+            return reason
         start, reasons = len(earlier), []
         for position, rollup, transaction, _ in list_transactions(bundle, state.genesis):
             if rollup != self.rollup:

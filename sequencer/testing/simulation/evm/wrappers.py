@@ -2,7 +2,7 @@
 
 Each user signs a few wrappers on the assumption that the earlier ones commit, so an abort also makes later ones fail.
 The reference interpreter supplies the expected results. The users are also hostile: they publish a bundle's legs in a
-plain wrapper just before the bundle, and add junk to plain wrappers or declare too little gas for them.
+wrapper of their own just before the bundle, and add junk to plain wrappers or declare too little gas for them.
 """
 
 from __future__ import annotations
@@ -181,6 +181,10 @@ class WrapperClients(Observer):
         for leg in legs:
             if leg.rollup in self._external and rng.random() < 0.2:
                 yield _Draft("stolen_legs", (structs.replace(leg, conditions=(), entries=leg.entries[:1]),))
+            elif leg.rollup in self._external and rng.random() < 0.1:
+                entry = rng.choice((leg.entries[0], leg.entries[0][:-1]))
+                alone = structs.replace(leg, entries=(entry,))
+                yield _Draft("invalid_wrappers", (alone,), self._rules.min_decide_within + 200)
         kind = "mixed_bundles" if any(leg.rollup in self._embedded for leg in legs) else "wrappers"
         is_external = any(leg.rollup in self._rules.executor_sets for leg in legs)
         yield _Draft(kind, legs, self._rules.min_decide_within + rng.choice((0, 3, 200)) if is_external else 0)
@@ -209,8 +213,7 @@ class WrapperClients(Observer):
         self._kinds[bundle.id] = kind
         if transfer is not None:
             self._vault.track(bundle.id, transfer)
-        if within and GETH_ROLLUP in bundle.rollups:
-            read = read_wrapper(bundle, self._rules).legs
+        if within and GETH_ROLLUP in bundle.rollups and (read := read_wrapper(bundle, self._rules).legs):
             self._geth_legs[bundle.id] = [leg.transaction.hash for leg in read if leg.rollup == GETH_ROLLUP]
         return self._workload.sign_bundle(bundle)
 

@@ -17,13 +17,12 @@ from sequencer_spec.execution.claims import GWEI, WITHDRAWALS_ADDRESS
 from sequencer_spec.execution.evm.vault import RELEASE_SELECTOR, VAULT_ADDRESS
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, encode_crossing, encode_send, encode_take
 from sequencer_spec.generators.execution.devnet import BATCH
-from sequencer_spec.generators.execution.wrappers import bind_legs, make_plain_leg
+from sequencer_spec.generators.execution.wrappers import add_courier_gas, bind_legs, make_plain_leg
 from sequencer_spec.generators.samples import authorize, bind, sign_as_sender
 from sequencer_spec.types.bundle import Leg, Operation
-from sequencer_spec.types.genesis import GETH_VM, Rollup
+from sequencer_spec.types.genesis import Rollup
 from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.primitives import Digest
-from sequencer_spec.wrappers import PERMIT_GAS, compute_delivery_gas
 
 
 def add_evm_item(log: Log) -> None:
@@ -94,21 +93,8 @@ def add_wrapper(log: Log) -> None:
     declared = {position + index: sent[log.errs() :] for index, sent in messages.items()}
     legs = bind_legs(log.state.genesis, *parts, messages=declared, until=_draw_expiry(log))
     legs = [replace(leg, signer=bundle.payer) if leg.gas else leg for leg in legs]
-    _add_courier_gas(log, legs, declared)
+    add_courier_gas(log.state.genesis, legs, declared)
     log.add_bundle(draw_terms(log, replace(bundle, legs=tuple(legs))))
-
-
-def _add_courier_gas(log: Log, legs: list[Leg], declared: dict[int, list[Message]]) -> None:
-    """Raise the gas of each leg on a geth rollup by what its messages cost (A36)."""
-    waiting: list[Message] = []
-    for index, leg in enumerate(legs):
-        rollup = log.state.genesis.get_rollup(leg.rollup)
-        sent = declared.get(index, [])
-        arriving = [message for message in waiting if message.chain_id == rollup.chain_id]
-        waiting = [message for message in waiting if message not in arriving] + sent
-        if rollup.vm == GETH_VM:
-            gas = leg.gas + sum(map(compute_delivery_gas, arriving)) + PERMIT_GAS * bool(sent)
-            legs[index] = replace(leg, operations=(Operation("transact", (gas,)),))
 
 
 def _draw_expiry(log: Log) -> int:

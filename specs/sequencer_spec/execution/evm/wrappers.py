@@ -14,6 +14,7 @@ from sequencer_spec.execution.evm.transactions import Execution, can_send, charg
 from sequencer_spec.execution.evm.vault import VAULT_ADDRESS, get_requested_advance
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.vm import State
+from sequencer_spec.item_checks import judge_entries
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.wrappers import WrappedTransaction, get_valid_until, list_transactions
@@ -42,6 +43,8 @@ def run_external_wrapper(
                 evm.included.append(run_plain_transaction(state, evm, leg.transaction))
                 receipts += seal_block(evm, time_ms // 1_000).receipts
         return evm.state, receipts
+    if reason := judge_entries(bundle, state.genesis):
+        return before, reason
     executions, failure = run_wrapper(state, bundle, {rollup: evm}, time_ms)
     if failure is not None:
         return before, failure.reason

@@ -35,11 +35,11 @@ from sequencer_spec.generators.samples import (
     make_transaction,
     sign_as_sender,
 )
-from sequencer_spec.types.bundle import Leg, TimeWindow
-from sequencer_spec.types.genesis import Genesis, Rollup, RollupKind
+from sequencer_spec.types.bundle import Leg, Operation, TimeWindow
+from sequencer_spec.types.genesis import GETH_VM, Genesis, Rollup, RollupKind
 from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS
 from sequencer_spec.types.primitives import Digest, RollupId
-from sequencer_spec.wrappers import COURIER_KEY, compute_extra
+from sequencer_spec.wrappers import COURIER_KEY, PERMIT_GAS, compute_delivery_gas, compute_extra
 
 ONE, TWO, REMOTE, GETH = 8, 9, 10, 11
 """Two embedded EVM rollups in a call group, an external one, and a geth rollup. Their chain ids are 900 more."""
@@ -139,6 +139,19 @@ def bind_legs(
     return legs
 
 
+def add_courier_gas(genesis: Genesis, legs: list[Leg], declared: dict[int, list[Message]]) -> None:
+    """Raise the gas of each leg on a geth rollup by what its messages cost (A36)."""
+    waiting: list[Message] = []
+    for index, bound in enumerate(legs):
+        rollup = genesis.get_rollup(bound.rollup)
+        sent = declared.get(index, [])
+        arriving = [message for message in waiting if message.chain_id == rollup.chain_id]
+        waiting = [message for message in waiting if message not in arriving] + sent
+        if rollup.vm == GETH_VM:
+            gas = bound.gas + sum(map(compute_delivery_gas, arriving)) + PERMIT_GAS * bool(sent)
+            legs[index] = replace(bound, operations=(Operation("transact", (gas,)),))
+
+
 def _add(s: Scenario, legs: Sequence[Leg], **options: Any) -> Digest:
     is_external = any(s.state.genesis.get_rollup(each.rollup).executors for each in legs)
     return s.bundle(*legs, **{"within": 20 * is_external, "undeclared": range(12), **options})
@@ -148,6 +161,12 @@ def wrap(s: Scenario, *parts: Leg | Transaction, **options: Any) -> Digest:
     """Add a wrapper that is not plain."""
     binding = {name: options.pop(name) for name in ("messages", "until") if name in options}
     return _add(s, bind_legs(s.state.genesis, *parts, **binding), **options)
+
+
+def _refuse(s: Scenario, legs: Sequence[Leg], reason: str = "INVALID_WRAPPER@legs[0]") -> None:
+    """Add a wrapper, and the NO that the external EVM rollup gives on it."""
+    bundle = _add(s, legs, expect=f"NO:remote:{reason}")
+    s.no(bundle, REMOTE, reason)
 
 
 WRAPPERS = Suite(make_ethereum_genesis, executes=REMOTE)
@@ -237,7 +256,7 @@ def _(s: Scenario) -> None:
     for legs in ([first, second], [second, first, third], [third, first, second], [first, second, third, third]):
         _add(s, legs, expect="BAD_BINDING")
     _add(s, [first, second, replace(third, signer=BOB)], expect="BAD_BINDING")
-    wrap(s, pay(REMOTE), pay(REMOTE, 2), expect="BAD_BINDING")
+    wrap(s, pay(REMOTE), pay(REMOTE, 2), pay(ONE), expect="BAD_BINDING")
     _add(s, [first, second, third], within=0, expect="BAD_DECIDE_WITHIN")
     wrap(s, pay(ONE), leg(ALPHA, op("set", "kv/a", ref(0, "value"))), expect="BAD_REFERENCE")
 
@@ -246,15 +265,37 @@ def _(s: Scenario) -> None:
 def _(s: Scenario) -> None:
     message, parts = make_message(GETH, payload=bytes(33)), (pay(REMOTE), pay(GETH))
     many = [make_message(REMOTE, topic) for topic in range(17)]
+    wrap(s, *reversed(parts), messages={0: many}, expect="MALFORMED")
     for messages in ({1: [message]}, {0: [make_message(ONE)]}, {0: [message]}):
-        wrap(s, *parts, messages=messages, expect="MALFORMED")
-    for declared in (many, [many[0], many[0]._replace(payload=b"y")]):
-        wrap(s, *reversed(parts), messages={0: declared}, expect="MALFORMED")
+        _refuse(s, bind_legs(s.state.genesis, *parts, messages=messages))
+    repeated = [many[0], many[0]._replace(payload=b"y")]
+    _refuse(s, bind_legs(s.state.genesis, pay(REMOTE), pay(REMOTE, 1), messages={0: repeated}))
     first, second = bind_legs(s.state.genesis, *parts, messages={0: [message]})
-    _add(s, [first, replace(second, operations=(op("transact", 170_000),))], expect="PENDING")
-    first, second = bind_legs(s.state.genesis, *reversed(parts), messages={0: [make_message(REMOTE)]})
-    _add(s, [first, second], expect="MALFORMED")
-    _add(s, [replace(first, operations=(op("transact", 100_000),)), second], expect="PENDING")
+    _refuse(s, [first, replace(second, operations=(op("transact", 170_000),))], "MESSAGE_MISMATCH@legs[0]")
+    first, second = bind_legs(s.state.genesis, *reversed(parts), messages={0: many[:16]})
+    _refuse(s, [first, second])
+    _refuse(s, [replace(first, operations=(op("transact", 100_000),)), second], "UNTAKEN_MESSAGE@legs[0]")
+
+
+@WRAPPERS.case("every node checks the form of an opaque wrapper that needs verdicts", "A36.2")
+def _(s: Scenario) -> None:
+    first, second = bind_legs(s.state.genesis, pay(REMOTE), pay(GETH))
+    for changes in ({"signer": BOB}, {"access": ()}, {"conditions": ()}, {"entries": (bytes(12_501),)}):
+        _add(s, [first, replace(second, **changes)], expect="MALFORMED")
+    _refuse(s, [first, replace(second, entries=(bytes(12_500),))])
+
+
+@WRAPPERS.case("an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36.11")
+def _(s: Scenario) -> None:
+    first, second = bind_legs(s.state.genesis, pay(REMOTE), pay(GETH))
+    _refuse(s, [first])
+    _refuse(s, [second, first])
+    _refuse(s, [first, replace(second, entries=(*second.entries, b"junk"))])
+    _refuse(s, [DECLARED_PUT, first, second], "INVALID_WRAPPER@legs[1]")
+    _refuse(s, bind_legs(s.state.genesis, pay(REMOTE, max_fee=1, priority_fee=1)))
+    bundle = _add(s, [first, second])
+    s.yes(bundle, GETH)
+    s.yes(bundle, REMOTE)
 
 
 @WRAPPERS.case("a timeout suspends a geth rollup that has had its assumption for the grace period", "A13.1")

@@ -135,13 +135,13 @@ def _list_transaction_cases() -> Iterator[Case]:
 def _list_development_cases() -> Iterator[Case]:
     signed, condition = sign_as_sender(make_transaction()), EvmCondition(901, 4, fill(0xFF))
     unprotected, control = _raw(type=0, chain_id=None), encode(EditChain(EVM, gas_limit=2**24))
-    (cheap,) = bind_legs(_DEVELOPMENT, make_transaction(chain_id=902, max_fee=1))
+    cheap = bind_legs(_DEVELOPMENT, make_transaction(), make_transaction(chain_id=902, max_fee=1))
     for subject, reason, item in (
         ("an impersonated sender of 2^160", "MALFORMED", _plain(replace(signed, v=0, r=2**160, s=0).raw)),
         ("a false signature with a small r", "MALFORMED", _plain(replace(signed, v=0, r=5).raw)),
         ("a transaction for chain 1 with a condition on 901", "WRONG_CHAIN", _plain(_raw(chain_id=1), condition)),
         ("a leg without a chain id", "WRONG_CHAIN", (7, EvmTerms(1, (condition,)), [unprotected])),
-        ("a fee of 1 wei on an external rollup", "UNDERPRICED", _sign(cheap, genesis=_DEVELOPMENT)),
+        ("a fee of 1 wei on an external rollup", "UNDERPRICED", _sign(*cheap, genesis=_DEVELOPMENT)),
         ("the greatest gas limit", None, _sign(leg(0, op("control"), entries=[control]), genesis=_DEVELOPMENT)),
     ):
         yield _case(f"On a development network, {subject}", "A43", reason, item, _DEVELOPMENT)

@@ -13,6 +13,7 @@ from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.execution import wrappers
 from sequencer_spec.generators.execution.wrappers import GETH, REMOTE, make_message, pay, send_message, take_message
+from sequencer_spec.item_checks import judge_entries
 from sequencer_spec.types.bundle import Bundle, Leg
 from sequencer_spec.wrappers import COURIER, get_valid_until, list_transactions
 
@@ -41,6 +42,9 @@ def _run(given: Json) -> Json:
     }
     reasons, judged = [], []
     for bundle in (decode(from_hex(each), Bundle) for each in given["wrappers"]):
+        if reason := judge_entries(bundle, genesis):
+            reasons.append(reason)
+            continue
         legs, valid_until = list_transactions(bundle, genesis), get_valid_until(bundle)
         reasons.append(admit_wrapper(block, legs, valid_until))
         if valid_until and not reasons[-1]:
@@ -83,7 +87,9 @@ def _make_case(name: str, codes: str, *wrapped: Sequence[Leg], vault: Sender | N
 
 def _list_cases() -> Iterator[Case]:
     def wrap(*legs: Transaction, **options: Any) -> list[Leg]:
-        return wrappers.bind_legs(_GENESIS, *legs, **options)
+        bound = wrappers.bind_legs(_GENESIS, *legs, **options)
+        wrappers.add_courier_gas(_GENESIS, bound, options.get("messages", {}))
+        return bound
 
     other, half = pay(REMOTE, sender="bob"), 5 * 10**17
     invalid = pay(GETH, 9, sender="carol", max_fee=1), pay(GETH, 9, max_fee=1), pay(GETH, 9), pay(GETH, 1, value=half)
@@ -99,15 +105,25 @@ def _list_cases() -> Iterator[Case]:
     yield _make_case(
         "A bundle with an invalid transaction adds none",
         "NOT_EOA UNDERPRICED NONCE INSUFFICIENT - -",
-        *(wrap(pay(GETH, value=half), each) for each in invalid),
+        wrap(pay(GETH, value=half), invalid[0]),
+        wrap(other, invalid[1]),
+        wrap(other, invalid[2]),
+        wrap(pay(GETH, value=half), invalid[3]),
         *(wrap(other, pay(GETH, nonce)) for nonce in (0, 1)),
     )
+    bound = wrap(pay(GETH), other)
+    yield _make_case("The leg of a bundle does not run alone", "INVALID_WRAPPER -", bound[:1], bound)
     timed = (wrap(other, pay(GETH), until=until) for until in (999, 1_000))
     yield _make_case("A bundle is valid until its last second", "OUTSIDE_TIMES -", *timed)
     inward, outward = make_message(GETH, payload=bytes(33)), make_message(REMOTE)
     take = take_message(REMOTE, inward)
     exchange = wrap(
-        other, take, send_message(GETH, outward, 1), pay(GETH, 2), other, messages={0: [inward], 2: [outward]}
+        other,
+        take,
+        send_message(GETH, outward, 1),
+        pay(GETH, 2),
+        replace(other, nonce=1),
+        messages={0: [inward], 2: [outward]},
     )
     yield _make_case("The courier delivers and permits the declared messages", "-", exchange)
     cost = wrappers.RELEASE_COST
@@ -147,7 +163,7 @@ HANDLERS = [
         "geth_block",
         """Admit wrappers to the open block of a geth rollup, and judge them by what geth reports (A38).
         Input: {genesis, rollup (its id), timestamp, base_fee, senders (by address: [nonce, decimal balance, has code]
-        at the parent), wrappers (encoded bundles without signatures, which need no stateless checks), results (by
+        at the parent), wrappers (encoded bundles without signatures, whose entries are unchecked), results (by
         transaction hash: {is_success, output (null unless it reverted), logs: [[address, topics, data]]})}.
         The courier's transactions succeed.
         Output: {reasons (for each wrapper, that of its NO or ""), transactions (the hashes of all admitted ones),

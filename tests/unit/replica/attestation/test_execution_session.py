@@ -181,3 +181,13 @@ async def test_A36_geth_never_sees_a_stolen_leg_junk_or_undeclared_gas() -> None
     assert await network.settle(network.sign(leg, decide_within=0)) == [""]
     assert await network.settle(network.sign(replace(leg, entries=(b"junk",)), decide_within=0)) == [""]
     assert [block.transactions for block in client.blocks] == [(valid,), ()]
+
+
+async def test_A36_invalid_wrapper_gets_no_and_never_reaches_geth() -> None:
+    client = NonceClient()
+    network = Network(Executor(client))
+    bundle = Network().bundle(make(ALICE), make(BOB)).bundle
+    for leg in (bundle.legs[0], replace(bundle.legs[0], entries=(b"junk",))):
+        invalid = network.sign(leg, decide_within=bundle.decide_within)
+        assert await network.settle(invalid) == ["NO:gamma:INVALID_WRAPPER@legs[0]"]
+    assert not any(block.transactions for block in client.blocks)

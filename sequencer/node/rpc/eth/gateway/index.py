@@ -11,17 +11,35 @@ from collections import OrderedDict, defaultdict
 import trio
 
 from sequencer.node.rpc.backend import RpcBackend
+from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import decode
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
 from sequencer.protocol.items.item import SignedBundle, peek_bundle_header
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.items.wrapper import read_wrapper
+from sequencer.protocol.items.wrapper import get_valid_until, read_wrapper
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 
 MAX_HASHES = 32_768
 RESTORED_HEIGHTS = 1_024
 """The number of stored blocks that are indexed again at startup."""
+
+
+def list_hashes(bundle: Bundle, status: Status, rules: ItemRules) -> list[Digest]:
+    """Return the hashes of a decided wrapper's transactions and, unless it is plain, of their bundle.
+
+    Skipped entries and invalid wrappers have none, so that a stolen leg cannot make its bundle look decided.
+    """
+    is_plain = not get_valid_until(bundle)
+    if status is Status.COMMIT and not is_plain:  # The executors have certified that the entries are valid.
+        hashes = [keccak(leg.entries[0]) for leg in bundle.legs if leg.gas]
+    else:
+        hashes = [leg.transaction.hash for leg in read_wrapper(bundle, rules).legs]
+    if hashes and not is_plain:
+        hashes.append(compute_evm_bundle_id(hashes))
+    return hashes
 
 
 class WrapperIndex:
@@ -60,12 +78,8 @@ class WrapperIndex:
     def _add(self, item: bytes, decision: Decision) -> None:
         if peek_bundle_header(item) is None:
             return
-        # Skipped entries are left out, so that a stolen leg in a plain wrapper cannot make its bundle look committed.
-        wrapper = read_wrapper(decode(item, SignedBundle, "item").bundle, self._node.genesis.item_rules)
-        hashes = [leg.transaction.hash for leg in wrapper.legs]
-        if not wrapper.is_plain:
-            hashes.append(compute_evm_bundle_id(hashes))
-        for digest in hashes:
+        bundle = decode(item, SignedBundle, "item").bundle
+        for digest in list_hashes(bundle, decision.status, self._node.genesis.item_rules):
             if digest not in self.wrappers or self.wrappers[digest][1] is not Status.COMMIT:
                 self.wrappers[digest] = decision.item_id, decision.status
                 self.wrappers.move_to_end(digest)
