@@ -57,6 +57,14 @@ class RunCache(Generic[_Result]):
             _repeat(journal, run)
         return run.result
 
+    def get_state_after(self, before: StateTree, inputs: Hashable) -> StateTree | None:
+        """Return the state in the last block of a cached run, or None if there is no such run or block."""
+        self._follow_source(before)
+        run = self._runs.get((before.root, inputs))
+        if run is None or not run.blocks:
+            return None
+        return run.blocks[-1].state
+
     def _follow_source(self, state: StateTree) -> None:
         """Forget all runs once the store has saved a newer state, because their trees keep the older one alive."""
         if state.source is not self._source:

@@ -35,6 +35,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.secured_bundle import is_escape
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.vm.evaluation import RollupResult, evaluate, make_rollup_result, select_outputs
+from sequencer.vm.evm.external import ExternalEvmVM
 from sequencer.vm.interface import VM, BlockContext, Outputs
 
 AncestorOutcomes: TypeAlias = tuple[AncestorOutcome, ...]
@@ -193,7 +194,9 @@ class Speculation:
                 state.outcomes[entry.id, participant.rollup] = (entry.id, status, compute_assumption(ancestors, inputs))
         if status is Status.COMMIT:
             for rollup, run in prediction.runs.items():
-                state.vms[rollup].journal.apply_writes(run.writes)
+                vm = state.vms[rollup]
+                if not (isinstance(vm, ExternalEvmVM) and vm.skip(entry.bundle, prediction.context)):
+                    vm.journal.apply_writes(run.writes)
         needs_verdict = entry.status is Status.PENDING and entry.bundle.decide_within > 0
         return self._make_verdict(prediction) if needs_verdict else None
 

@@ -49,6 +49,18 @@ class ExternalEvmVM(JournalVM):
             return {}
         return self._runs.apply(self.journal, (bundle.id, block), partial(self._run, bundle, block)) or {}
 
+    def skip(self, bundle: Bundle, block: BlockContext) -> bool:
+        """Adopt the state after a bundle's cached run without repeating its writes, and return whether that worked.
+
+        This replaces the journal, so it is only for a scratch VM.
+        """
+        if self.journal.writes:
+            return False
+        state = self._runs.get_state_after(self.journal.base, (bundle.id, block))
+        if state is not None:
+            self.journal = VersionedJournal(state)
+        return state is not None
+
     def _run(self, bundle: Bundle, block: BlockContext) -> LegFailure | None:
         wrapper = self._wrappers.read(bundle)
         if not wrapper.is_plain:

@@ -1,4 +1,4 @@
-"""Keep decoded wrappers, because an executor runs a pending one again whenever the predicted state before it changes."""
+"""Keep decoded wrappers, because an executor runs a pending one again whenever a prediction before it changes."""
 
 from __future__ import annotations
 

@@ -57,6 +57,16 @@ def test_decided_bundle_does_not_run_again_and_equals_a_fresh_run(
     assert replaying.engine.get_state(LEFT).root == speculating.engine.get_state(LEFT).root
 
 
+def test_each_bundle_of_a_growing_chain_runs_once_on_the_state_of_its_predecessor(runs: Mock) -> None:
+    network = InitNetwork(ATTESTED, executes=[LEFT])
+    speculation = Speculation(network.engine, LEFT)
+    for nonce in range(3):
+        network.run(wrap(network, nonce=nonce))
+        verdicts = speculation.predict(Mock())
+    network.run(*map(network.certify, verdicts))
+    assert len(network.block.evm_blocks) == runs.call_count == 3
+
+
 def test_bundle_runs_again_on_another_state_or_at_another_time(runs: Mock) -> None:
     network = InitNetwork(ATTESTED, executes=[LEFT])
     bundle = wrap(network).bundle
