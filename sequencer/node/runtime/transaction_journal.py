@@ -68,22 +68,39 @@ class TransactionJournal:
         self._appended_bytes = 0
         self._unwritten: list[bytes] = []
         """The transactions whose clients wait for the next append."""
+        self._next_append: trio.Event | None = None
+        """Set once `_unwritten` is on disk or its write has failed. None while no client waits for that."""
         self._lock = trio.Lock()
         self._replace(list(self._unsent))  # Records behind a damaged one would be unreadable.
 
     async def record(self, items: Collection[bytes]) -> None:
         """Durably append transactions that the pool has admitted, or raise `StoreError`.
 
-        Concurrent calls share one sync.
+        Concurrent calls share one sync. A call never waits for a later one than that of its own items.
         """
         self._unwritten.extend(items)
-        async with self._lock:
-            self._group_commit.check_running()  # An earlier call may have failed to write these items.
-            if unwritten := self._unwritten:
-                self._unwritten = []
-                await self._write(self._append, unwritten)
+        if self._next_append is not None:
+            await self._next_append.wait()
+            self._group_commit.check_running()  # The other call may have failed to write these items.
+            return
+        with trio.CancelScope(shield=True):  # Other clients depend on this call.
+            await self._append_unwritten()
         if self._appended_bytes > MAX_BYTES:
             await self.rotate()
+
+    async def _append_unwritten(self) -> None:
+        """Wait for the write in progress, and then append the items of all calls that have arrived until then."""
+        appended = trio.Event()
+        self._next_append = appended
+        async with self._lock:
+            unwritten = self._unwritten
+            self._unwritten = []
+            self._next_append = None
+            try:
+                self._group_commit.check_running()
+                await self._write(self._append, unwritten)
+            finally:
+                appended.set()
 
     async def run(self) -> None:
         """Submit the previous run's transactions and rotate the file until cancelled.

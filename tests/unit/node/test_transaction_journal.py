@@ -71,3 +71,17 @@ async def test_O5_unreadable_journal_prevents_the_start_and_is_kept(
         with pytest.raises(StoreError, match="move this file away"):
             open_journal(path, Disk())
     assert [frame.body for frame in scan_frames(path.read_bytes())] == [b"held"]
+
+
+async def test_O5_steady_clients_keep_sharing_their_syncs(tmp_path: Path) -> None:
+    disk = Disk(sync_file=lambda descriptor: None)
+    journal = open_journal(tmp_path / "journal", disk)
+
+    async def submit_repeatedly() -> None:
+        for _ in range(10):
+            await journal.record([b"held"])
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(20):
+            nursery.start_soon(submit_repeatedly)
+    assert disk.sync_count <= 21
