@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Any, Final
 
 import trio
@@ -28,7 +28,8 @@ with defer_imports(*UNUSED_MODULES):
     from libp2p.abc import INetStream
     from libp2p.custom_types import TProtocol
     from libp2p.peer.id import ID
-    from libp2p.pubsub import pubsub
+    from libp2p.peer.peerstore import env_to_send_in_RPC
+    from libp2p.pubsub import gossipsub, pubsub
     from libp2p.pubsub.gossipsub import GossipSub
     from libp2p.pubsub.pb import rpc_pb2
     from libp2p.pubsub.pubsub import Pubsub
@@ -102,6 +103,8 @@ class Gossipsub:
         `on_packet` receives each packet with its sender's peer id. The stream is paused until it returns.
         """
         vars(pubsub)["RpcQueue"] = PeerQueue  # libp2p offers no option to replace it.
+        # A host's addresses never change, but libp2p would parse and encode their signed record for each message.
+        vars(gossipsub)["env_to_send_in_RPC"] = lru_cache(maxsize=1)(env_to_send_in_RPC)
         self._host = host
         self._topic_ids = topic_ids
         self._router = router
