@@ -6,7 +6,7 @@ that gateway has failed or restarted.
 
 from __future__ import annotations
 
-from collections import OrderedDict, defaultdict
+from collections import OrderedDict
 
 import trio
 
@@ -52,6 +52,8 @@ class WrapperIndex:
         """The id and the outcome of a wrapper, by the hash of its bundle and of each of its transactions."""
         self._node = node
         self._rollup = rollup
+        self._undecided: dict[Digest, Bundle] = {}
+        """The bundles that were pending after an earlier call of `catch_up`, and need not be read from the disk."""
 
     async def catch_up(self) -> None:
         """Index the blocks that have been stored since the last call."""
@@ -62,23 +64,29 @@ class WrapperIndex:
                     await self._add_block(block.block)
             else:  # The node has pruned the block, or skipped it with state sync.
                 self.height = max(self.height + 1, (await node.get_status()).oldest_height - 1)
+        state = node.get_executed_state()
+        if state.height == self.height:  # Otherwise it lacks the bundles that the next stored block decides.
+            self._undecided = {record.id: record.bundle for record in state.pending if record.bundle is not None}
 
     async def _add_block(self, block: ExecutedBlock) -> None:
-        by_height: defaultdict[Height, list[Decision]] = defaultdict(list)
-        for decision in block.decisions:
-            if any(verdict.rollup == self._rollup for verdict in decision.verdicts):
-                by_height[decision.ordered_height].append(decision)
-        for height, decisions in sorted(by_height.items()):
-            if items := await self._node.get_items(height):
-                for decision in decisions:
-                    self._add(items[decision.ordered_index], decision)
-                    await trio.lowlevel.checkpoint()
+        items_height = None
+        items = None
+        for decision in sorted(block.decisions, key=lambda decision: decision.ordered_height):
+            if all(verdict.rollup != self._rollup for verdict in decision.verdicts):
+                continue
+            bundle = self._undecided.pop(decision.item_id, None)
+            if bundle is None:
+                if items_height != decision.ordered_height:
+                    items_height = decision.ordered_height
+                    items = await self._node.get_items(items_height)
+                if not items or peek_bundle_header(items[decision.ordered_index]) is None:
+                    continue
+                bundle = decode(items[decision.ordered_index], SignedBundle, "item").bundle
+            self._add(bundle, decision)
+            await trio.lowlevel.checkpoint()
         self.height = block.header.height
 
-    def _add(self, item: bytes, decision: Decision) -> None:
-        if peek_bundle_header(item) is None:
-            return
-        bundle = decode(item, SignedBundle, "item").bundle
+    def _add(self, bundle: Bundle, decision: Decision) -> None:
         for digest in list_hashes(bundle, decision.status, self._node.genesis.item_rules):
             if digest not in self.wrappers or self.wrappers[digest][1] is not Status.COMMIT:
                 self.wrappers[digest] = decision.item_id, decision.status
