@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from sequencer.replica.attestation.attestation_pool import AttestationPool
+
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
@@ -22,7 +24,6 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.protocol.version import PROTOCOL_VERSION
-from sequencer.replica.attestation.attestation_pool import AttestationPool
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
 from sequencer.testing.invariants import is_partial, sum_assets, sum_fees
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme

@@ -37,9 +37,9 @@ from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.attestation import ExecutorVote, compute_attestation_signing_bytes
 from sequencer.protocol.items.item import check_items
 from sequencer.protocol.primitives import Instant
-from sequencer.replica.attestation.verdict_lists import concerns_other_rollups
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.attestation.root_schedule import find_due_roots
+from sequencer.replica.attestation.verdict_lists import concerns_other_rollups
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.recovery import execute_block
 from sequencer.replica.replica import Replica

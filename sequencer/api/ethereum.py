@@ -473,10 +473,15 @@ class LegCall(StrictStruct, frozen=True):
     """Whether the caller has checked the sender and the base fee. The sender then skips to the nonce of the call."""
 
 
-class LegCallsParams(StrictStruct, frozen=True):
-    """The legs that a bundle has on one external rollup, up to the one whose result is wanted (A39)."""
+MAX_SIMULATED_BUNDLES = 16
+LegCalls: TypeAlias = Annotated[tuple[LegCall, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+"""The legs that a bundle has on one external rollup, up to the one whose result is wanted (A39)."""
 
-    steps: Annotated[tuple[LegCall, ...], Meta(min_length=1, max_length=MAX_LEGS)]
+
+class LegCallsParams(StrictStruct, frozen=True):
+    """The legs of several bundles, each of which is simulated without the others."""
+
+    bundles: Annotated[tuple[LegCalls, ...], Meta(min_length=1, max_length=MAX_SIMULATED_BUNDLES)]
 
 
 class LegCallResult(Struct, frozen=True, rename="camel"):

@@ -410,12 +410,13 @@ async def _run_executor(
         return
     open_journal = partial(TransactionJournal, home.path / GATEWAY_JOURNAL_FILE, disk, driver.group_commit)
     role = ExecutorRole(home.config.executor.rollup, make_gateway_signer(home.keys), open_journal)
+    driver.is_gateway = not home.keys.is_validator and home.genesis.get_rollup_by_name(role.rollup).is_ethereum
     log.info("gateway_account", payer="0x" + role.gateway_signer.public_key.hex())
     if (rollup := check_geth(home)) is None:
         yield role
         return
     async with run_geth(home, rollup, driver, log) as client:
-        yield replace(role, client=client.geth.call)
+        yield replace(role, client=client.geth)
 
 
 async def _log_disputes(replica: Replica, publisher: Publisher) -> None:

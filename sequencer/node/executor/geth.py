@@ -109,6 +109,10 @@ class Geth(RpcCaller):
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         return await self._get_endpoint(0).call(method, parameters)
 
+    async def call_batch(self, calls: Sequence[tuple[str, Params]]) -> list[Any]:
+        """Make several calls for users in one request, as `Endpoint.call_batch` does."""
+        return await self._get_endpoint(0).call_batch(calls)
+
     async def simulate(self, transactions: Sequence[Transaction], timestamp: int | None = None) -> list[dict[str, Any]]:
         """Run transactions on the latest block without their nonces and fees, and return geth's result for each.
 

@@ -153,6 +153,15 @@ class CpuBudget:
 
 
 @dataclass
+class Allowance:
+    """CPU time that a call may use before its client is charged."""
+
+    left_seconds: float
+    is_earned: bool = False
+    """Whether the call has had a transaction accepted, so that the client does not owe the time that it has used."""
+
+
+@dataclass
 class Meter:
     """Says which client pays for the CPU time of a connection. Behind a proxy, that changes with each request."""
 
@@ -165,6 +174,7 @@ class Meter:
     connection_usage: TokenBucket = field(default_factory=_make_usage)
     method_usage: TokenBucket = field(default_factory=_make_usage)
     """The CPU use of the connection's latest method, by all clients."""
+    allowance: Allowance | None = None
 
     @property
     def max_debt(self) -> float:
@@ -173,6 +183,9 @@ class Meter:
         return BURST_SECONDS * 0.25**busy
 
     def charge(self, seconds: float) -> None:
+        if self.allowance is not None and seconds <= self.allowance.left_seconds:
+            self.allowance.left_seconds -= seconds
+            return
         self.budget.charge(self, seconds)
         self.peak_seconds = max(min(seconds, BURST_SECONDS), 0.99 * self.peak_seconds)
         now = trio.current_time()
@@ -223,6 +236,19 @@ def without_cpu_waits() -> AbstractContextManager[None]:
 def without_cpu_charges() -> AbstractContextManager[None]:
     """Charge nobody for the steps of the current task that end within the enclosed work."""
     return _use_meter(None)
+
+
+@contextmanager
+def allow_cpu(seconds: float) -> Iterator[Allowance]:
+    """Postpone the charge for up to `seconds` of the enclosed work, and drop it if the work earns its allowance."""
+    meter = CURRENT_METER.get()
+    allowance = Allowance(seconds)
+    try:
+        with _use_meter(meter and replace(meter, allowance=allowance)):
+            yield allowance
+    finally:
+        if not allowance.is_earned:
+            charge_cpu(seconds - allowance.left_seconds)
 
 
 def as_subscription() -> AbstractContextManager[None]:

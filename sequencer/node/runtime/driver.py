@@ -85,6 +85,10 @@ from sequencer.protocol.results.executed import ExecutedBlock
 MAX_TURN_EVENTS = 64
 MAX_TURN_MS = 10
 """After this time, a turn starts no further event and yields to other tasks."""
+MAX_CLIENT_SECONDS = 0.03
+"""How long a gateway serves its clients between two turns. Their CPU budget still applies."""
+IDLE_ROUNDS = 4
+"""Other tasks count as blocked after this many rounds without one, since trio omits those later in the same round."""
 ADMISSION_SLICE_INTERVAL = 4
 """New transactions go first in one of this many slices, so that peers' batches cannot shut out this node's clients."""
 LOAD_THREADS = 1
@@ -178,6 +182,8 @@ class Driver:
         self._last_request = 0
         self._pending_submissions = 0
         self._pending_bytes = 0
+        self.is_gateway = False
+        """Whether clients are served at length after each turn. On a validator, that would delay its votes."""
         self._is_executing = False
         self._timer_scope = trio.CancelScope()
         self._load_limiter = trio.CapacityLimiter(LOAD_THREADS)
@@ -221,6 +227,25 @@ class Driver:
             if self._has_bulk_work:
                 self._run_slice()
             self._turn_seconds.observe(time.perf_counter() - started)
+            if self.is_gateway:
+                await self._serve_clients()
+
+    async def _serve_clients(self) -> None:
+        """Check new transactions and let other tasks run, until all are blocked or `MAX_CLIENT_SECONDS` have passed.
+
+        trio runs each task once per round, and a call to a gateway switches tasks about thirty times. With a turn in
+        each round, the call would last for many blocks, and each block would carry about one bundle.
+        """
+        deadline = time.perf_counter() + MAX_CLIENT_SECONDS
+        idle_rounds = 0
+        while idle_rounds < IDLE_ROUNDS and time.perf_counter() < deadline:
+            if (event := self.event_queue.pop_admission()) is not None:
+                self._handle(event)
+            elif self._checker.has_admission_work:
+                self._checker.run_admission_slice()
+            else:
+                await trio.lowlevel.checkpoint()
+                idle_rounds = 0 if trio.lowlevel.current_statistics().tasks_runnable else idle_rounds + 1
 
     async def _wake_at_deadlines(self) -> None:
         """End the wait for events when the timer is due. This spares each wait a cancel scope of its own."""

@@ -60,7 +60,7 @@ class ExecutorRole:
     gateway_signer: Signer
     open_journal: OpenJournal
     """Opens the journal of the gateway."""
-    client: geth.GethCall | None = None
+    client: geth.GethRpc | None = None
     """Set if an execution client runs the rollup."""
 
 
@@ -169,7 +169,8 @@ class EthereumService:
         endpoint.add_pool(gateway, gateway.send_transaction, limits)
         endpoint.add("eth_gasPrice", NoParams, gateway.get_gas_price)
         endpoint.add("eth_maxPriorityFeePerGas", NoParams, gateway.get_priority_fee)
-        endpoint.add(relay.SIMULATE_LEGS, api.LegCallsParams, lambda params: gateway.source.simulate_legs(params.steps))
+        simulate = partial(relay.serve_simulations, gateway.source, limits.max_response_bytes)
+        endpoint.add(relay.SIMULATE_LEGS, api.LegCallsParams, simulate)
         endpoint.add(relay.GET_ARRIVALS, api.ArrivalsParams, lambda params: gateway.source.list_arrivals(params.seen))
         endpoint.add(relay.GET_BUNDLE, api.HashParams, lambda params: self._find_wrapper(params.hash))
         return endpoint

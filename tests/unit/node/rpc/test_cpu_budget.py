@@ -114,3 +114,14 @@ async def test_work_on_the_event_loop_and_in_threads_is_charged() -> None:
     CURRENT_METER.set(Meter(CpuBudget(1, metrics := Mock()), "client"))
     await cpu_budget.run_metered(work)
     assert sum(call.args[0] for call in metrics.cpu_seconds.inc.call_args_list) > 1.9 * COST
+
+
+@pytest.mark.parametrize(("is_earned", "owed"), [(True, 1), (False, 3)])
+async def test_allowance_covers_limited_work_and_only_if_it_is_earned(is_earned: bool, owed: int) -> None:
+    budget = Mock()
+    CURRENT_METER.set(Meter(budget, "client"))
+    with cpu_budget.allow_cpu(2) as allowance:
+        for _ in range(3):
+            cpu_budget.charge_cpu(1)
+        allowance.is_earned = is_earned
+    assert sum(call.args[1] for call in budget.charge.call_args_list) == owed

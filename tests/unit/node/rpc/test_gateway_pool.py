@@ -80,5 +80,5 @@ async def test_A39_call_on_an_execution_client_cannot_raise_its_gas_limit() -> N
 
     node = Mock()
     node.get_executed_state().is_frozen.return_value = False
-    source = GethSource(node, Mock(), echo, Mock(), RpcLimits(max_call_gas=16), SharedResults())
+    source = GethSource(node, Mock(), Mock(call=echo), Mock(), RpcLimits(max_call_gas=16), SharedResults())
     assert await source.read("eth_call", [{"gas": "0xff", "Gas": "0xff"}, "pending"]) == [{"gas": "0x10"}, "latest"]

@@ -60,7 +60,7 @@ async def test_geth_is_asked_once_for_all_readers_and_a_frozen_rollup_serves_not
 
     node = Mock()
     node.get_executed_state().is_frozen.return_value = False
-    source = GethSource(node, Mock(), geth, Mock(), RpcLimits(), SharedResults())
+    source = GethSource(node, Mock(), Mock(call=geth), Mock(), RpcLimits(), SharedResults())
     async with trio.open_nursery() as readers:
         for _ in range(10):
             readers.start_soon(BlockCursor(source, 0, dict).poll)

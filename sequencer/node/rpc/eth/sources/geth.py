@@ -7,9 +7,9 @@ reads, whose gas and range this module caps.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Hashable, Sequence
+from collections.abc import Hashable, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 import trio
 from msgspec import Struct, structs
@@ -23,6 +23,7 @@ from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.fees import raise_rewards
 from sequencer.node.rpc.eth.objects import Json, format_transaction
 from sequencer.node.rpc.eth.pool import Pool
+from sequencer.node.rpc.eth.sources.batching import Batcher
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
@@ -39,8 +40,8 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.vm.evm.legs import describe_output
 
-GethCall: TypeAlias = Callable[[str, list[Any]], Awaitable[Any]]
-"""Calls a method of an execution client, and raises like `RpcCaller.call`."""
+_Call: TypeAlias = tuple[str, list[Any]]
+"""A method and its parameters."""
 
 CALL_METHODS = ("eth_call", "eth_estimateGas", "eth_createAccessList")
 READ_METHODS = (
@@ -83,6 +84,14 @@ _HEAD_TAGS = ("pending", "safe", "finalized")
 _INDEXING = "transaction indexing is in progress"
 
 
+class GethRpc(Protocol):
+    """The JSON-RPC port of an execution client. Its methods raise like `RpcCaller.call`."""
+
+    async def call(self, method: str, parameters: list[Any], /) -> Any: ...
+
+    async def call_batch(self, calls: Sequence[_Call], /) -> list[Any]: ...
+
+
 class _Proof(Struct, rename="camel"):
     nonce: api.Quantity
     balance: api.Quantity
@@ -107,7 +116,7 @@ class GethSource(ForwardedSource):
     """Reads a rollup's chain from this executor's geth. Implements `ChainSource`."""
 
     def __init__(
-        self, node: RpcBackend, rollup: Rollup, client: GethCall, pool: Pool, limits: RpcLimits, shared: SharedResults
+        self, node: RpcBackend, rollup: Rollup, client: GethRpc, pool: Pool, limits: RpcLimits, shared: SharedResults
     ) -> None:
         super().__init__(rollup, shared)
         self._node = node
@@ -115,6 +124,7 @@ class GethSource(ForwardedSource):
         self._pool = pool
         self._limits = limits
         self._slots = trio.Semaphore(MAX_CONCURRENT_READS)
+        self._batcher = Batcher(self._call_batch)
         self._base_fee = 0
         self._base_fee_expiry = 0.0
         self._started_by = trio.current_time() + START_SECONDS
@@ -133,7 +143,7 @@ class GethSource(ForwardedSource):
             try:
                 with without_cpu_waits():
                     async with self._slots:
-                        return await self._client(method, params)
+                        return await self._client.call(method, params)
             except UnreachableError as error:
                 if error.check != "connect" or trio.current_time() > self._started_by:
                     raise UnavailableError("the execution client does not respond; retry later") from None
@@ -142,6 +152,14 @@ class GethSource(ForwardedSource):
                     return None
                 raise convert_error(error) from None
             await trio.sleep(START_POLL_SECONDS)
+
+    async def _call_batch(self, calls: Sequence[_Call]) -> list[Any]:
+        if len(calls) == 1:
+            return [await self.call(*calls[0])]
+        self._check_not_frozen()
+        with without_cpu_waits():
+            async with self._slots:
+                return await self._client.call_batch(calls)
 
     async def read(self, method: str, params: list[Any]) -> Any:
         """Answer one of `READ_METHODS` for a user."""
@@ -180,12 +198,12 @@ class GethSource(ForwardedSource):
         return self._pool.list_arrivals(seen)
 
     async def read_account(self, address: bytes) -> Account:
-        proof = from_json(await self.call("eth_getProof", [address, [], "latest"]), _Proof, "result")
+        proof = from_json(await self._batcher.call(("eth_getProof", [address, [], "latest"])), _Proof, "result")
         return Account(proof.nonce, proof.balance, proof.code_hash if any(proof.code_hash) else EMPTY_CODE_HASH)
 
     async def get_base_fee(self) -> int:
         if trio.current_time() >= self._base_fee_expiry:
-            history = await self.call("eth_feeHistory", ["0x1", "latest", []])
+            history = await self._batcher.call(("eth_feeHistory", ["0x1", "latest", []]))
             self._base_fee = api.read_quantity(history["baseFeePerGas"][-1], "result")
             self._base_fee_expiry = trio.current_time() + BASE_FEE_SECONDS
         return self._base_fee
@@ -222,7 +240,7 @@ class GethSource(ForwardedSource):
             "stateOverrides": nonces,
             "blockOverrides": {"gasLimit": hex(len(calls) * MAX_WRAPPER_GAS)},
         }
-        (simulated,) = await self.call("eth_simulateV1", [{"blockStateCalls": [block]}, "latest"])
+        (simulated,) = await self._batcher.call(("eth_simulateV1", [{"blockStateCalls": [block]}, "latest"]))
         results = from_json(simulated["calls"], list[_CallResult], "result")
         return _describe(next((result for result in results if result.error), results[-1]))
 

@@ -9,12 +9,16 @@ import trio
 
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
-from sequencer.api.errors import ErrorCode
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.http.cpu_budget import run_metered
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
+from sequencer.node.rpc.eth.sources.batching import Batcher
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
+from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
+from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.authorization import DELEGATION_PREFIX
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import Account
@@ -29,6 +33,7 @@ GET_ARRIVALS = "executor_getArrivals"
 
 SUSPECT_SECONDS = 4.0
 """An executor that was silent for this long when a call was cancelled is not asked first next time."""
+_LOG_BYTES = 400
 
 
 class RelaySource(ForwardedSource):
@@ -40,6 +45,7 @@ class RelaySource(ForwardedSource):
     def __init__(self, rollup: Rollup, executors: Sequence[RpcCaller], shared: SharedResults) -> None:
         super().__init__(rollup, shared)
         self._executors = list(executors)
+        self._simulations = Batcher(self._simulate_bundles)
 
     def identify_server(self) -> Hashable:
         return self._executors[0] if self._executors else self
@@ -83,5 +89,42 @@ class RelaySource(ForwardedSource):
         return api.read_quantity(history["baseFeePerGas"][-1], "result")
 
     async def simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
-        encoded = [{"call": format_call(leg.call), "inbox": leg.inbox, "is_admitted": leg.is_admitted} for leg in legs]
-        return from_json(await self.call(SIMULATE_LEGS, [encoded]), api.LegCallResult, "result")
+        return await self._simulations.call(legs)
+
+    async def _simulate_bundles(self, bundles: Sequence[Sequence[api.LegCall]]) -> list[api.LegCallResult]:
+        encoded = [list(map(_format_leg, legs)) for legs in bundles]
+        results = from_json(await self.call(SIMULATE_LEGS, [encoded]), list[api.LegCallResult], "result")
+        if len(results) != len(bundles):
+            raise DecodeError("result", f"must have {len(bundles)} elements, one for each bundle")
+        return results
+
+
+def _format_leg(leg: api.LegCall) -> dict[str, object]:
+    return {"call": format_call(leg.call), "inbox": leg.inbox, "is_admitted": leg.is_admitted}
+
+
+async def serve_simulations(source: ChainSource, max_bytes: int, params: api.LegCallsParams) -> list[api.LegCallResult]:
+    """Answer `executor_simulateLegs`. The bundles run concurrently, so that they can share their requests to geth.
+
+    This raises the first error of any bundle, or `RpcError` if the results of several exceed about `max_bytes`.
+    """
+    results: dict[int, api.LegCallResult] = {}
+
+    async def simulate(index: int) -> None:
+        results[index] = await source.simulate_legs(params.bundles[index])
+        if len(results) > 1 and sum(map(_measure_result, results.values())) > max_bytes:
+            message = "the results are too large (rpc.limits.max_response_bytes); simulate each bundle separately"
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "max_response_bytes"})
+
+    try:
+        async with trio.open_nursery() as nursery:
+            for index in range(len(params.bundles)):
+                nursery.start_soon(run_metered, simulate, index)
+    except ExceptionGroup as group:
+        raise group.exceptions[0] from None
+    return [results[index] for index in range(len(params.bundles))]
+
+
+def _measure_result(result: api.LegCallResult) -> int:
+    """Estimate the length of a result's JSON."""
+    return 2 * len(result.output) + sum(_LOG_BYTES + 2 * len(log["data"]) for log in result.logs)
