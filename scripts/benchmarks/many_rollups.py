@@ -39,15 +39,14 @@ from scripts.benchmarks.network_model import (
 from scripts.benchmarks.tables import Row, format_table
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
+from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
+from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.host import effects, events
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.replica.attestation.attester import ExecutorIdentity
-from sequencer.replica.config import ReplicaConfig
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
 from sequencer.testing.bench.chart import COLOURS, draw_series
@@ -55,6 +54,7 @@ from sequencer.testing.bench.failures import DEFAULT_FAILURES, LEGS_BY_SIDE, Fai
 from sequencer.testing.bench.hot_pools import HotPoolTraffic
 from sequencer.testing.bench.idle_rollups import add_idle_rollups, generate_funded_network, list_busy_rollups
 from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
+from sequencer.testing.bench.replicas import list_replica_configs
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.devnet.traffic.signer import Payer, Signer
@@ -79,7 +79,7 @@ LOADS = {
     "hot-pools": "left:amm:executors=1,right:amm:executors=1",
     "evm-bundle": external.describe_rollups("evm", 2),
     "geth-bundle": external.describe_rollups("geth", 2),
-    "evm-plain": external.describe_rollups("evm", 1),
+    "evm-plain": external.describe_rollups("evm", 1, MAX_GAS_PER_SECOND),
 }
 """The busy rollups of each load."""
 
@@ -165,7 +165,7 @@ class _BuiltinTraffic:
     def __init__(
         self, genesis: Genesis, rollups: Sequence[Rollup], accounts: Sequence[Account], failures: Failures
     ) -> None:
-        self._failures = failures
+        self._failing_legs = failures.draw_legs()
         self._rollups = rollups
         self._accounts = accounts
         self._legs = Legs(genesis)
@@ -177,7 +177,7 @@ class _BuiltinTraffic:
         payer = self._accounts[index]
         payee = self._accounts[index - self._rng.randrange(1, len(self._accounts))]
         drafts = [self._legs.make_plain(rollup, payer.address, payee.address, 0) for rollup in self._rollups]
-        failing_leg = self._failures.draw_leg(self._rng) if len(drafts) > 1 else None
+        failing_leg = next(self._failing_legs) if len(drafts) > 1 else None
         if failing_leg is not None:
             drafts[failing_leg] = self._legs.make_failing(self._rollups[failing_leg], payer.address)
         item = self._signer.sign(drafts, Payer(payer, 0, sequence)).item
@@ -206,7 +206,7 @@ def _prepare(setup: Setup) -> tuple[NetworkSpec, Traffic]:
     if is_ethereum:
         traffic = external.WrapperTraffic(genesis, busy, keys, setup.failures)
     elif setup.load == "hot-pools":
-        traffic = HotPoolTraffic(genesis, busy, accounts, setup.failures, setup.seed)
+        traffic = HotPoolTraffic(genesis, busy, accounts, setup.failures)
     else:
         traffic = _BuiltinTraffic(genesis, busy, accounts, setup.failures)
     return replace(network, genesis=genesis), traffic
@@ -235,19 +235,13 @@ class _Run:
         self._schedule_load(traffic)
 
     def _add_nodes(self, spec: NetworkSpec) -> None:
-        for keys in spec.keys:
-            self._network.add_node(ReplicaConfig(spec.genesis, (keys.key_sets[0].to_private_keys(),), verify_ed25519))
+        busy = {rollup.id for rollup in list_busy_rollups(spec.genesis)}
         idle = []
-        for executor in spec.executors:
-            assert executor.config.rollup is not None
-            assert executor.keys.executor is not None
-            rollup = spec.genesis.get_rollup_by_name(executor.config.rollup)
-            signer = Ed25519Signer(executor.keys.executor)
-            identity = ExecutorIdentity(rollup.id, rollup.executor_set.public_keys.index(signer.public_key), signer)
-            if rollup not in list_busy_rollups(spec.genesis):
-                idle.append(identity)
+        for config in list_replica_configs(spec, verify_ed25519):
+            if config.executor is None or config.executor.rollup in busy:
+                self._network.add_node(config)
             else:
-                self._network.add_node(ReplicaConfig(spec.genesis, (), verify_ed25519, executor=identity))
+                idle.append(config.executor)
         if idle:
             self._idle_executors = IdleExecutors(self._network, idle)
 
@@ -420,7 +414,7 @@ def main() -> None:
     parser.add_argument("--check", action="store_true", help="exit with 1 if a target is missed")
     options = parser.parse_args()
     try:
-        all_failures = [Failures(share, options.failing_side) for share in options.failing]
+        all_failures = [Failures(share, options.failing_side, options.seed) for share in options.failing]
     except LocalError as error:
         parser.error(str(error))
     fixed = {name: getattr(options, name) for name in ("load", "seconds", "warm_up_seconds", *counts)}

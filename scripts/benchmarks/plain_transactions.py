@@ -13,6 +13,7 @@ import time
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.items.outcome import Status
@@ -28,7 +29,9 @@ BLOCK_INTERVAL_MS = 500
 def measure(wrappers: int = 100) -> dict[str, float]:
     """Return the median cost per transaction in microseconds and in V. Each wrapper has a block to itself."""
     keys = [number.to_bytes(32) for number in range(1, 101)]
-    network, traffic = external.prepare(DevnetConfig(1, external.describe_rollups("evm", 1), seed=1), keys)
+    network, traffic = external.prepare(
+        DevnetConfig(1, external.describe_rollups("evm", 1, MAX_GAS_PER_SECOND), seed=1), keys
+    )
     engine = ExecutionEngine(network.genesis)
     items = [traffic.make(number, TRANSACTIONS_PER_WRAPPER).item_bytes for number in range(wrappers)]
     costs_us = []

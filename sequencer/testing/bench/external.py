@@ -6,7 +6,6 @@ to the same address, whose balance therefore counts the transactions that the ex
 
 from __future__ import annotations
 
-import random
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import cycle
@@ -34,20 +33,21 @@ ORDERING_ROLLUPS = ",".join(
 ORDERING_WRAPPER_SIZE = 100
 
 
-def describe_rollups(vm: str, count: int) -> str:
-    """Return the value of `--rollups`."""
-    return ",".join(
-        f"{name}:{vm}:executors=1:gas_per_second={MAX_GAS_PER_SECOND}" for name in ("left", "right")[:count]
-    )
+def describe_rollups(vm: str, count: int, gas_per_second: int | None = None) -> str:
+    """Return the value of `--rollups`. Without `gas_per_second`, the rollups have the default gas budget."""
+    budget = "" if gas_per_second is None else f":gas_per_second={gas_per_second}"
+    return ",".join(f"{name}:{vm}:executors=1{budget}" for name in ("left", "right")[:count])
 
 
-def prepare(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:
+def prepare(
+    config: DevnetConfig, keys: Sequence[bytes], failures: Failures = DEFAULT_FAILURES
+) -> tuple[NetworkSpec, Traffic]:
     """Return a network in which these keys hold fee units, ether and tokens, and their wrappers."""
     network = generate_network(config, funded=[Account(key).address for key in keys])
     addresses = [get_address(key) for key in keys]
     rollups = tuple(erc20.fund(rollup, addresses) for rollup in network.genesis.rollups)
     genesis = replace(network.genesis, rollups=rollups)
-    return replace(network, genesis=genesis), WrapperTraffic(genesis, rollups, keys)
+    return replace(network, genesis=genesis), WrapperTraffic(genesis, rollups, keys, failures)
 
 
 def prepare_ordering(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[NetworkSpec, Traffic]:
@@ -98,8 +98,7 @@ class WrapperTraffic:
     def __init__(
         self, genesis: Genesis, rollups: Sequence[Rollup], keys: Sequence[bytes], failures: Failures = DEFAULT_FAILURES
     ) -> None:
-        self._failures = failures
-        self._rng = random.Random(0)
+        self._failing_legs = failures.draw_legs()
         self._rollups = rollups
         self._keys = keys
         self._signer = Signer(genesis)
@@ -115,7 +114,7 @@ class WrapperTraffic:
             transactions = [next(self._senders).sign_plain(transfer) for _ in range(weight)]
             return LoadTx.from_signed(number, self._signer.wrap_plain(first, transactions, payer), weight)
         sender = next(self._senders)
-        failing_leg = self._failures.draw_leg(self._rng)
+        failing_leg = next(self._failing_legs)
         must_abort = failing_leg is not None
         signed = self._signer.sign(make_transfers(self._rollups, failing_leg), payer, sender)
         sender.record(signed, not must_abort)

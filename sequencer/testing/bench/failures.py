@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import TypeAlias
 
 from sequencer.protocol.errors import LocalError
 
 LEGS_BY_SIDE = {"either": (0, 1), "left": (0,), "right": (1,)}
+FailingLegs: TypeAlias = Iterator[int | None]
+"""For each bundle of a load, the index of its failing leg, or None if it must commit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,16 +21,17 @@ class Failures:
     share: float = 0.05
     side: str = "either"
     """A key of `LEGS_BY_SIDE`. Failures on either side are the hardest, because both rollups must revise verdicts."""
+    seed: int = 0
 
     def __post_init__(self) -> None:
         if not 0 <= self.share <= 1:
             raise LocalError(f"--failing: expected a share from 0 to 1, got {self.share:g}")
 
-    def draw_leg(self, rng: random.Random) -> int | None:
-        """Return the index of the next bundle's failing leg, or None if the bundle must commit."""
-        if rng.random() < self.share:
-            return rng.choice(LEGS_BY_SIDE[self.side])
-        return None
+    def draw_legs(self) -> FailingLegs:
+        """Yield an endless series of independent draws."""
+        rng = random.Random(f"{self.seed}/failures")
+        while True:
+            yield rng.choice(LEGS_BY_SIDE[self.side]) if rng.random() < self.share else None
 
 
 DEFAULT_FAILURES = Failures()

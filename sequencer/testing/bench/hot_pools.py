@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Sequence
 
+from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.items.bundle import Leg
 from sequencer.protocol.items.outcome import Status
@@ -12,14 +12,22 @@ from sequencer.protocol.primitives import Address
 from sequencer.sdk.builder import Account, operation
 from sequencer.testing.bench.failures import Failures
 from sequencer.testing.devnet.accounts import LOAD_ASSET
+from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.legs import OTHER_ASSET
 from sequencer.testing.devnet.traffic.signer import Payer, Signer
-from sequencer.testing.load.traffic import LoadTx
+from sequencer.testing.load.traffic import LoadTx, Traffic
 from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
 
 SWAP_AMOUNT = 100
 SLIPPAGE = 0.05
 """The share by which a swap's output may fall below its quote. It covers a reordering by thousands of swaps."""
+
+
+def prepare(config: DevnetConfig, keys: Sequence[bytes], failures: Failures) -> tuple[NetworkSpec, Traffic]:
+    """Return a network in which these keys hold fee units and the asset that they sell, and their swaps."""
+    accounts = [Account(key) for key in keys]
+    network = generate_network(config, funded=[account.address for account in accounts])
+    return network, HotPoolTraffic(network.genesis, network.genesis.rollups, accounts, failures)
 
 
 class _Pool:
@@ -49,18 +57,17 @@ class HotPoolTraffic:
     """The accounts take turns to swap on two `amm` rollups of a devnet. A failing leg misses its slippage limit."""
 
     def __init__(
-        self, genesis: Genesis, rollups: Sequence[Rollup], accounts: Sequence[Account], failures: Failures, seed: int
+        self, genesis: Genesis, rollups: Sequence[Rollup], accounts: Sequence[Account], failures: Failures
     ) -> None:
         self._pools = [_Pool(rollup) for rollup in rollups]
         self._accounts = accounts
-        self._failures = failures
+        self._failing_legs = failures.draw_legs()
         self._signer = Signer(genesis)
-        self._rng = random.Random(f"{seed}/failures")
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         sequence, index = divmod(number, len(self._accounts))
         payer = self._accounts[index]
-        failing_leg = self._failures.draw_leg(self._rng)
+        failing_leg = next(self._failing_legs)
         legs = [pool.make_swap(payer.address, must_fail=leg == failing_leg) for leg, pool in enumerate(self._pools)]
         item = self._signer.sign(legs, Payer(payer, 0, sequence)).item
         if failing_leg is not None:

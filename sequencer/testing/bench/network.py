@@ -32,7 +32,7 @@ from sequencer.testing.bench.bare_vm import BareVm
 from sequencer.testing.bench.erc20 import TOKEN_ADDRESS
 from sequencer.testing.bench.external import SINK
 from sequencer.testing.bench.idle_rollups import add_idle_rollups
-from sequencer.testing.bench.workloads import WORKLOADS
+from sequencer.testing.bench.workloads import WORKLOADS, Workload
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.process import (
@@ -237,7 +237,7 @@ def _without_full_collections() -> Iterator[None]:
 
 @contextmanager
 def bench_network(
-    workload: str = "transfer",
+    workload: str | Workload = "transfer",
     accounts: int = DEFAULT_ACCOUNTS,
     validators: int = 4,
     *,
@@ -250,7 +250,7 @@ def bench_network(
     Each of the `idle_executors` runs an external rollup of its own, which gets no transactions. Without
     `runs_idle_executors`, they only get their homes. `run_node` replaces `exec_node` in the process of each node.
     """
-    chosen = WORKLOADS[workload]
+    chosen = WORKLOADS[workload] if isinstance(workload, str) else workload
     if not 2 <= accounts <= chosen.max_accounts:
         raise LocalError(f"--accounts: expected 2..{chosen.max_accounts}, got {accounts}")
     if idle_executors and not chosen.allows_idle_rollups:

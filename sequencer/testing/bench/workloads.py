@@ -5,11 +5,14 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
+from sequencer.testing.bench.failures import DEFAULT_FAILURES, Failures
 from sequencer.testing.bench.idle_rollups import generate_funded_network, list_busy_rollups
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import Legs
@@ -44,6 +47,22 @@ class Workload:
         return self.prepare is _prepare_builtin
 
 
+def make_bundle_workload(vm: str, failures: Failures = DEFAULT_FAILURES, gas_per_second: int | None = None) -> Workload:
+    """Return the workload of token transfers on two external Ethereum rollups."""
+    return Workload(
+        rollups=external.describe_rollups(vm, 2, gas_per_second),
+        unit="Two-rollup bundles",
+        default_rate=40,
+        prepare=partial(external.prepare, failures=failures),
+        max_accounts=erc20.MAX_ACCOUNTS,
+    )
+
+
+def _make_plain_workload(vm: str) -> Workload:
+    rollups = external.describe_rollups(vm, 1, MAX_GAS_PER_SECOND)
+    return Workload(rollups, "ERC-20 transfers", 200, external.prepare, erc20.MAX_ACCOUNTS)
+
+
 WORKLOADS = {
     "transfer": Workload("alpha:transfer", "Transfers", 500),
     "bundle": Workload("alpha:transfer,beta:transfer", "Two-leg bundles", 500),
@@ -52,13 +71,10 @@ WORKLOADS = {
     "ordering": Workload(
         external.ORDERING_ROLLUPS, "Plain transactions", 10_000, external.prepare_ordering, runs_executors=False
     ),
-    **{
-        f"{name}-{kind}": Workload(
-            external.describe_rollups(vm, count), unit, rate, external.prepare, erc20.MAX_ACCOUNTS
-        )
-        for name, vm in (("external", "evm"), ("geth", "geth"))
-        for kind, count, unit, rate in (("erc20", 1, "ERC-20 transfers", 200), ("bundle", 2, "Two-rollup bundles", 40))
-    },
+    "external-erc20": _make_plain_workload("evm"),
+    "external-bundle": make_bundle_workload("evm"),
+    "geth-erc20": _make_plain_workload("geth"),
+    "geth-bundle": make_bundle_workload("geth"),
 }
 
 

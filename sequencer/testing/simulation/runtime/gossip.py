@@ -21,6 +21,8 @@ class SimulatedGossip:
         self._scheduler = scheduler
         self._rng = rng
         self._network = network
+        self.hop_ms = (1, MAX_HOP_MS)
+        """The shortest and the longest time for one hop."""
         self.nodes: Sequence[SimulatedNode] = ()
         self.byzantine: frozenset[int] = frozenset()
         """The nodes that forward nothing."""
@@ -38,7 +40,7 @@ class SimulatedGossip:
                 continue
             if sender.directory.knows(node.index) or (includes_followers and node.directory.knows(sender.index)):
                 reached.add(node.index)
-                delay_us = self._rng.randint(1, MAX_HOP_MS) * MILLISECOND
+                delay_us = self._rng.randint(*self.hop_ms) * MILLISECOND
                 self._scheduler.call_after(delay_us, self._deliver, node, sender.index, origin, event, reached)
 
     def _deliver(
