@@ -1,4 +1,4 @@
-"""Make the measurements and plots of docs/benchmarks.md. All sections take about twenty minutes on two idle cores.
+"""Make the measurements and plots of docs/benchmarks.md. All sections take about half an hour on two idle cores.
 
     uv run python -m scripts.benchmarks.report [SECTION ...]
 
@@ -18,11 +18,11 @@ import traceback
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
 
-from scripts.benchmarks import many_rollups, scale
+from scripts.benchmarks import many_rollups, routes, scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
 from scripts.benchmarks.cometbft import comet_network
 from scripts.benchmarks.inner_loop import compare_with_anvil
@@ -32,6 +32,7 @@ from scripts.benchmarks.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.bench.chart import draw_chart, draw_series
+from sequencer.testing.bench.failures import Failures
 from sequencer.testing.bench.interpreter import describe_interpreter
 from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, BenchReport, bench_network
 from sequencer.testing.bench.sweep import find_peak, run_sweep
@@ -43,6 +44,7 @@ SIZES = (4, 7, 10, 16)
 DATA_RATES = (5, 1_000, 3_000)
 DATA_ROUNDS = 3
 ROLLUP_COUNTS = (2, 16, 64, 256)
+FAILING_SHARES = (0, 0.1, 0.3, 0.5)
 MIN_P99_SAMPLES = 1_000
 FEW_ACCOUNTS = 2_000
 """For the sections that do not depend on the size of the state, because a large genesis delays the start."""
@@ -158,6 +160,25 @@ def measure_latency_stages(session: Session) -> str:
     return format_table(measure_stages("data", DATA_RATES, 10 * session.time_scale))
 
 
+def measure_routes(session: Session) -> str:
+    """Bundles on two external rollups with four validators, by delay and route."""
+    setup = routes.Setup(seconds=routes.Setup.seconds * session.time_scale)
+    return format_table(list(routes.measure_routes(setup, session.problems)))
+
+
+def measure_failures(session: Session) -> str:
+    """Modelled swaps against hot pools, by delay and the share that fails."""
+    base = many_rollups.Setup(load="hot-pools", rate=100, warm_up_seconds=6, validators=4, has_infinite_cpu=True)
+    results = [
+        many_rollups.measure(replace(base, delay_ms=delay_ms, failures=Failures(share)))
+        for delay_ms in (50, 200)
+        for share in FAILING_SHARES
+    ]
+    (session.plots / "throughput-failures.svg").write_text(many_rollups.draw_throughput(results))
+    columns = ("Delay ms", "Failing %", "Final/s", "p50 ms", "Mean fee", "Timeouts")
+    return format_table([{column: result.to_row()[column] for column in columns} for result in results])
+
+
 def measure_executors(session: Session) -> str:
     """Bundles on two external rollups, with one validator and one executor for each rollup."""
     rows: list[Row] = []
@@ -244,6 +265,8 @@ def measure_simulation(session: Session) -> str:
 
 
 SECTIONS: dict[str, Callable[[Session], str]] = {
+    "routes": measure_routes,
+    "failures": measure_failures,
     "executors": measure_executors,
     "rollups": measure_rollups,
     "loop": measure_inner_loop,

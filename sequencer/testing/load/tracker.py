@@ -34,6 +34,10 @@ class LoadReport:
     """The number of measured latencies. It is below `final` if data entries share transactions."""
     final_in_time: int = 0
     """The part of `final` that was verified before the sending period ended."""
+    first_final_at: float | None = None
+    """The time of the first block with one of the outcomes."""
+    first_final: int = 0
+    """The part of `final` that was in that block."""
     rejections: Counter[str] = field(default_factory=Counter)
     """Transactions that no node accepted, by reason."""
     ordered: int = 0
@@ -59,6 +63,14 @@ class LoadReport:
     def final_per_s(self) -> float:
         """The throughput. It excludes the backlog that became final after the sending period."""
         return round(self.final_in_time / self.seconds, 1)
+
+    @property
+    def steady_per_s(self) -> float | None:
+        """The throughput after the first outcomes, if any came in time. Latency does not lower it in a short run."""
+        end = self.started_at + self.seconds
+        if self.first_final_at is None or self.first_final_at >= end:
+            return None
+        return round((self.final_in_time - self.first_final) / (end - self.first_final_at), 1)
 
     @property
     def duplicates_pct(self) -> float:
@@ -164,6 +176,9 @@ class TxTracker:
             record.status = status
             report.final += record.weight
             report.samples += 1
+            if report.first_final_at in (None, now):
+                report.first_final_at = now
+                report.first_final += record.weight
             if now <= report.started_at + report.seconds:
                 report.final_in_time += record.weight
             report.latencies_ms[round((now - record.scheduled_at) * 10_000) / 10] += record.weight
