@@ -16,7 +16,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisValidator, Rollup, RollupKind
 from sequencer.protocol.crypto.signatures import SCHEME
-from sequencer.protocol.items.attestation import ExecutorVote
+from sequencer.protocol.items.attestation import ExecutorVote, VerdictList
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
 from sequencer.protocol.items.outcome import Status
@@ -25,6 +25,7 @@ from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
+from sequencer.replica.attestation.verdict_pool import VerdictPool
 from sequencer.testing.invariants import is_partial, sum_assets, sum_fees
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 
@@ -93,7 +94,7 @@ class BenchmarkExecutors:
 
     engine: ExecutionEngine
     attesters: list[Attester]
-    pool: AttestationPool
+    pool: VerdictPool
     backlog: list[tuple[BlockHeader, Sequence[Item]]] = field(default_factory=list)
     """Finalized blocks that these executors have not executed yet."""
 
@@ -102,15 +103,13 @@ class BenchmarkExecutors:
         while len(self.backlog) > lag:
             header, items = self.backlog.pop(0)
             executed = execute(self.engine, header, items)
-            self.pool.on_executed(
-                [decision.item_id for decision in executed.decisions], (each.id for each in self.engine.pending)
-            )
+            self.pool.on_executed(executed)
             for attester in self.attesters:
                 attester.on_executed(executed)
 
     def sign_votes(self) -> list[ExecutorVote]:
         """Sign and return the votes that are due."""
-        has_changed = self.pool.pop_prediction_changed()
+        has_changed = self.pool.pop_has_news()
         return [vote for attester in self.attesters for vote in attester.sign_due_votes(self.pool, has_changed)]
 
 
@@ -127,7 +126,7 @@ class ExecutionHarness:
     def __init__(self, rollups: int, accounts: int, lag: int = 0, offline: Iterable[RollupId] = ()) -> None:
         self.genesis = make_genesis(rollups, accounts)
         self.validator = ExecutionEngine(self.genesis)
-        self.pool = AttestationPool(self.genesis, VERIFY, self.validator, None, has_lane=True)
+        self.pool = VerdictPool(self.validator)
         self.groups = {rollup.id: self._make_group(rollup.id, offline) for rollup in self.genesis.rollups}
         self.decisions: dict[Digest, tuple[int, Decision]] = {}
         """The (height, decision) of each decided bundle, by id."""
@@ -139,7 +138,7 @@ class ExecutionHarness:
         signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(VOTING_EXECUTORS)]
         identities = [ExecutorIdentity(rollup, index, signer) for index, signer in enumerate(signers)]
         attesters = [Attester(identity, self.genesis, engine) for identity in identities]
-        pool = AttestationPool(self.genesis, VERIFY, engine, rollup, has_lane=False)
+        pool = VerdictPool(engine)
         return BenchmarkExecutors(engine, [] if rollup in offline else attesters, pool)
 
     @property
@@ -157,27 +156,30 @@ class ExecutionHarness:
 
     def run_block(self, bundles: Iterable[SignedBundle]) -> None:
         """Execute a block of the complete certificates and `bundles`, and then exchange votes."""
-        items = [candidate.item for candidate in self.pool.get_candidates()] + [bundle.item_bytes for bundle in bundles]
+        items = [candidate.item for candidate in self.pool.list_candidates()] + [
+            bundle.item_bytes for bundle in bundles
+        ]
         checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
         header = make_child(self.validator.header)
         executed = execute(self.validator, header, checked)
         for decision in executed.decisions:
             self.decisions[decision.item_id] = (header.height, decision)
-        self.pool.on_executed([decision.item_id for decision in executed.decisions])
+        self.pool.on_executed(executed)
         for group in self.groups.values():
             group.backlog.append((header, checked))
             group.process(self._lag)
         self._exchange_votes()
 
     def _exchange_votes(self) -> None:
-        """Deliver votes to all nodes until no executor has a new one."""
+        """Deliver lists to all nodes until no executor has a new one. Roots and heartbeats are left out."""
         for _ in range(MAX_ROUNDS):
             votes = [vote for group in self.groups.values() for vote in group.sign_votes()]
             if not votes:
                 return
-            self.pool.on_votes(votes)
-            for group in self.groups.values():
-                group.pool.on_votes(votes)
+            for pool in (self.pool, *(group.pool for group in self.groups.values())):
+                for vote in votes:
+                    if isinstance(vote.attestation, VerdictList) and pool.wants(vote):
+                        pool.add(vote)
 
     def run_empty(self, max_count: int) -> None:
         """Run up to `max_count` blocks without new bundles until none is pending, and let the executors catch up."""

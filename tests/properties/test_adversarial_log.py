@@ -21,11 +21,12 @@ from sequencer.execution.atomicity.runner import TentativeRun
 from sequencer.protocol.errors import StoreError
 from sequencer.protocol.items.attestation import (
     Attestation,
+    BundleVerdict,
     HeartbeatAttestation,
     LegOutput,
     RootAttestation,
     Verdict,
-    VerdictAttestation,
+    VerdictList,
     compute_assumption,
 )
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation, OutputReference
@@ -61,7 +62,7 @@ class AdversarialLog:
             self.bundles.append(self._draw_bundle(chain))
             return self.bundles[-1]
         if chance < 0.9:
-            return self._draw_verdict(chain)
+            return self._draw_list(chain)
         if chance < 0.93:
             return self.random.choice(self.bundles)
         height = chain.engine.height + self.random.randint(-3, 1)
@@ -96,12 +97,18 @@ class AdversarialLog:
         access = declare(read=random.sample(others, 1), write=[key, marker])
         return make_leg(random.choice(ROLLUPS), *operations, access=None if random.random() < 0.15 else access)
 
-    def _draw_verdict(self, chain: ExternalHarness) -> VerdictAttestation:
+    def _draw_list(self, chain: ExternalHarness) -> VerdictList:
+        drawn = [self._draw_verdict(chain) for _ in range(self.random.choice((1, 1, 4)))]
+        rollup = drawn[0].rollup
+        verdicts = {verdict.bundle_id: verdict for verdict in drawn if verdict.rollup == rollup}
+        return VerdictList(rollup, chain.engine.height, part=0, revision=0, verdicts=tuple(verdicts.values()))
+
+    def _draw_verdict(self, chain: ExternalHarness) -> BundleVerdict:
         """Return a verdict that usually targets a pending bundle with a plausible assumption."""
         random = self.random
         if not chain.engine.pending or random.random() < 0.1:
             bundle = random.choice(self.bundles)
-            return VerdictAttestation(random.choice(EXTERNAL), bundle.id, Verdict.YES, "", (), random.randbytes(32))
+            return BundleVerdict(random.choice(EXTERNAL), bundle.id, Verdict.YES, "", (), random.randbytes(32))
         record = random.choice(chain.engine.pending)
         participant = random.choice(record.participants)
         is_yes = random.random() < 0.8
@@ -112,9 +119,7 @@ class AdversarialLog:
             participant.rollup if participant.rollup in EXTERNAL and random.random() < 0.95 else random.choice(EXTERNAL)
         )
         outputs = self._draw_outputs(record, rollup) if is_yes else ()
-        return VerdictAttestation(
-            rollup, record.id, verdict, reason, outputs, self._draw_assumption(record, participant)
-        )
+        return BundleVerdict(rollup, record.id, verdict, reason, outputs, self._draw_assumption(record, participant))
 
     def _draw_outputs(self, record: PendingRecord, rollup: RollupId) -> tuple[LegOutput, ...]:
         """Return the referenced outputs, or occasionally none or unreferenced ones."""

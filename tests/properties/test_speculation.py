@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from random import Random
@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from sequencer.protocol.chain.block import BlockHeader
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.replica.attestation.speculation import Speculation
@@ -29,13 +29,11 @@ BLOCKS = 12
 class OracleVerdicts:
     """Presents the oracle's verdicts as if the other rollups' executors had certified them."""
 
-    def __init__(self, attestations: Sequence[VerdictAttestation]) -> None:
-        self._attestations: defaultdict[tuple[Digest, RollupId], list[VerdictAttestation]] = defaultdict(list)
-        for attestation in attestations:
-            self._attestations[attestation.bundle_id, attestation.rollup].append(attestation)
+    def __init__(self, verdicts: Sequence[BundleVerdict]) -> None:
+        self._verdicts = {(verdict.bundle_id, verdict.rollup): verdict for verdict in verdicts}
 
-    def get_verdicts(self, bundle_id: Digest, rollup: RollupId) -> Sequence[VerdictAttestation]:
-        return self._attestations[bundle_id, rollup]
+    def get_latest(self, bundle_id: Digest, rollup: RollupId) -> BundleVerdict | None:
+        return self._verdicts.get((bundle_id, rollup))
 
 
 class CheckedExecutors:
@@ -69,7 +67,7 @@ class CheckedExecutors:
             self.counts["values"] += sum(bool(attestation.outputs) for attestation in predicted)
             self.counts["no verdicts"] += sum(bool(attestation.reason) for attestation in predicted)
 
-    def _is_due(self, attestation: VerdictAttestation, expected: Sequence[VerdictAttestation]) -> bool:
+    def _is_due(self, attestation: BundleVerdict, expected: Sequence[BundleVerdict]) -> bool:
         """Return whether an executor can know the verdict. External inputs are published only with a YES (A15)."""
         bundle = next(e.bundle for e in self._generator.reference.entries if e.item_id == attestation.bundle_id)
         if bundle is None:
@@ -108,13 +106,13 @@ def test_A9_A14_predicted_verdicts_match_the_oracle() -> None:
     assert counts["no verdicts"] > 100
 
 
-@pytest.mark.parametrize("broken", ["_predict_status", "get_verdicts"])
+@pytest.mark.parametrize("broken", ["_predict_status", "get_latest"])
 def test_A14_oracle_detects_an_executor_that_always_predicts_commit_or_ignores_votes(
     monkeypatch: pytest.MonkeyPatch, broken: str
 ) -> None:
     if broken == "_predict_status":
         monkeypatch.setattr(Speculation, "_predict_status", lambda *_: Status.COMMIT)
     else:
-        monkeypatch.setattr(OracleVerdicts, "get_verdicts", lambda *_: ())
+        monkeypatch.setattr(OracleVerdicts, "get_latest", lambda *_: None)
     with pytest.raises(AssertionError, match="rollup"):
         run_all_cases()

@@ -7,7 +7,6 @@ import sys
 from random import Random
 
 import pytest
-from sequencer.replica.attestation.attestation_pool import MAX_VERIFIED_PER_EXECUTOR
 
 from scripts.benchmarks import contention
 from scripts.benchmarks.contention import (
@@ -20,6 +19,7 @@ from scripts.benchmarks.contention import (
     sign_item,
 )
 from scripts.benchmarks.harness import ASSET, ExecutionHarness, get_address, make_balance_key, make_genesis
+from sequencer.protocol.items.attestation import MAX_LISTED_VERDICTS
 from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 
@@ -85,16 +85,15 @@ def sign_blocker(harness: ExecutionHarness, within: int) -> SignedBundle:
     return harness.make_bundle(account, (make_hot_leg(account, 1), offline_leg), within)
 
 
-def test_A14_bundles_beyond_the_per_block_verification_limit_are_decided_in_time() -> None:
-    """If excess votes were dropped, their retransmission would come too late and the rollup would be suspended."""
+def test_A14_block_that_needs_several_lists_is_decided_in_time() -> None:
     harness = ExecutionHarness(1, 2, lag=2)
     within = harness.genesis.item_rules.min_decide_within
     signer = get_address(1)
     legs = [
         Leg(1, signer, (), (Operation("set", (f"kv/{number}", 1)),), ((f"kv/{number}", AccessMode.WRITE),))
-        for number in range(MAX_VERIFIED_PER_EXECUTOR + 1)
+        for number in range(2 * MAX_LISTED_VERDICTS + 1)
     ]
     harness.run_block([harness.make_bundle(1, (leg,), within) for leg in legs])
     harness.run_empty(within)
     assert {decision.reason for _, decision in harness.decisions.values()} == {""}
-    assert (len(harness.decisions), harness.pool.counters.postponed) == (len(legs), 0)
+    assert len(harness.decisions) == len(legs)

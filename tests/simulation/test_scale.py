@@ -47,6 +47,17 @@ def test_scripts_of_the_guide_make_their_tables(terminal: Terminal) -> None:
     assert "Verifications" in Path("report.md").read_text()
 
 
+@pytest.mark.slow
+@pytest.mark.guide("benchmarking", "Routes, distance and failures")
+def test_bundle_benchmarks_of_the_guide_make_their_tables(terminal: Terminal) -> None:
+    terminal.enter(f"export PYTHONPATH='{ROOT}'")
+    options = "--routes gossip gateway --delay-ms 20 --rates 10 --seconds 1 --validators 1"
+    assert "| 20 | gateway | 10 |" in terminal.run("benchmarks.routes", options).output
+    options = "--rate 10 --seconds 1 --warm-up-seconds 0 --accounts 30 --failure-chart failures.svg"
+    assert "Mean fee" in terminal.run("benchmarks.many_rollups", options).output
+    assert "50 ms one way" in Path("failures.svg").read_text()
+
+
 def test_table_rounds_numbers_and_leaves_missing_cells_empty() -> None:
     table = format_table([{"Name": "a", "Rate": 1_234.5678}, {"Name": "b", "Rate": 2.54}, {"Name": "c"}])
     assert table.splitlines() == ["| Name | Rate |", "|---|--:|", "| a | 1,235 |", "| b | 2.5 |", "| c |  |"]

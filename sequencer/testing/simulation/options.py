@@ -103,9 +103,6 @@ def draw_upgraded_parameters(rng: random.Random, old: Parameters) -> Parameters:
         values[field.name] = min(value, field.type.le or U64_MAX)
     values["pace_ms"] = min(values["pace_ms"], 2 * values["view_timeout_base_ms"])
     values["max_view_timeout_ms"] = max(values["max_view_timeout_ms"], values["view_timeout_base_ms"])
-    values["max_joint_bundles_per_rollup"] = min(
-        values["max_joint_bundles_per_rollup"], values["max_pending_items_per_rollup"]
-    )
     return Parameters(**values)
 
 

@@ -18,9 +18,10 @@ from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, GenesisVa
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND, Security
 from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.items.attestation import (
+    BundleVerdict,
     ExecutorVote,
     Verdict,
-    VerdictAttestation,
+    VerdictList,
     compute_assumption,
     compute_attestation_signing_bytes,
     make_executor_certificate,
@@ -95,8 +96,7 @@ class Trial:
             rollups=rollups,
             fee_balances=((self._account, 10**13),),
             parameters=Parameters(
-                max_joint_bundles_per_rollup=self.rng.randint(12, 20),
-                max_pending_items_per_rollup=self.rng.randint(256, 4_096),
+                max_pending_items_per_rollup=self.rng.randint(12, 20),
                 max_blocking_ticks=self.rng.randint(8, 10),
             ),
         )
@@ -136,8 +136,8 @@ class Trial:
         return self.sign(held, Leg(_SLOW, self._account, (), (), ()), decide_within=MAX_DECIDE_WITHIN)
 
     def fill_slots(self) -> list[bytes]:
-        """Return the bundles that are missing from the three quarters of the joint slots that one partner may take."""
-        limit = 3 * self.engine.genesis.parameters.max_joint_bundles_per_rollup // 4
+        """Return the bundles that are missing from the three quarters of the slots that one partner may take."""
+        limit = 3 * self.engine.genesis.parameters.max_pending_items_per_rollup // 4
         return [self.hold_key() for _ in range(limit - len(self.list_waiting()))]
 
     def list_waiting(self) -> list[Bundle]:
@@ -168,9 +168,10 @@ class Trial:
         """Yield a YES certificate for each bundle that is about to time out, which would suspend the rollup."""
         for bundle in self.list_waiting():
             if self.engine.get_deadline(bundle.id) == self.engine.height + 1:
-                verdict = VerdictAttestation(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
-                signature = self._signer.sign(compute_attestation_signing_bytes(self.engine.genesis.hash, verdict))
-                yield make_executor_certificate([ExecutorVote(verdict, 0, signature)]).item_bytes
+                verdict = BundleVerdict(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
+                signed = VerdictList(_SLOW, self.engine.height, part=0, revision=0, verdicts=(verdict,))
+                signature = self._signer.sign(compute_attestation_signing_bytes(self.engine.genesis.hash, signed))
+                yield make_executor_certificate([ExecutorVote(signed, 0, signature)]).item_bytes
 
 
 Blocks: TypeAlias = Iterator[list[bytes]]
@@ -183,7 +184,7 @@ def airdrop(trial: Trial) -> Blocks:
 
 
 def launch(trial: Trial) -> Blocks:
-    """Use almost half of a gas budget, and all joint slots, for a quarter of a minute."""
+    """Use almost half of a gas budget, and all of a partner's slots, for a quarter of a minute."""
     for _ in range(30):
         yield [trial.use_gas(trial.rng.uniform(0.3, 0.42)), *trial.fill_slots()]
 
@@ -207,7 +208,7 @@ def occupy_gas(trial: Trial) -> Blocks:
 
 
 def occupy_slots(trial: Trial) -> Blocks:
-    """Take every joint slot that becomes free, for the longest time."""
+    """Take every slot that becomes free, for the longest time."""
     for _ in range(150):
         yield trial.fill_slots()
 

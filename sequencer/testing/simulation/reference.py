@@ -91,7 +91,8 @@ def _translate_item(checked: CheckedItem) -> item.CheckedItem:
         return item.SignedBundle(translate(checked.bundle, bundle.Bundle), checked.signatures)
     if isinstance(checked, ExecutorCertificate):
         attested = translate(checked.attestation, attestation.Attestation)
-        return attestation.ExecutorCertificate(attested, checked.signers, checked.signatures)
+        differences = tuple(attestation.ListDifference(*difference) for difference in checked.differences)
+        return attestation.ExecutorCertificate(attested, checked.signers, checked.signatures, differences)
     if isinstance(checked, Accusation):
         accusation: staking.Accusation = translate(checked, staking.Accusation)
         return accusation

@@ -32,6 +32,7 @@ from sequencer.testing.simulation.runtime.gossip import SimulatedGossip
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
 from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
+from sequencer.testing.simulation.runtime.scratch import remove_new_directories
 
 START_US = 2 * SECOND
 """The nodes have this long to connect before the first bundle is sent."""
@@ -83,7 +84,9 @@ class Conditions:
 class TrafficTrial(Observer):
     """A network that runs once. A test may replace `bundles` first."""
 
-    def __init__(self, conditions: Conditions) -> None:
+    def __init__(self, conditions: Conditions, left_kinds: Sequence[type[Executor]] = ()) -> None:
+        """Sign the bundles. `left_kinds` lets a test replace the first executors of `left` with faulty ones."""
+        self._kinds = dict(enumerate(left_kinds, start=conditions.validators))
         self._conditions = conditions
         keys = [random.Random(f"{conditions.seed}/{number}").randbytes(32) for number in range(conditions.bundles)]
         rollups = ",".join(f"{name}:{conditions.vm}:executors={conditions.executors}" for name in ("left", "right"))
@@ -104,7 +107,12 @@ class TrafficTrial(Observer):
 
     def run(self) -> None:
         """Send the bundles, and run until all are decided or the time is up."""
-        nodes = self._start_nodes()
+        with remove_new_directories():
+            last_us = self._schedule_bundles(self._start_nodes())
+            self._scheduler.run_until(last_us + DRAIN_US, MAX_EVENT_COUNT)
+
+    def _schedule_bundles(self, nodes: Sequence[SimulatedNode]) -> int:
+        """Schedule the submissions, and return the time of the last one."""
         last_us = START_US
         if (rate := self._conditions.rate) is None:
             self._scheduler.call_at(START_US, nodes[0].submit, 0, tuple(bundle.item_bytes for bundle in self.bundles))
@@ -113,11 +121,7 @@ class TrafficTrial(Observer):
                 last_us = START_US + round(number * SECOND / rate)
                 validator = nodes[number % self._conditions.validators]
                 self._scheduler.call_at(last_us, validator.submit, number, (bundle.item_bytes,))
-        try:
-            self._scheduler.run_until(last_us + DRAIN_US, MAX_EVENT_COUNT)
-        finally:
-            for node in nodes:
-                node.store.close()
+        return last_us
 
     def _start_nodes(self) -> list[SimulatedNode]:
         conditions = self._conditions
@@ -137,10 +141,12 @@ class TrafficTrial(Observer):
         )
         nodes: list[SimulatedNode] = []
         for index, config in enumerate(list_replica_configs(self._spec, self._verify)):
-            kind = SimulatedNode if config.executor is None else _ReliableExecutor
+            kind = SimulatedNode if config.executor is None else self._kinds.get(index, _ReliableExecutor)
             nodes.append(kind(environment, replace(config, cached_check=self._check_item), index, wall_offset_ms=0))
         gossip.nodes = nodes
         for node in nodes:
+            if isinstance(node, Executor):
+                node.peers = [peer for peer in nodes if peer is not node]
             node.boot()
         network.attach(list(nodes))
         return nodes

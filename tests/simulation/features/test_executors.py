@@ -11,11 +11,12 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.node.store.chain_view import ChainView
 from sequencer.ordering.lanes.lanes import Lanes
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation import attester, root_schedule
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
+from sequencer.testing.byzantine.faulty_executor import invert
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.executors import cluster
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
@@ -141,10 +142,11 @@ def test_A12_executor_that_attests_for_a_frozen_rollup_is_reported() -> None:
 
 def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     predict = Speculation.predict
+    passes = count()
 
-    def equivocate(speculation: Speculation, certified: CertifiedVerdicts) -> list[VerdictAttestation]:
+    def equivocate(speculation: Speculation, certified: CertifiedVerdicts) -> list[BundleVerdict]:
         verdicts = list(predict(speculation, certified))
-        return [*verdicts, *(replace(each, verdict=Verdict.NO, reason="X@x", outputs=()) for each in verdicts)]
+        return list(map(invert, verdicts)) if next(passes) % 3 == 0 else verdicts
 
     monkeypatch.setattr(Speculation, "predict", equivocate)
     assert "two verdicts" in run_seed(HONEST_SEED, CALM).violations[0].detail

@@ -12,7 +12,13 @@ from sequencer.sdk.builder import operation
 from sequencer.testing.bench.failures import FailingLegs, Failures
 from sequencer.testing.devnet.traffic.signer import Payer, Signer
 from sequencer.testing.load.traffic import LoadTx
-from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.behaviours import (
+    EquivocatingExecutor,
+    Executor,
+    MisleadingExecutor,
+    ReplayingExecutor,
+    WithholdingExecutor,
+)
 from sequencer.testing.simulation.traffic_trials import Conditions, TrafficTrial
 
 HONEST_BUNDLES = 10
@@ -120,6 +126,22 @@ def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_be
 
     plain = run_failures_before_honest_bundles(executors, is_chain=False)
     assert sum_fees_of_failures(chain) > sum_fees_of_failures(plain)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kinds", [(EquivocatingExecutor,), (WithholdingExecutor,), (ReplayingExecutor,) * 3])
+def test_A14_equivocating_or_withholding_minority_and_replays_do_no_harm(kinds: tuple[type[Executor], ...]) -> None:
+    trial = TrafficTrial(Conditions(executors=3, bundles=30, rate=30, failures=Failures(0.3)), left_kinds=kinds)
+    trial.run()
+    assert list(trial.list_harms(trial.bundles)) == []
+
+
+def test_A14_executors_get_certificates_although_another_rollup_tells_each_of_them_something_else() -> None:
+    conditions = Conditions(executors=3, bundles=8, failures=Failures(0))
+    misled = TrafficTrial(conditions, left_kinds=(MisleadingExecutor,) * 3)
+    misled.run()
+    assert [decision.status for decision in misled.decisions.values()] == [Status.COMMIT] * conditions.bundles
+    assert misled.seconds > run_without_harm(conditions).seconds  # Otherwise nobody has believed the lies.
 
 
 def test_I32_trial_with_silent_executors_reports_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:

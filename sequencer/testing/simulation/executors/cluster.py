@@ -10,7 +10,7 @@ from dataclasses import replace
 from sequencer.protocol.primitives import RollupId
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
-from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
+from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP, REKEYED_ROLLUP
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
 from sequencer.testing.simulation.client import Client
@@ -56,12 +56,14 @@ class ExecutorCluster:
         `watchers` have no seats and come last. `seat_kinds` is for the first two seats of secured rollups.
         """
         self._behaviour = draw_executor_behaviour(environment.seed)
+        self._faulty_rollup = REKEYED_ROLLUP if self._behaviour == "misleading_rollup" else EXTERNAL_ROLLUP
         self._seat_kinds = seat_kinds or {}
         self.nodes: list[Executor] = []
         observers = Observers()
         self._add_nodes(replace(environment, observer=observers), scheme, history, (*newcomers, *watchers))
         seated = [node for node in self.nodes if node.identity not in watchers]
         for node in self.nodes:
+            node.peers = [peer for peer in (*validators, *self.nodes) if peer is not node]
             node.others = [
                 executor
                 for executor in seated
@@ -83,7 +85,7 @@ class ExecutorCluster:
         rng = random.Random(f"{environment.seed}/executors")
         follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item, vms=VMS)
         for rollup in genesis.rollups:
-            faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == EXTERNAL_ROLLUP else ()
+            faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == self._faulty_rollup else ()
             if rollup.id in self._seat_kinds:
                 faulty = (self._seat_kinds[rollup.id],) * 2
             for position, member in enumerate(rollup.executors):
@@ -99,7 +101,7 @@ class ExecutorCluster:
     @property
     def enabled(self) -> tuple[str, ...]:
         """The name of the faulty behaviour, if the run has one."""
-        has_rollup = any(node.identity.rollup == EXTERNAL_ROLLUP for node in self.nodes)
+        has_rollup = any(node.identity.rollup == self._faulty_rollup for node in self.nodes)
         if has_rollup and EXECUTOR_BEHAVIOURS[self._behaviour]:
             return (self._behaviour,)
         return ()
@@ -108,5 +110,9 @@ class ExecutorCluster:
     def fired(self) -> Counter[str]:
         """How often that behaviour departed from the protocol."""
         return Counter(
-            {self._behaviour: sum(node.deviations for node in self.nodes if node.identity.rollup == EXTERNAL_ROLLUP)}
+            {
+                self._behaviour: sum(
+                    node.deviations for node in self.nodes if node.identity.rollup == self._faulty_rollup
+                )
+            }
         )

@@ -10,7 +10,7 @@ from pathlib import Path
 from sequencer.api.errors import explain_abort
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Vote, VoteKind
-from sequencer.protocol.items.attestation import ExecutorCertificate, VerdictAttestation
+from sequencer.protocol.items.attestation import ExecutorCertificate
 from sequencer.protocol.items.item import ItemKind, SignedBundle, decode_certificate_item
 from sequencer.protocol.items.leaves import get_envelope_kind
 from sequencer.protocol.items.outcome import Status
@@ -228,8 +228,8 @@ class _Explanation:
                 }
                 yield f"ordered it as item {result.index}{states.get(result.status, '')}"
             elif result.status is Status.COMMIT and (certificate := self._read_verdict(block, result.index)):
-                verdict = certificate.attestation
-                if isinstance(verdict, VerdictAttestation) and verdict.bundle_id == item_id:
+                verdict = certificate.find_verdict(item_id)
+                if verdict is not None:
                     yield f"ordered the verdict {verdict.verdict.name} of the executors of {self._name(verdict.rollup)}"
         for decision in block.decisions:
             if decision.item_id == item_id:

@@ -9,15 +9,16 @@ from sequencer.protocol.chain.evidence import SignedDigest, find_equivocation
 from sequencer.protocol.chain.vote import VoteKind
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer.protocol.host.peer_messages import EvidenceMessage
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict, VerdictList
+from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.signing import SignatureKind
-from sequencer.replica.attestation.early_votes import MAX_EARLY_WEIGHT
+from sequencer.replica.attestation.early_votes import EARLY_HEIGHTS, MAX_EARLY_WEIGHT
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.floods.harness import FloodHarness
 
 FUTURE_VIEWS = 40
 """The number of future views to flood. Most lie beyond the window for which a validator buffers messages."""
+VERDICTS_PER_LIST = 16
 EQUIVOCATIONS = (
     (SignatureKind.NOTARIZE, SignatureKind.NOTARIZE),
     (SignatureKind.FINALIZE, SignatureKind.FINALIZE),
@@ -83,18 +84,21 @@ def build_long_chain(harness: FloodHarness) -> None:
 
 
 def attest_unknown_bundles(harness: FloodHarness) -> None:
-    """Send one executor's verdicts on one bundle under many assumptions, and then every seat's on unknown ones."""
-    for number in range(20):
-        harness.receive_attestation(_make_verdict(0, number), 0)
+    """Send many revisions of a list on the last block, and then every seat's lists on a future block."""
+    height = harness.head.height
+    for revision in range(20):
+        harness.receive_attestation(_make_list(EXTERNAL_ROLLUP, height, revision), 0)
     seats = [
         (rollup.id, seat) for rollup in harness.simulation.genesis.rollups for seat in range(len(rollup.executors))
     ]
     for index, (rollup, seat) in enumerate(seats):
-        for number in range(1, 100 + MAX_EARLY_WEIGHT // (2 * len(seats) if index else 1)):
-            harness.receive_attestation(replace(_make_verdict(number, 0), rollup=rollup), seat)
+        weight = MAX_EARLY_WEIGHT // (2 * len(seats) if index else 1)
+        for revision in range(10 + weight // VERDICTS_PER_LIST):
+            harness.receive_attestation(_make_list(rollup, height + EARLY_HEIGHTS // 2, revision), seat)
         harness.check_bounds()
 
 
-def _make_verdict(bundle: int, variant: int) -> VerdictAttestation:
-    bundle_id, assumption = (hash_tagged(Tag.ITEM, number.to_bytes(4, "big")) for number in (bundle, variant))
-    return VerdictAttestation(EXTERNAL_ROLLUP, bundle_id, Verdict.YES, "", (), assumption)
+def _make_list(rollup: RollupId, height: Height, revision: int) -> VerdictList:
+    bundle_ids = (hash_tagged(Tag.ITEM, number.to_bytes(4, "big")) for number in range(VERDICTS_PER_LIST))
+    verdicts = tuple(BundleVerdict(rollup, bundle_id, Verdict.YES, "", (), ZERO_DIGEST) for bundle_id in bundle_ids)
+    return VerdictList(rollup, height, part=0, revision=revision, verdicts=verdicts)

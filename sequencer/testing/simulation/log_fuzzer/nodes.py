@@ -12,7 +12,6 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.snapshot_verification import verify_snapshot
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.items.attestation import VerdictAttestation
 from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -116,10 +115,10 @@ class NodeChecker:
             require(
                 node.engine.get_resolved_height(listed.id) == height, "A11", f"wrong resolved height of {listed.name}"
             )
-        for attestation in (dispute.certificate.attestation for dispute in node.engine.disputes):
-            if isinstance(attestation, VerdictAttestation):
-                is_false = (attestation.bundle_id, attestation.rollup) in reference.false_verdicts
-                require(is_false, "A12", f"a true verdict on {attestation.bundle_id.hex()} is disputed")
+        for dispute in node.engine.disputes:
+            for verdict in dispute.certificate.verdicts:
+                is_false = (verdict.bundle_id, verdict.rollup) in reference.false_verdicts
+                require(is_false, "A12", f"a true verdict on {verdict.bundle_id.hex()} is disputed")
         system = dict(node.engine.get_state(SYSTEM_NAMESPACE).get_entries())
         _require_none(reference.compare(Execution("the node", {SYSTEM_NAMESPACE: system})))
         try:

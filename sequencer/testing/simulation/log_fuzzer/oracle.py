@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from sequencer.protocol.items.attestation import Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import BundleVerdict, Verdict
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer_spec.execution.entry import LogEntry
@@ -33,7 +33,7 @@ class VerdictOracle:
         self._statuses: dict[Digest, Status] = {}
         self._links: dict[tuple[Digest, RollupId], tuple[Digest, Status, Digest]] = {}
 
-    def walk(self) -> Iterator[VerdictAttestation]:
+    def walk(self) -> Iterator[BundleVerdict]:
         """Yield each external rollup's verdict on each undecided bundle whose inputs are known, in log order."""
         for entry in self._reference.entries:
             if entry.bundle is None or entry.writes is not None:
@@ -51,7 +51,7 @@ class VerdictOracle:
             write_all(self._states[rollup], written)
         self._record(entry, Status.COMMIT, {})
 
-    def _speculate(self, entry: LogEntry, bundle: Bundle) -> Iterator[VerdictAttestation]:
+    def _speculate(self, entry: LogEntry, bundle: Bundle) -> Iterator[BundleVerdict]:
         outputs, rejections, post_states = self._run(entry, bundle)
         status = self._predict_status(entry, bundle, rejections, post_states)
         for rollup in bundle.rollups:
@@ -63,7 +63,7 @@ class VerdictOracle:
                 verdict = Verdict.NO if reason else Verdict.YES
                 certified = () if reason else get_outputs(bundle, rollup, outputs)
                 assumption = compute_assumption(links, select_outputs(inputs, outputs))
-                yield VerdictAttestation(rollup, entry.item_id, verdict, reason, certified, assumption)
+                yield BundleVerdict(rollup, entry.item_id, verdict, reason, certified, assumption)
         self._record(entry, status, outputs)
         if status is Status.COMMIT:
             self._states.update(post_states)

@@ -31,9 +31,7 @@ MIN_DECIDE_WITHIN = 6
 BALANCE = 100_000_000
 RESERVE = 1_000_000_000
 FEE_BALANCE = 10**9
-PARAMETERS = replace(
-    Parameters(), max_joint_bundles_per_rollup=10, max_pending_items_per_rollup=14, max_blocking_ticks=6, idle_ms=50
-)
+PARAMETERS = replace(Parameters(), max_pending_items_per_rollup=14, max_blocking_ticks=6, idle_ms=50)
 """The protocol parameters of a case. The pending limits are small so that short cases reach them."""
 
 SCHEME = SimulatedScheme()

@@ -8,7 +8,7 @@ from dataclasses import replace
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.rollup_state import StateOffer
 from sequencer.protocol.host.effects import PublishExecutorVotes, StoreExecution
-from sequencer.protocol.items.attestation import Assertion, Attestation, ExecutorVote, Verdict, VerdictAttestation
+from sequencer.protocol.items.attestation import Assertion, Attestation, BundleVerdict, ExecutorVote, Verdict
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Applied, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
@@ -16,8 +16,8 @@ from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height
 from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.testing.byzantine.faulty_executor import falsify
-from sequencer.testing.simulation.executors.behaviours import DeadExecutor, Executor, LyingExecutor
+from sequencer.testing.byzantine.faulty_executor import invert
+from sequencer.testing.simulation.executors.behaviours import DeadExecutor, Executor, LyingExecutor, VerdictForger
 from sequencer.testing.simulation.optimistic.allocation import PAYEE
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND
 from sequencer.testing.simulation.workload import ASSETS
@@ -41,14 +41,13 @@ class LeavingSeat(Executor):
     """Signs only true results, but its account unbonds early, after which its signatures do not count."""
 
 
-class YesForger(_DishonestSeat):
+class YesForger(_DishonestSeat, VerdictForger):
     """Approves bundles that fail."""
 
     verdict = Verdict.NO
 
-    def forge(self, attestation: Attestation) -> Attestation:
-        is_target = isinstance(attestation, VerdictAttestation) and attestation.verdict is self.verdict
-        return falsify(attestation) if is_target else attestation
+    def forge_verdict(self, verdict: BundleVerdict) -> BundleVerdict:
+        return invert(verdict) if verdict.verdict is self.verdict else verdict
 
 
 class NoForger(YesForger):

@@ -6,17 +6,16 @@ high price. An attacker only has to list the signatures that deserve no check.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
-from sequencer.execution.atomicity.pending_record import MAX_CERTIFICATES_PER_PARTICIPANT
 from sequencer.protocol.crypto.signatures import Signer, Verifier
-from sequencer.protocol.items.attestation import AttestationKind, ExecutorCertificate
+from sequencer.protocol.items.attestation import Attestation, AttestationKind, ExecutorCertificate, VerdictList
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
 from sequencer.protocol.items.item import CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height, RollupId, Signature
 from sequencer.protocol.results.executed import ExecutedBlock
+from sequencer.replica.attestation.verdict_lists import ListId, get_list_id
 from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import Obligation
@@ -40,9 +39,9 @@ class IsolationChecker(LogObserver):
         self._bystander = bystander
         self._probe: tuple[SignedBundle, Height | None] | None = None
         """The undecided transaction, and the height by which it must commit if a delay is promised."""
-        self._legs: Counter[RollupId] = Counter()
-        """The bundles that have paid for waiting on each rollup."""
-        self._certified: dict[tuple[RollupId, AttestationKind], set[Digest]] = {}
+        self._paid: set[tuple[RollupId, Height]] = set()
+        """The blocks in which a bundle has paid for waiting on each rollup."""
+        self._certified: dict[tuple[RollupId, AttestationKind] | ListId, set[Digest]] = {}
         self.unpaid: set[Signature] = set()
         """Signatures that no validator may verify."""
         self.probes = 0
@@ -98,15 +97,24 @@ class IsolationChecker(LogObserver):
         self._check_latency(block)
         for result in block.results:
             if result.status is Status.PENDING and isinstance(bundle := self._ordered[result.item_id], Bundle):
-                self._legs.update(bundle.rollups)
+                self._paid.update((rollup, self._height) for rollup in bundle.rollups)
         items = map(self._check_item, self._history.get_items(self._height))
         for attestation in (item.attestation for item in items if isinstance(item, ExecutorCertificate)):
-            rollup = attestation.rollup
-            kind = attestation.KIND
-            (ordered := self._certified.setdefault((rollup, kind), set())).add(attestation.digest)
-            verdicts = (MAX_CERTIFICATES_PER_PARTICIPANT + 1) * self._legs[rollup]
-            if len(ordered) > len(block.header.cut) * (verdicts if kind is AttestationKind.VERDICT else self._height):
-                self._report(f"rollup {rollup} has had {len(ordered)} certificates of the kind {kind.name} ordered")
+            self._count_certificate(attestation, lanes=len(block.header.cut))
+
+    def _count_certificate(self, attestation: Attestation, lanes: int) -> None:
+        """Allow one certificate per lane and height for each list that is owed, and for each other kind (A14)."""
+        rollup = attestation.rollup
+        kind = attestation.KIND
+        if isinstance(attestation, VerdictList):
+            ordered = self._certified.setdefault(get_list_id(attestation), set())
+            heights = self._height - attestation.height if (rollup, attestation.height) in self._paid else 0
+        else:
+            ordered = self._certified.setdefault((rollup, kind), set())
+            heights = self._height
+        ordered.add(attestation.digest)
+        if len(ordered) > lanes * heights:
+            self._report(f"rollup {rollup} has had {len(ordered)} certificates of the kind {kind.name} ordered")
 
     def _check_latency(self, block: ExecutedBlock) -> None:
         if self._probe is None:
