@@ -355,7 +355,7 @@ _ATOMICITY = (
     Mutant("undeclared_leg_claims_rollup", "A7", NEVER, seed=10, killed_by=("A26",)),
     Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13")),
     Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13")),
-    Mutant("held_keys_free", "A25", Edit("$_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17")),
+    Mutant("held_keys_free", "A25", Edit("$_ + $_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17")),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant(
         "transfer_delivered_twice",
