@@ -64,7 +64,7 @@ class Setup:
     delay_ms: Sequence[float] = (0, 50, 200)
     rates: Sequence[float] = (25, 120)
     """The default gas budget has its lowest price for up to 125 of these bundles per second."""
-    seconds: float = 7
+    seconds: float = 6
     failing: float = 0.3
     validators: int = 4
     gas_per_second: int | None = None
@@ -104,7 +104,9 @@ class _GatewayLoad:
 
     def __init__(self, network: BenchNetwork, failures: Failures) -> None:
         self._network = network
-        self._bundles = [self._sign(key, leg) for key, leg in zip(network.keys, failures.draw_legs(), strict=False)]
+        bundles = [self._sign(key, leg) for key, leg in zip(network.keys, failures.draw_legs(), strict=False)]
+        self._unsent = iter(bundles)
+        self._accepted: list[_RawBundle] = []
         self._blocks: list[tuple[FinalBlock, float]] = []
         self._decided: set[Digest] = set()
         self._new_block = trio.Event()
@@ -119,7 +121,7 @@ class _GatewayLoad:
         return _RawBundle({"txs": transactions, "validUntil": hex(NO_EXPIRY)}, must_fail=failing_leg is not None)
 
     async def run(self, phases: Sequence[Phase]) -> Sequence[LoadReport]:
-        """Run the phases without a pause, wait for the outcomes and return a report per phase."""
+        """Run each phase and wait for its outcomes, and return a report per phase."""
         network = self._network
         async with (
             Client([node.rpc for node in network.nodes], network.genesis) as client,
@@ -127,13 +129,9 @@ class _GatewayLoad:
         ):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._follow, client)
-                reports = await self._send_all(gateway, phases)
-                accepted = [bundle for bundle in self._bundles if bundle.bundle_hash is not None]
-                with trio.move_on_after(FINAL_SECONDS):
-                    while len(self._decided) < len(accepted):
-                        await self._new_block.wait()
+                reports = [await self._run_phase(gateway, phase) for phase in phases]
                 nursery.cancel_scope.cancel()
-            await self._record_outcomes(gateway, accepted)
+            await self._record_outcomes(gateway)
         return reports
 
     async def _follow(self, client: Client) -> None:
@@ -145,21 +143,18 @@ class _GatewayLoad:
                 self._new_block.set()
                 self._new_block = trio.Event()
 
-    async def _send_all(self, gateway: Endpoint, phases: Sequence[Phase]) -> list[LoadReport]:
-        reports = []
-        unsent = iter(self._bundles)
-        start = trio.current_time() + CONNECT_SECONDS
+    async def _run_phase(self, gateway: Endpoint, phase: Phase) -> LoadReport:
+        report = LoadReport(phase.rate, phase.seconds, trio.current_time() + CONNECT_SECONDS)
         async with trio.open_nursery() as nursery:
-            for phase in phases:
-                report = LoadReport(phase.rate, phase.seconds, start)
-                reports.append(report)
-                for number, bundle in enumerate(itertools.islice(unsent, phase.count)):
-                    bundle.due_at = start + number / phase.rate
-                    bundle.report = report
-                    await trio.sleep_until(bundle.due_at)
-                    nursery.start_soon(self._send, gateway, bundle, report)
-                start += phase.seconds
-        return reports
+            for number, bundle in enumerate(itertools.islice(self._unsent, phase.count)):
+                bundle.due_at = report.started_at + number / phase.rate
+                bundle.report = report
+                await trio.sleep_until(bundle.due_at)
+                nursery.start_soon(self._send, gateway, bundle, report)
+        with trio.move_on_after(FINAL_SECONDS):
+            while len(self._decided) < len(self._accepted):
+                await self._new_block.wait()
+        return report
 
     async def _send(self, gateway: Endpoint, bundle: _RawBundle, report: LoadReport) -> None:
         reason = CLIENT_QUEUE_FULL
@@ -171,13 +166,14 @@ class _GatewayLoad:
                     reason = FAILED_SIMULATION if bundle.must_fail else "GATEWAY_ERROR"
                 else:
                     bundle.bundle_hash = result["bundleHash"]
+                    self._accepted.append(bundle)
                     return
         report.sent += 1
         report.rejections[reason] += 1
 
-    async def _record_outcomes(self, gateway: Endpoint, accepted: Sequence[_RawBundle]) -> None:
+    async def _record_outcomes(self, gateway: Endpoint) -> None:
         tracker = TxTracker()
-        for number, bundle in enumerate(accepted):
+        for number, bundle in enumerate(self._accepted):
             assert bundle.report is not None
             found = await gateway.call("seq_getRawBundle", [bundle.bundle_hash], GATEWAY_PATH)
             if found is None or not found.get("wrapperId"):
@@ -210,7 +206,7 @@ def _measure_route(setup: Setup, delay_ms: float, route: str) -> Sequence[LoadRe
         if route == "gateway":
             return trio.run(_GatewayLoad(network, failures).run, phases)[1:]
         entry = network if route == "validator" else replace(network, nodes=[network.executors[0]])
-        return entry.run(*phases).phases[1:]
+        return [entry.run(phase).load for phase in phases][1:]
 
 
 def measure_routes(setup: Setup, problems: list[str]) -> Iterator[Row]:
