@@ -38,6 +38,7 @@ class LoadReport:
     """The time of the first block with one of the outcomes."""
     first_final: int = 0
     """The part of `final` that was in that block."""
+    last_final_at: float = 0.0
     rejections: Counter[str] = field(default_factory=Counter)
     """Transactions that no node accepted, by reason."""
     ordered: int = 0
@@ -66,11 +67,10 @@ class LoadReport:
 
     @property
     def steady_per_s(self) -> float | None:
-        """The throughput after the first outcomes, if any came in time. Latency does not lower it in a short run."""
-        end = self.started_at + self.seconds
-        if self.first_final_at is None or self.first_final_at >= end:
+        """The throughput between the first and the last outcomes. Latency does not lower it in a short run."""
+        if self.first_final_at is None or self.first_final_at == self.last_final_at:
             return None
-        return round((self.final_in_time - self.first_final) / (end - self.first_final_at), 1)
+        return round((self.final - self.first_final) / (self.last_final_at - self.first_final_at), 1)
 
     @property
     def duplicates_pct(self) -> float:
@@ -176,6 +176,7 @@ class TxTracker:
             record.status = status
             report.final += record.weight
             report.samples += 1
+            report.last_final_at = now
             if report.first_final_at in (None, now):
                 report.first_final_at = now
                 report.first_final += record.weight
