@@ -104,7 +104,7 @@ class PendingRecord(WireStruct, frozen=True, dict=True):
         assert body is not None
         return body
 
-    @property
+    @cached_property
     def id(self) -> Digest:
         return self.body.id
 

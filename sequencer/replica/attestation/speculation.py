@@ -60,6 +60,8 @@ class SpeculativeRun(NamedTuple):
     outputs: Mapping[int, Outputs]
     """The outputs of the completed legs by leg index."""
     writes: Mapping[str, StateValue | None]
+    verdict: BundleVerdict | None
+    """The result with its assumption, if both are known. Every pass needs it, so it is computed once."""
 
 
 class SpeculationPass:
@@ -188,17 +190,17 @@ class Speculation:
                 continue
             if status is Status.COMMIT and participant.rollup == self._rollup and self._rollup not in prediction.runs:
                 continue  # Later bundles cannot run until this one's writes are known (A38).
-            ancestors = state.get_ancestor_outcomes(participant)
-            inputs = prediction.get_inputs(participant.rollup) if status is Status.COMMIT else ()
-            if ancestors is not None and inputs is not None:
-                state.outcomes[entry.id, participant.rollup] = (entry.id, status, compute_assumption(ancestors, inputs))
+            assumption = _find_assumption(participant, prediction, state)
+            if assumption is not None:
+                state.outcomes[entry.id, participant.rollup] = (entry.id, status, assumption)
         if status is Status.COMMIT:
             for rollup, run in prediction.runs.items():
                 vm = state.vms[rollup]
                 if not (isinstance(vm, ExternalEvmVM) and vm.skip(entry.bundle, prediction.context)):
                     vm.journal.apply_writes(run.writes)
         needs_verdict = entry.status is Status.PENDING and entry.bundle.decide_within > 0
-        return self._make_verdict(prediction) if needs_verdict else None
+        own_run = prediction.runs.get(self._rollup)
+        return own_run.verdict if own_run and needs_verdict else None
 
     def _find_verdicts(self, prediction: Prediction, state: SpeculationPass) -> None:
         """Find verdicts until no progress is made, since one rollup's outputs can be another's inputs (A15)."""
@@ -272,7 +274,24 @@ class Speculation:
             if leg.rollup == rollup and outputs is not None
         }
         result = make_rollup_result(bundle, rollup, evaluation)
-        run = SpeculativeRun(ancestors, inputs, result, outputs, vm.journal.get_writes_since(savepoint))
+        verdict = None
+        if result.verdict is not None and inputs is not None:
+            verdict = BundleVerdict(
+                rollup=rollup,
+                bundle_id=bundle.id,
+                verdict=result.verdict,
+                reason=result.reason,
+                outputs=result.outputs,
+                assumption=compute_assumption(ancestors, inputs),
+            )
+        run = SpeculativeRun(
+            ancestors=ancestors,
+            inputs=inputs,
+            result=result,
+            outputs=outputs,
+            writes=vm.journal.get_writes_since(savepoint),
+            verdict=verdict,
+        )
         vm.journal.revert(savepoint)
         return run
 
@@ -300,29 +319,13 @@ class Speculation:
 
         Otherwise each such failure would cost the bundles behind it a round of consensus.
         """
-        kinds = self._engine.genesis.item_rules.kinds
-        if not any(kinds[rollup].is_embedded_evm for rollup in bundle.declared_gas):
+        if bundle.declared_gas.keys() <= self._engine.genesis.item_rules.executor_sets.keys():
             return False
         if bundle.id not in self._embedded_failures:
             failure = self._engine.try_embedded_legs(bundle)
             # The nonce is usually wrong only because an earlier bundle of the same sender is undecided.
             self._embedded_failures[bundle.id] = failure is not None and failure.code != "NONCE"
         return self._embedded_failures[bundle.id]
-
-    def _make_verdict(self, prediction: Prediction) -> BundleVerdict | None:
-        run = prediction.runs.get(self._rollup)
-        if run is None or run.result.verdict is None or run.inputs is None:
-            return None
-        result = run.result
-        assumption = compute_assumption(run.ancestors, run.inputs)
-        return BundleVerdict(
-            rollup=self._rollup,
-            bundle_id=prediction.entry.id,
-            verdict=run.result.verdict,
-            reason=result.reason,
-            outputs=result.outputs,
-            assumption=assumption,
-        )
 
 
 def list_relevant(
@@ -340,6 +343,19 @@ def list_relevant(
             if entry.bundle is not None:
                 needed.update(entry.bundle.deps)
     return relevant[::-1]
+
+
+def _find_assumption(participant: ParticipantRecord, prediction: Prediction, state: SpeculationPass) -> Digest | None:
+    """Return the assumption that a visited bundle passes on to its dependents on one rollup, if it is known."""
+    commits = state.statuses[prediction.bundle.id] is Status.COMMIT
+    inputs = prediction.get_inputs(participant.rollup) if commits else ()
+    run = prediction.runs.get(participant.rollup)
+    if run is not None and run.verdict is not None and run.inputs == inputs:
+        return run.verdict.assumption
+    ancestors = state.get_ancestor_outcomes(participant)
+    if ancestors is None or inputs is None:
+        return None
+    return compute_assumption(ancestors, inputs)
 
 
 def _visit_delivery(entry: PendingRecord, state: SpeculationPass) -> None:

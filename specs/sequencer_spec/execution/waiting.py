@@ -75,9 +75,9 @@ def is_prompt(state: ChainState, entry: LogEntry) -> bool:
 
 
 def renew_descendants(state: ChainState, decided: LogEntry) -> None:
-    """Give the bundles behind a decided one more time, if their executors had to wait for it (A25)."""
-    has_geth_verdict = decided.needs_executors and len(state.list_geth_rollups(list(decided.verdicts))) > 0
-    if not (decided.is_reversed or (has_geth_verdict and is_prompt(state, decided))):
+    """Give the bundles behind a decided one more time, unless its executors were slow (A25)."""
+    has_certified_verdict = decided.needs_executors and not decided.verdicts.keys().isdisjoint(state.rollups.external)
+    if not (decided.is_reversed or (has_certified_verdict and is_prompt(state, decided))):
         return
     for rollup in decided.rollups:
         queue = {decided}

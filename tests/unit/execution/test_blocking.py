@@ -156,8 +156,10 @@ def fail_one_per_tick(chain: ExternalHarness, bundles: list[Bundle], *, is_rever
         links = [link(bundle, Status.ABORT, verdict.assumption)]
 
 
-@pytest.mark.parametrize(("is_reversed", "deadline"), [(False, LIMIT), (True, 3 * LIMIT)])
-def test_A25_only_reversed_verdicts_renew_the_queue_and_not_for_ever(is_reversed: bool, deadline: int) -> None:
+@pytest.mark.parametrize(("is_reversed", "deadline"), [(False, FREE_HEIGHTS + LIMIT), (True, 3 * LIMIT)])
+def test_A25_only_prompt_or_reversed_verdicts_renew_the_queue_and_not_for_ever(
+    is_reversed: bool, deadline: int
+) -> None:
     chain = make_chain()
     bundles = make_swaps(chain, 40)
     chain.run(*bundles)
@@ -195,7 +197,7 @@ def test_A25_dead_rollup_cannot_keep_the_slots_of_live_rollups(uses_dep: bool, c
     chain.run(*fillers, *(yes_verdict(filler, EPSILON) for filler in fillers))
     chain.run(*(hold(chain) for _ in range(16)))
     chain.restart()
-    chain.run_until(2 + LIMIT)
+    chain.run_until(3 + LIMIT)
     assert sum(chain.engine.get_deadline(filler.id) is not None for filler in fillers) <= 8
     honest = chain.bundle(write_leg(ALPHA, "a"), write_leg(EPSILON, "a"), nonce_key=2)
     chain.run(honest, yes_verdict(honest, EPSILON))

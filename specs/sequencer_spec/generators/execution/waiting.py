@@ -215,16 +215,25 @@ def _commit_swap(s: Scenario, bundle: Digest) -> int:
 def _(s: Scenario) -> None:
     first = _add_swap(s)
     second = _add_swap(s)
-    s.bundle(put(ALPHA), put(DELTA), put(EPSILON), expect="PENDING")
-    for within in (20, 12, 40):
+    s.bundle(put(ALPHA), put(DELTA), put(EPSILON), expect="TIMEOUT:*", at=11)
+    for within in (30, 12, 40):
         _add_swap(s, within=within, expect="PENDING")
     s.no(second, aborted=[first])
-    s.advance(5, restart=True)
+    s.advance(10, restart=True)
     _commit_swap(s, first)
     assert [entry.deadline for entry in s.state.undecided] == [11, 11, 11, 11, 41]
-    s.advance()
     _commit_swap(s, second)
-    assert [entry.deadline for entry in s.state.undecided] == [11, 17, 13, 41]
+    assert [entry.deadline for entry in s.state.undecided] == [11, 21, 13, 41]
+
+
+@BLOCKING.case("a prompt bundle renews its descendants", "A25.3")
+def _(s: Scenario) -> None:
+    first = _add_swap(s)
+    for _ in range(2):
+        _add_swap(s, within=40, expect="PENDING")
+    s.advance(9)
+    _commit_swap(s, first)
+    assert [entry.deadline for entry in s.state.undecided] == [20, 41]
 
 
 @BLOCKING.case("renewals end three blocking limits after a bundle was ordered", "A25.3")
