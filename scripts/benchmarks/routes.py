@@ -62,7 +62,7 @@ class Setup:
     vm: str = "evm"
     routes: Sequence[str] = ROUTES
     delay_ms: Sequence[float] = (0, 50, 200)
-    rates: Sequence[float] = (25, 120)
+    rates: Sequence[float] = (25, 100)
     """The default gas budget has its lowest price for up to 125 of these bundles per second."""
     seconds: float = 6
     failing: float = 0.3

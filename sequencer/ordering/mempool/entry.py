@@ -61,6 +61,8 @@ class MempoolEntry:
     """Set for encrypted bundles, which enter the backlog only while blocks can decrypt them."""
     slot_pacer: SlotPacer | None = None
     """Set for bundles that need a verdict, which enter the backlog only while their rollups have free slots."""
+    is_in_other_lane: bool = False
+    """Whether `rank_delay_ms` has been lengthened because another validator's batch has the transaction."""
     slot_misses: int = 0
     """How many blocks have rejected it for lack of a slot."""
     rank_delay_ms: int = 0

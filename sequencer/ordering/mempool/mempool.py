@@ -43,6 +43,7 @@ from sequencer.ordering.mempool.tables import (
     TimerQueue,
 )
 from sequencer.ordering.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
+from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.host.effects import (
     OutputQueue,
     PublishItems,
@@ -67,6 +68,8 @@ from sequencer.protocol.primitives import (
     get_earliest,
 )
 
+SEEN_RANK_DELAYS = 3
+"""The further turns for which a validator waits once it has seen a gossiped transaction in another lane."""
 LANE_RETRY_MS = 50
 """How long to wait before retrying a full lane."""
 INITIAL_GOSSIP_LIMIT = 4 * INITIAL_LIMIT
@@ -349,6 +352,18 @@ class Mempool:
         has_backlog = self.client_window.backlog > 0
         if self.gossip.count_block(now, includes_lane=bool(own_delivered), has_client_backlog=has_backlog):
             self._publish_due([entry for entry in self._entries.values() if entry.is_in_backlog], now)
+
+    def on_other_batch(self, payload: bytes) -> None:
+        """Postpone this validator's turn for the gossiped transactions that another lane already carries (O7).
+
+        On a distant network, ordering takes longer than a turn, and the copies would count as spam (L9).
+        """
+        for item in decode_payload(payload):
+            signed = self.by_bytes.get(item)
+            entry = None if signed is None else self._entries.get(signed.id)
+            if entry is not None and entry.rank_delay_ms and not entry.is_in_other_lane:
+                entry.is_in_other_lane = True
+                entry.rank_delay_ms += SEEN_RANK_DELAYS * self.parameters.rank_delay_ms
 
     def evict_rewound(self) -> list[QueueKey]:
         """Evict the transactions of senders whose nonces a test control has lowered, and return the other queues."""

@@ -34,7 +34,7 @@ LATE_HEIGHTS = 6
 LATE_MS = 750
 MIN_WINDOW = 16
 BURST_ITEMS = 256
-"""The undecided items that a rollup may have before the window applies."""
+"""The undecided items that a rollup may have, together with this node's backlog, before the window applies."""
 MAX_HELD_BUNDLES = 64
 """The number of its clients' bundles on the same rollups that a node holds beyond those that it may order."""
 MAX_SLOT_MISSES = 4
@@ -130,7 +130,7 @@ class SlotPacer:
         window = self._decided[key] if key in self._late else 2 * self._decided[key]
         if self.under_way[key] < max(MIN_WINDOW, window):
             return True
-        return all(self.backlog[rollup] < self._get_burst(rollup) for rollup in bundle.rollups)
+        return all(self.backlog[rollup] + self.state.count_undecided(rollup) < BURST_ITEMS for rollup in bundle.rollups)
 
     def is_busy(self, bundle: Bundle) -> bool:
         """Return whether the bundle's rollups are close enough to overload that a client may just have been refused."""
@@ -152,13 +152,6 @@ class SlotPacer:
                 promote(key)
             else:
                 full.add(get_window_key(bundle))
-
-    def _get_burst(self, rollup: RollupId) -> int:
-        """Return how many bundles the backlog may have whatever their window. Busy validators divide that number."""
-        undecided = self.state.count_undecided(rollup)
-        if 4 * undecided >= BURST_ITEMS:
-            return (BURST_ITEMS - undecided) // self.committee_size
-        return BURST_ITEMS - undecided
 
     def _get_share(self, bundle: Bundle, rollup: RollupId) -> int:
         """Return how many such bundles the backlog may have. Validators divide the slots only once they are scarce."""

@@ -7,6 +7,7 @@ import pytest
 from sequencer.ordering.mempool.queues import MAX_AGE_MS
 from sequencer.ordering.mempool.ranking import compute_nonce_key_rank, compute_rank
 from sequencer.ordering.mempool.tables import MAX_DROPPED_TXS, DroppedTx, DroppedTxs, DropReason
+from sequencer.protocol.chain.batch import encode_payload
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection
 from tests.support.core.committee import PARAMETERS, at
@@ -283,6 +284,18 @@ def test_gossiped_transaction_executed_during_its_rank_delay_is_not_included() -
     pool.execute(bundle)
     pool.advance_to(2 * RANK_MS)
     assert pool.in_lane == []
+
+
+def test_O7_transaction_in_another_lane_postpones_the_turn_once() -> None:
+    pool = MempoolHarness()
+    bundle = find_ranked(1)
+    pool.gossip(bundle)
+    for _ in range(2):
+        pool.mempool.on_other_batch(encode_payload([bundle.item_bytes]))
+    pool.advance_to(4 * RANK_MS - 1)
+    assert pool.in_lane == []
+    pool.advance_to(4 * RANK_MS)
+    assert pool.in_lane == [bundle.id]
 
 
 def test_client_submission_cancels_the_rank_delay() -> None:
