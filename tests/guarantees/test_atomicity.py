@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from msgspec import structs
 
+from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import AccessMode, BundleHeader
 from sequencer.protocol.items.item import SignedBundle
+from sequencer.replica.attestation.speculation import Speculation
+from sequencer.replica.attestation.verdict_pool import VerdictPool
 from sequencer.sdk.evm.wrappers import draft_wrapper
 from tests.support.init_network import ATTACKER, ETHEREUM_KEYS, FOREVER, HONEST, OTHER, InitNetwork, make_leg
 from tests.support.tools import needs_engine
@@ -57,6 +60,7 @@ def test_A24_executors_who_all_lie_release_no_more_than_their_rollup_holds() -> 
 
 def test_A36_transactions_of_an_aborted_wrapper_run_in_no_other() -> None:
     net = InitNetwork(*OPTIONS)
+    net.engine = ExecutionEngine(net.genesis, frozenset({EXTERNAL_EVM}))
     alice, within = net.keys["alice"], net.genesis.item_rules.min_decide_within
     header = BundleHeader(net.genesis.network_id, alice.public_key, 0, 0, 0, 0)
     parts, keys = [net.transaction(EXTERNAL_EVM, HONEST)], [ETHEREUM_KEYS[HONEST]]
@@ -67,7 +71,9 @@ def test_A36_transactions_of_an_aborted_wrapper_run_in_no_other() -> None:
         net.bundle(each, structs.replace(leg, signer=each.public_key), decide_within=within)
         for each in (alice, net.keys["bob"])
     )
-    assert net.run(*copies) == ["BAD_BINDING"] * 2
+    assert net.run(*copies) == ["PENDING"] * 2
+    verdicts = Speculation(net.engine, EXTERNAL_EVM).predict(VerdictPool(net.engine))
+    assert [verdict.reason for verdict in verdicts] == ["INVALID_WRAPPER@legs[0]"] * 2
 
 
 def test_A35_callee_that_sends_a_message_does_not_abort_a_caller_that_ignores_its_failure() -> None:

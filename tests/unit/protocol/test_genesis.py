@@ -104,9 +104,9 @@ def change_parameters(**changes: Any) -> Genesis:
             id="executor with a small-order key",
         ),
         pytest.param(
-            change_parameters(max_pending_items_per_rollup=255),
+            change_parameters(max_pending_items_per_rollup=0),
             "genesis.parameters.max_pending_items_per_rollup",
-            id="item limit below joint limit",
+            id="no pending items",
         ),
         pytest.param(
             change_parameters(max_pending_items_per_rollup=65_536),
