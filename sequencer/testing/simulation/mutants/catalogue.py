@@ -47,20 +47,20 @@ _AGREEMENT = (
         equivalent_at=(4,),
     ),
     Mutant("epoch_unsigned", "G2", Edit("epoch", "2**64 - 1")),
-    Mutant("unweighted_leader", "E7", Edit("$_[$VIEW % $_]", "$VIEW % self.size")),
+    Mutant("unweighted_leader", "E7", Edit("$_[$VIEW % $_]", "$VIEW % self.size"), seed=1),
     Mutant(
         "parent_too_low",
         "P1",
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
-        seed=11,
+        seed=0,
     ),
-    Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=1),
+    Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=0),
     Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
     Mutant(
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
     ),
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
-    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=9),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=0),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
     Mutant("non_leader_proposal", "V2", (NEVER, NEVER), options=_byzantine("field_mutator"), seed=4),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
@@ -73,9 +73,9 @@ _AGREEMENT = (
         seed=1,
     ),
     Mutant(
-        "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=0
+        "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=4
     ),
-    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=8),
+    Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=0),
     Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
     Mutant(
         "lane_advance_unbounded",
@@ -85,7 +85,7 @@ _AGREEMENT = (
     ),
     Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
     Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=1),
-    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=17),
+    Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=5),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
     Mutant(
@@ -334,7 +334,7 @@ _ATOMICITY = (
         "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
     ),
     Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
-    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=0),
+    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=2),
     Mutant("sequence_reused", "A6", NEVER, seed=2),
     Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
     Mutant(
@@ -348,13 +348,13 @@ _ATOMICITY = (
     Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True")),
     Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
     Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
-    Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING")),
+    Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING"), seed=2),
     Mutant("no_refund", "A17", DROP),
     Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=8, killed_by=("A9",)),
-    Mutant("access_set_optional", "A7", NEVER, seed=11),
+    Mutant("access_set_optional", "A7", NEVER, seed=10),
     Mutant("undeclared_leg_claims_rollup", "A7", NEVER, seed=10, killed_by=("A26",)),
     Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13")),
-    Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13")),
+    Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13"), seed=7),
     Mutant("held_keys_free", "A25", Edit("$_ + $_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17")),
     Mutant("pending_limits_ignored", "A3", ALWAYS),
     Mutant(
@@ -443,7 +443,7 @@ _EPOCHS = (
         options=_WITH_EPOCHS,
     ),
     Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
-    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=0),
+    Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=1),
 )
 
 _WITH_ENCRYPTION = SimulationOptions(encrypted="always", faults=())
@@ -523,14 +523,14 @@ _SECURITY = (
             " for seat in context.get_segment(assertion.segment).iterate_signers(step)], 'W7', None)",
         ),
         killed_by=("W5", "K3"),
-        seed=7,
+        seed=14,
     ),
     Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
     Mutant(
         "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W10",)
     ),
-    Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W10",), seed=1),
-    Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W10",), seed=5),
+    Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W10",), seed=3),
+    Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W10",), seed=8),
     Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("A17",)),
 )
 
@@ -550,7 +550,7 @@ _VALIDITY = (
 _WITH_PRICE_TRIALS = SimulationOptions(faults=(), paying_attacker="always")
 _PRICES = (
     Mutant("airdrop_raises_price", "I31", Edit("max($_, $SMALL)", "$SMALL"), seed=4, options=_WITH_PRICE_TRIALS),
-    Mutant("long_wait_keeps_lowest_price", "I31", NEVER, seed=3, options=_WITH_PRICE_TRIALS),
+    Mutant("long_wait_keeps_lowest_price", "I31", NEVER, options=_WITH_PRICE_TRIALS, seed=8),
     Mutant("price_limit_caps_fee", "I31", NEVER, options=_WITH_PRICE_TRIALS),
 )
 
