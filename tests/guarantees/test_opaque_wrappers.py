@@ -134,9 +134,12 @@ def test_A36_sdk_refuses_a_plain_wrapper_as_the_proof_of_a_bundle() -> None:
     bundle = network.bind().bundle
     (stolen,) = bundle.legs[0].entries
     item = SignedItem((decode_transaction(stolen),), FOREVER)
-    assert open_wrapper(encode(bundle), item) == bundle
+    assert open_wrapper(encode(bundle), item, network.genesis) == bundle
+    moved = tuple(structs.replace(leg, rollup=leg.rollup + 1) for leg in bundle.legs)
     with pytest.raises(VerificationError):
-        open_wrapper(encode(network.publish(100_000, stolen).bundle), item)
+        open_wrapper(encode(structs.replace(bundle, legs=moved)), item, network.genesis)
+    with pytest.raises(VerificationError):
+        open_wrapper(encode(network.publish(100_000, stolen).bundle), item, network.genesis)
 
 
 def test_A36_transaction_beyond_the_declared_gas_is_skipped_and_can_run_later() -> None:

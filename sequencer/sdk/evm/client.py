@@ -395,7 +395,8 @@ class EvmClient(AsyncResource):
                 if report is not None and report.status != "pending" and report.wrapper is not None:
                     break
                 await anyio.sleep(GATEWAY_POLL_SECONDS)
-            receipt = await self.client.wait_for_final(open_wrapper(report.wrapper, item).id, seconds)
+            wrapper = open_wrapper(report.wrapper, item, self.client.genesis)
+            receipt = await self.client.wait_for_final(wrapper.id, seconds)
             is_committed = receipt.status is Status.COMMIT
             if is_committed and not all(leg.block_number for leg in report.legs) and item.valid_until:
                 return await self._describe_wrapper(item, receipt)

@@ -124,7 +124,7 @@ def list_messages(leg: LegReport) -> list[Message]:
     return [Message.from_log(log) for log in logs if read_sent(log)]
 
 
-def open_wrapper(encoded: bytes, item: SignedItem) -> Bundle:
+def open_wrapper(encoded: bytes, item: SignedItem, genesis: Genesis) -> Bundle:
     """Decode a gateway's wrapper. Raise `VerificationError` unless it carries the item's transactions."""
     wrapper = decode(encoded, Bundle, "wrapper")
     raws = [transaction.raw for transaction in item.transactions]
@@ -134,6 +134,8 @@ def open_wrapper(encoded: bytes, item: SignedItem) -> Bundle:
         is_carried = is_carried and get_valid_until(wrapper) == item.valid_until
     else:
         is_carried = bool(wrapper.legs[0].gas) and not wrapper.decide_within and raws[0] in wrapper.legs[0].entries
-    if not is_carried:
+    # Validators do not decode the transactions, so a hostile rollup could claim to have run those of another (A36).
+    chain_ids = [genesis.item_rules.chain_ids.get(leg.rollup) for leg in wrapper.legs]
+    if not is_carried or chain_ids != [transaction.chain_id for transaction in item.transactions]:
         raise VerificationError("wrapper: carries other transactions", check="receipt.legs")
     return wrapper
