@@ -33,6 +33,7 @@ from sequencer.execution.atomicity.state_quota import Growth, sum_growth
 from sequencer.execution.atomicity.system import system_state
 from sequencer.execution.security import rewards
 from sequencer.protocol.items import fees
+from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.bundle import MAX_ACCESS_KEYS_PER_LEG, Bundle
 from sequencer.protocol.items.fees import Usage
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -157,9 +158,14 @@ def _count_paid_ticks(block: OpenBlock, holder: Participant, bundle: Bundle) -> 
     if ticks <= 0 or is_prompt(block, item):
         return 0
     if holder.is_external and not bundle.inputs.get(holder.rollup):
-        # The bundle has not caused the time that it spent behind its ancestors, but it has caused a reversal.
-        ticks_at_front = 0 if holder.known_tick is None else block.tick - holder.known_tick
-        ticks = max(ticks_at_front - FREE_TICKS, int(item.is_reversed))
+        # The bundle has not caused its time behind its ancestors, or the new verdict that it may need after them.
+        if holder.known_tick is None:
+            ticks = 0
+        elif holder.known_tick > item.tick:
+            ticks = max(block.tick - holder.known_tick - block.config.grace_ticks, 0)
+        is_refused = any(participant.verdict is Verdict.NO for participant in item.participants.values())
+        if is_refused and item.is_reversed:
+            ticks = max(ticks, 1)  # It is a link in a chain of failures.
     return min(ticks, block.config.blocking_ticks)
 
 

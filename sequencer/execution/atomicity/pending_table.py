@@ -66,8 +66,6 @@ from sequencer.vm.interface import BlockContext
 
 MAX_METERED_MS = 1_000
 """The most time that one block counts for occupied slots, so that a stalled network does not raise their price."""
-MAX_BLOCKING_PERIODS = 3
-"""Renewals end this many times `blocking_ticks` after a bundle was ordered, because executors can feign progress."""
 _POSITION = attrgetter("position")
 
 
@@ -150,7 +148,7 @@ class PendingTable:
             if max(meters.get_price(rollup, Resource.SLOTS), meters.get_price(rollup, Resource.KEYS)) > MIN_PRICE:
                 for item in load.undecided.values():
                     if item.deadline > limit and item.bundle is not None and item.participants[rollup].waits_elsewhere:
-                        self._move_deadline(item, limit)
+                        self.move_deadline(item, limit)
 
     def get_records(self) -> Mapping[Digest, PendingRecord]:
         """Return the records by id, which later changes do not affect. It is the same object until an item changes."""
@@ -206,7 +204,7 @@ class PendingTable:
             for ancestor in participant.unlinked_ancestors:
                 # mutant: blocking_unbounded
                 if ancestor.item.deadline > limit and ancestor.waits_elsewhere:
-                    self._move_deadline(ancestor.item, limit)
+                    self.move_deadline(ancestor.item, limit)
             is_congested = self.rollups[rollup].is_congested(self._config.parameters)
             if (is_congested or rollup in congested) and participant.waits_elsewhere:
                 item.deadline = min(item.deadline, limit)
@@ -221,30 +219,10 @@ class PendingTable:
         for item in self.items.values():
             is_blocking = any(holder.dependents and holder.waits_elsewhere for holder in item.participants.values())
             if is_blocking and item.deadline > limit:
-                self._move_deadline(item, limit)
+                self.move_deadline(item, limit)
 
-    def renew_deadlines(self, decided: PendingItem, tick: int, renewed: set[Participant]) -> None:
-        """Restart the blocking limit of the bundles that are queued behind `decided` on its external rollups (A25).
-
-        A bundle with a leg on an embedded rollup keeps its deadline. `renewed` collects the participants that the
-        current block has visited, so that it visits each of them only once.
-        """
-        period = self._config.blocking_ticks
-        unvisited = [participant for participant in decided.participants.values() if participant.is_external]
-        while unvisited:
-            dependents = [dependent for dependent in unvisited.pop().dependents if dependent not in renewed]
-            renewed.update(dependents)
-            unvisited += dependents
-            for dependent in dependents:
-                item = dependent.item
-                if item.bundle is None or not all(other.is_external for other in item.participants.values()):
-                    continue
-                latest = item.tick + min(item.bundle.decide_within, MAX_BLOCKING_PERIODS * period)
-                deadline = min(tick + period, latest)
-                if deadline > item.deadline:
-                    self._move_deadline(item, deadline)
-
-    def _move_deadline(self, item: PendingItem, deadline: int) -> None:
+    def move_deadline(self, item: PendingItem, deadline: int) -> None:
+        """Set the tick at which an item times out, unless it is already decided."""
         if item.status is Status.PENDING:
             self._unindex_deadline(item)
             item.deadline = deadline

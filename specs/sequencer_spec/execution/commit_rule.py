@@ -13,7 +13,7 @@ from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import compute_credit
 from sequencer_spec.execution.verdicts import collect_verdicts, run_certified_legs
 from sequencer_spec.execution.vm import write_all
-from sequencer_spec.execution.waiting import renew_descendants
+from sequencer_spec.execution.waiting import recover_from_timeout, renew_descendants
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.outcome import Status
 from sequencer_spec.types.primitives import RollupId
@@ -105,6 +105,7 @@ def time_out(state: ChainState, entry: LogEntry) -> None:
     for rollup in missing:
         if has_used_grace_period(state, entry, rollup):
             state.suspended[rollup] = state.height
+    recover_from_timeout(state, entry)
     if missing:
         reason = "TIMEOUT:" + ",".join(state.rollups.names[rollup] for rollup in missing)
     else:

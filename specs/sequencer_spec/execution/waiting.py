@@ -77,19 +77,43 @@ def is_prompt(state: ChainState, entry: LogEntry) -> bool:
 def renew_descendants(state: ChainState, decided: LogEntry) -> None:
     """Give the bundles behind a decided one more time, unless its executors were slow (A25)."""
     has_certified_verdict = decided.needs_executors and not decided.verdicts.keys().isdisjoint(state.rollups.external)
-    if not (decided.is_reversed or (has_certified_verdict and is_prompt(state, decided))):
-        return
-    for rollup in decided.rollups:
-        queue = {decided}
-        for entry in state.entries:
-            if not queue.isdisjoint(entry.parents.get(rollup, ())):
-                queue.add(entry)
-                renew(state, entry)
+    if decided.is_reversed or (has_certified_verdict and is_prompt(state, decided)):
+        for entry in list_queue(state, decided):
+            renew(state, entry)
+
+
+def recover_from_timeout(state: ChainState, expired: LogEntry) -> None:
+    """Leave the executors time for the new verdicts that the bundles behind a timeout need (A25)."""
+    grace_period = state.genesis.min_decide_within
+    has_lacked_time = any(
+        rollup not in expired.verdicts and 0 < state.tick - known_tick < grace_period
+        for rollup, known_tick in expired.ready.items()
+    )
+    for entry in list_queue(state, expired):
+        answered = {rollup for rollup, _ in entry.certificates if rollup not in state.suspended}
+        if answered.issuperset(entry.rollups):
+            renew(state, entry)
+        if has_lacked_time and entry.deadline < state.tick + grace_period:
+            entry.deadline = state.tick
+            entry.has_expired = True
+
+
+def list_queue(state: ChainState, ancestor: LogEntry) -> list[LogEntry]:
+    """Return the undecided bundles that need a verdict and have this ancestor on an external rollup (A25)."""
+    queue = set()
+    for rollup in ancestor.rollups:
+        if rollup in state.rollups.external:
+            descendants = {ancestor}
+            for entry in state.entries:
+                if not descendants.isdisjoint(entry.parents.get(rollup, ())):
+                    descendants.add(entry)
+                    queue.add(entry)
+    return [entry for entry in state.undecided if entry in queue and entry.needs_executors]
 
 
 def renew(state: ChainState, entry: LogEntry) -> None:
-    """Restart the blocking limit of an undecided bundle that touches only external rollups (A25)."""
-    if entry.bundle and entry.is_undecided and all(rollup in state.rollups.external for rollup in entry.rollups):
+    """Restart the blocking limit of an undecided bundle, if it touches only external rollups (A25)."""
+    if entry.bundle and not entry.has_expired and all(rollup in state.rollups.external for rollup in entry.rollups):
         limit = state.genesis.blocking_ticks
         latest = entry.tick + min(MAX_BLOCKING_PERIODS * limit, entry.bundle.decide_within)
         entry.deadline = max(entry.deadline, min(state.tick + limit, latest))
@@ -109,8 +133,10 @@ def list_paid_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
         if is_prompt(state, entry) or ticks_pending <= FREE_TICKS:
             ticks = 0
         elif rollup in state.rollups.external and not get_inputs(entry.bundle, rollup):
-            ticks_at_front = state.tick - entry.ready.get(rollup, state.tick)
-            ticks = max(ticks_at_front - FREE_TICKS, 1 if entry.is_reversed else 0)
+            known_tick = entry.ready.get(rollup, state.tick)
+            free_ticks = FREE_TICKS if known_tick == entry.tick else state.genesis.min_decide_within
+            has_failed_in_chain = entry.is_reversed and any(entry.verdicts.values())
+            ticks = max(state.tick - known_tick - free_ticks, 1 if has_failed_in_chain else 0)
         else:
             ticks = ticks_pending - FREE_TICKS
         paid[rollup] = min(ticks, limit)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
+from sequencer.protocol.host.effects import PublishExecutorVotes
 from sequencer.protocol.items.bundle import AtLeast, Leg
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import operation
@@ -153,3 +154,20 @@ def test_I32_trial_with_silent_executors_reports_timeouts(monkeypatch: pytest.Mo
     assert "TIMEOUT" in harms
     assert "suspended" in harms
     assert "fee" in harms
+
+
+@pytest.mark.slow
+def test_A25_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> None:
+    """Each timeout makes the later verdicts useless, so it could cause the next."""
+
+    class InterruptedExecutor(Executor):
+        def _on_publish_votes(self, effect: PublishExecutorVotes) -> None:
+            if not 6 <= self.replica.engine.height < 14:
+                super()._on_publish_votes(effect)
+
+    conditions = Conditions(delay_ms=300, rate=4, bundles=100, failures=Failures(0))
+    trial = TrafficTrial(conditions, left_kinds=(InterruptedExecutor,))
+    trial.run()
+    reasons = [trial.decisions[bundle.id].reason for bundle in trial.bundles]
+    assert any(reason.startswith("TIMEOUT") for reason in reasons)
+    assert reasons[-20:] == [""] * 20

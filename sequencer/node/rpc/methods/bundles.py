@@ -148,8 +148,9 @@ def _trace_legs(
 
 
 def _find_signers(verdict: RollupVerdict, trace: BundleTrace, genesis: Genesis) -> tuple[str, ...] | None:
-    """Return the signers of the first certificate that matches a verdict, or None if there is none."""
-    for ordered in trace.certificates:
+    """Return the signers of the last accepted certificate that matches a verdict, or None if there is none."""
+    accepted = [ordered for ordered in trace.certificates if ordered.result.status is Status.COMMIT]
+    for ordered in reversed(accepted):
         certified = ordered.verdict
         if (certified.rollup, certified.verdict, certified.reason) == (verdict.rollup, verdict.verdict, verdict.reason):
             return _get_signer_names(ordered, genesis)

@@ -262,12 +262,46 @@ def _(s: Scenario) -> None:
     s.advance(10)
 
 
-@BLOCKING.case("on external rollups, a bundle pays for its time at the front and for a reversal", "A25.4")
+@BLOCKING.case("on external rollups, a bundle that commits pays only for its time at the front", "A25.4")
 def _(s: Scenario) -> None:
     first, second, third = (_add_swap(s) for _ in range(3))
     s.no(third, aborted=[second])
     s.advance(10)
-    assert [_commit_swap(s, bundle) for bundle in (first, second, third)] == [2 * 7, 0, 2 * 1]
+    assert [_commit_swap(s, bundle) for bundle in (first, second, third)] == [2 * 7, 0, 0]
+
+
+@BLOCKING.case("a bundle that fails after a reversal pays for one tick", "A25.4")
+def _(s: Scenario) -> None:
+    first = _add_swap(s)
+    second = s.bundle(fail(DELTA), put(DELTA), put(EPSILON), expect="NO:*")
+    entry = s.state.undecided[-1]
+    paid = entry.fee
+    s.yes(second, aborted=[first])
+    s.advance(10)
+    _commit_swap(s, first)
+    s.no(second)
+    assert entry.fee - paid == 2 * s.state.parameters.fee_base
+
+
+@BLOCKING.case("a timeout renews the bundles behind it whose executors have answered", "A25.6")
+def _(s: Scenario) -> None:
+    first = _add_swap(s, expect="TIMEOUT:epsilon", at=11)
+    suspended = _add_swap(s, expect="TIMEOUT:*", at=11)
+    earlier = s.bundle(put(ALPHA))
+    renewed = s.bundle(put(DELTA), deps=(earlier,), within=40, expect="PENDING")
+    s.bundle(put(DELTA), within=40, expect="PENDING")
+    for bundle in (first, suspended, renewed):
+        s.yes(bundle)
+    s.yes(suspended, EPSILON)
+    s.advance(11)
+    assert [entry.deadline for entry in s.state.undecided] == [21, 41]
+
+
+@BLOCKING.case("a timeout for lack of time takes along the bundles that lack it too", "A25.7")
+def _(s: Scenario) -> None:
+    for within, height in ((6, 7), (7, 8), (12, 8), (13, 14)):
+        s.bundle(put(DELTA), within=within, expect="TIMEOUT:delta", at=height)
+    s.advance(13)
 
 
 @BLOCKING.case("a bundle pays for its whole wait on an external rollup where it has inputs", "A25.4")
