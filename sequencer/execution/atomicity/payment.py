@@ -143,7 +143,7 @@ def is_prompt(block: OpenBlock, item: PendingItem) -> bool:
 
     On a geth rollup, it may first have to wait for the decisions of the rollup's previous block (A38).
     """
-    rounds = 1 if block.config.geth_rollups.isdisjoint(item.participants) else 2
+    rounds = 2 if any(rollup in block.config.geth_rollups for rollup in item.participants) else 1
     return not item.has_expired and block.context.height - item.context.height <= rounds * FREE_HEIGHTS
 
 

@@ -80,8 +80,11 @@ class ReportPool:
     def forget_votes(self, rollup: RollupId) -> None:
         """Drop a rollup's votes and certificates, and restore the allowances of its seats."""
         for kind in AttestationKind:
-            for table in (self._newest, self._certified, self._new, *self._votes.values()):
-                table.pop((rollup, kind), None)
+            self._newest.pop((rollup, kind), None)
+            self._certified.pop((rollup, kind), None)
+            self._new.pop((rollup, kind), None)
+            for votes in self._votes.values():
+                votes.pop((rollup, kind), None)
         for verified in self._verified.values():
             verified -= {(source, seat) for source, seat in verified if source[0] == rollup}
 

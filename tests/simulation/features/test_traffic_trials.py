@@ -162,6 +162,7 @@ def test_A25_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> No
 
     class InterruptedExecutor(Executor):
         def _on_publish_votes(self, effect: PublishExecutorVotes) -> None:
+            assert self.replica is not None
             if not 6 <= self.replica.engine.height < 14:
                 super()._on_publish_votes(effect)
 

@@ -40,9 +40,9 @@ class VoteReceiver:
         self.exchange.poll(0, at(0), is_lag_known=True)
         return self._lane
 
-    def _verify(self, key: bytes, message: bytes, signature: bytes) -> bool:
+    def _verify(self, public_key: bytes, message: bytes, signature: bytes) -> bool:
         self.verified += 1
-        return self._verifier(key, message, signature)
+        return self._verifier(public_key, message, signature)
 
     def _add_to_lane(self, item_id: Digest, item: bytes, now: Instant) -> bool:
         certificate = check_item(item, self._engine.genesis.item_rules, self._verifier)

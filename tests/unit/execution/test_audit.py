@@ -8,13 +8,13 @@ import pytest
 
 from sequencer.execution.atomicity.audit import MAX_REPEATED_DISPUTES
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.items.attestation import Attestation
+from sequencer.protocol.items.attestation import Attestation, BundleVerdict
 from sequencer.protocol.items.bundle import Operation, OutputReference
 from tests.support.core.execution import ALPHA, BALANCE, BOB, make_leg, transfer
 from tests.support.core.external_rollups import DELTA, EPSILON, NodePair, burn, certify, mint, no_verdict, yes_verdict
 
 
-def assert_disputed(pair: NodePair, attestation: Attestation, is_frozen: bool) -> None:
+def assert_disputed(pair: NodePair, attestation: Attestation | BundleVerdict, is_frozen: bool) -> None:
     pair.executor.restart()
     assert [dispute.certificate for dispute in pair.executor.engine.disputes] == [certify(attestation)]
     assert pair.executor.engine.is_frozen(DELTA) == is_frozen
