@@ -44,7 +44,7 @@ SIZES = (4, 7, 10, 16)
 DATA_RATES = (5, 1_000, 3_000)
 DATA_ROUNDS = 3
 ROLLUP_COUNTS = (2, 16, 64, 256)
-FAILING_SHARES = (0, 0.1, 0.3, 0.5)
+FAILING_SHARES = (0, 0.1, 0.3, 0.5, 0.9)
 MIN_P99_SAMPLES = 1_000
 FEW_ACCOUNTS = 2_000
 """For the sections that do not depend on the size of the state, because a large genesis delays the start."""
