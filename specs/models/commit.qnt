@@ -7,6 +7,8 @@ module commit {
   pure val MAX_BUNDLES = 7
   pure val GRACE = 6
   pure val BLOCKING = 7
+  pure val BLOCKING_PERIODS = 3
+  pure val PROMPT_HEIGHTS = 9
   pure val IDLE_MS = 500
   pure val CATCH_UP = 3
 
@@ -19,11 +21,13 @@ module commit {
     verdict: str,         // "YES" or "NO" once a verdict counts, and "" before.
     output: int,          // The counter after the leg.
     known: int,           // The tick since which the final assumption is known, or 0.
+    early: Set[str],      // The verdicts that were certified before that.
   }
   /// The time is in milliseconds. The last two fields are the system keys `clock_delay` and `clock_backlog`.
   type Block = { height: int, time: int, lagging: bool, delay: int, backlog: int }
   /// The status is "PENDING", "COMMIT" or the reason of an abort. `within` is `decide_within`.
-  type Bundle = { legs: List[Leg], ordered: Block, within: int, deadline: int, status: str }
+  /// An expired bundle times out together with one of its ancestors.
+  type Bundle = { legs: List[Leg], ordered: Block, within: int, deadline: int, expired: bool, status: str }
   /// What a verdict assumes about one ancestor.
   type Fact = { bundle: int, commits: bool, input: int }
   /// The hash of A9 is taken to be injective, so the model keeps the facts themselves.
@@ -83,14 +87,48 @@ module commit {
       val answered = found.fold(asked, (a, c) => { ...a, verdict: c.verdict, output: c.output })
       l.replaceAt(i, { ...b, legs: b.legs.replaceAt(k, answered) })
 
-  /// A8: Re-evaluate the undecided bundles in log order at tick h.
-  pure def settle(start: List[Bundle], cs: Set[Certificate], h: int): List[Bundle] =
+  /// Change each undecided bundle that has bundle i as an ancestor on an external rollup.
+  pure def updateQueue(l: List[Bundle], i: int, change: Bundle => Bundle): List[Bundle] =
+    l.foldl([], (updated, b) =>
+      val isQueued = b.legs.select(g => g.rollup.in(EXTERNAL) and i.in(g.ancestors)) != []
+      updated.append(if (isQueued and b.status == "PENDING") change(b) else b))
+
+  /// A25: The blocking limit starts again at tick h for a bundle that has only external rollups.
+  pure def renew(b: Bundle, h: int): Bundle =
+    val latest = b.ordered.tick() + lesser(b.within, BLOCKING_PERIODS * BLOCKING)
+    val deadline = lesser(h + BLOCKING, latest)
+    val isExternal = b.legs.select(g => not(g.rollup.in(EXTERNAL))) == []
+    if (isExternal and not(b.expired) and deadline > b.deadline) { ...b, deadline: deadline } else b
+
+  /// A25: A decision renews the bundles behind it if it is prompt, or if a verdict was reversed.
+  pure def renewsQueue(b: Bundle, height: int): bool =
+    val certified = b.legs.select(g => g.rollup.in(EXTERNAL) and g.verdict != "")
+    val isPrompt = not(b.expired) and height - b.ordered.height <= PROMPT_HEIGHTS
+    val isReversed = certified.select(g => g.early.exists(verdict => verdict != g.verdict)) != []
+    isReversed or (isPrompt and certified != [])
+
+  /// A8: Re-evaluate the undecided bundles in log order.
+  pure def settle(start: List[Bundle], cs: Set[Certificate], current: Block): List[Bundle] =
+    val h = current.tick()
     range(0, start.length()).foldl(start, (l, i) =>
       if (l[i].status != "PENDING") l
       else
         val b = range(0, l[i].legs.length()).foldl(l, (a, k) => a.collect(cs, h, i, k))[i]
         val verdicts = b.legs.indices().map(k => b.legs[k].verdict)
-        l.replaceAt(i, { ...b, status: if ("NO".in(verdicts)) "NO" else if ("".in(verdicts)) "PENDING" else "COMMIT" }))
+        val status = if ("NO".in(verdicts)) "NO" else if ("".in(verdicts)) "PENDING" else "COMMIT"
+        val updated = l.replaceAt(i, { ...b, status: status })
+        if (status != "PENDING" and b.renewsQueue(current.height)) updated.updateQueue(i, queued => queued.renew(h))
+        else updated)
+
+  /// A25: Abort bundle i at tick h. Those behind it get time for new verdicts, or expire if they would lack it too.
+  pure def timeOut(l: List[Bundle], i: int, h: int, suspensions: int -> int): List[Bundle] =
+    val hasLackedTime = l[i].legs.select(g => g.verdict == "" and g.known > 0 and (h - g.known).in(1.to(GRACE - 1))) != []
+    def hasAnswered(g) = and {
+      g.rollup.in(EXTERNAL), suspensions.get(g.rollup) == 0, g.verdict != "" or g.early != Set(),
+    }
+    l.replaceAt(i, { ...l[i], status: "TIMEOUT" }).updateQueue(i, queued =>
+      val b = if (queued.legs.select(g => not(hasAnswered(g))) == []) queued.renew(h) else queued
+      if (hasLackedTime and b.deadline < h + GRACE) { ...b, deadline: h, expired: true } else b)
 
   /// A9: An item that aborts at its own position has no deadline and is never an ancestor.
   pure def makeLeg(l: List[Bundle], r: int, op: str, limit: int): Leg =
@@ -98,7 +136,7 @@ module commit {
       l[j].deadline > 0 and not(l.allDecided(l[j].leg(r).ancestors.union(Set(j)))))
     val writer = open.fold(-1, (a, j) => if (l[j].leg(r).op != "read" and j > a) j else a)
     val direct = open.filter(j => j == writer or (j > writer and op != "read"))
-    { rollup: r, op: op, limit: limit, direct: direct, verdict: "", output: 0, known: 0,
+    { rollup: r, op: op, limit: limit, direct: direct, verdict: "", output: 0, known: 0, early: Set(),
       ancestors: direct.union(direct.map(j => l[j].leg(r).ancestors).flatten()) }
 
   /// A25: A bundle that starts to block another one gets at most BLOCKING more ticks.
@@ -127,8 +165,8 @@ module commit {
       a.append(log.makeLeg(route[k], if (k == 0 and ops.get(k) == "copy") "add" else ops.get(k), limits.get(k))))
     val within = if (route == [1]) 0 else wait
     val refused = route.select(r => r.in(EXTERNAL) and suspended.get(r) > 0) != []
-    val b = log.append({ legs: legs, ordered: block, within: within, deadline: now + within,
-                         status: if (refused) "SUSPENDED" else "PENDING" }).settle(certificates, now)[log.length()]
+    val b = log.append({ legs: legs, ordered: block, within: within, deadline: now + within, expired: false,
+                         status: if (refused) "SUSPENDED" else "PENDING" }).settle(certificates, block)[log.length()]
     log' = if (b.status == "PENDING") log.shorten(b).append(b) else log.append({ ...b, deadline: 0 }),
     event' = Order(log.length()), certificates' = certificates, block' = block, suspended' = suspended,
   }
@@ -152,7 +190,10 @@ module commit {
     val input = if (hasInput) log[target._1].inputOf(target._2) else guess(target._1)
     val c = log.execute(target._1, target._2, { facts: facts, input: input })
     val cs = certificates.union(Set(c))
-    all { certificates' = cs, log' = log.settle(cs, now), event' = Certify(c) },
+    val b = log[target._1]
+    val stored = if (g.known == 0) { ...g, early: g.early.union(Set(c.verdict)) } else g
+    val updated = log.replaceAt(target._1, { ...b, legs: b.legs.replaceAt(target._2, stored) })
+    all { certificates' = cs, log' = updated.settle(cs, block), event' = Certify(c) },
     block' = block, suspended' = suspended,
   }
 
@@ -171,8 +212,8 @@ module commit {
       if (b.status != "PENDING" or b.within == 0 or b.deadline > now) s
       else
         val late = b.legs.select(g => g.verdict == "" and g.known > 0 and now - g.known >= GRACE)
-        val timedOut = s._1.replaceAt(i, { ...b, status: "TIMEOUT" }).settle(certificates, now)
-        Tup(timedOut, late.foldl(s._2, (m, g) => m.set(g.rollup, block.height))))
+        val suspensions = late.foldl(s._2, (m, g) => m.set(g.rollup, block.height))
+        Tup(s._1.timeOut(i, now, suspensions).settle(certificates, block), suspensions))
     // Most blocks take a whole tick, so that short traces reach their deadlines.
     nondet pace = 0.to(9).oneOf()
     val ms = if (pace == 0) 2 else if (pace == 1) 300 else if (pace == 2) 60000 else IDLE_MS
@@ -196,7 +237,7 @@ module commit {
     b.status == "PENDING" and now > b.ordered.tick() + (if (b.within == 0) BLOCKING else b.within)) == []
 
   /// Neither fast blocks nor a halt bring a deadline closer than GRACE blocks and GRACE - 1 times IDLE_MS,
-  /// less the backlog of the bundle's block.
+  /// less the backlog of the bundle's block. Only the timeout of an ancestor can abort a bundle earlier.
   val enoughTime = log.select(b => and {
     b.status == "PENDING", b.within > 0, b.deadline <= now,
     block.height - b.ordered.height < GRACE or
