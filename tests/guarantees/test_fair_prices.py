@@ -26,6 +26,7 @@ from tests.support.price_attacks import (
     EVM_A,
     EVM_B,
     EXTERNAL_EVM,
+    FEW_SLOTS,
     FILL,
     OPTIMISTIC,
     OPTIMISTIC_EVM,
@@ -93,19 +94,20 @@ def onboard_accounts(net: Network) -> Iterator[Items]:
         yield [net.bundle(net.user, leg) for leg in legs]
 
 
-def burst_of_joint_bundles(net: Network) -> Iterator[Items]:
-    """All joint bundles that one partner may have wait for twenty seconds, while its executors restart."""
-    yield [net.bundle(net.user, *net.hold(net.user, f"kv/{key}"), decide_within=256) for key in range(192)]
+def burst_of_waiting_bundles(net: Network) -> Iterator[Items]:
+    """Half of the slots are taken for twenty seconds, while the executors of one partner restart."""
+    keys = range(net.genesis.parameters.max_pending_items_per_rollup // 2)
+    yield [net.bundle(net.user, *net.hold(net.user, f"kv/{key}"), decide_within=256) for key in keys]
     for _ in range(40):
         yield []
 
 
 def contend_behind_slow_executors(net: Network) -> Iterator[Items]:
-    """For twenty seconds, a popular key is always held by a bundle whose verdict takes four seconds."""
+    """For twenty seconds, a popular key is always held by a bundle whose verdict takes five seconds."""
     legs = net.hold(net.user, "kv/pool")
-    for _ in range(5):
+    for _ in range(4):
         yield [*net.refuse(0), net.bundle(net.user, *legs, decide_within=20), net.bundle(net.user, legs[0])]
-        for _ in range(7):
+        for _ in range(9):
             yield []
     yield net.refuse(0)
 
@@ -140,7 +142,7 @@ HEAVY_USERS = (
     HeavyUser(EXTERNAL_EVM, Resource.GAS, keep_external_chain_busy),
     HeavyUser(OPTIMISTIC_EVM, Resource.GAS, keep_optimistic_chain_busy),
     HeavyUser(ALPHA, Resource.STATE, airdrop_tokens),
-    HeavyUser(ALPHA, Resource.SLOTS, burst_of_joint_bundles),
+    HeavyUser(ALPHA, Resource.SLOTS, burst_of_waiting_bundles),
     HeavyUser(ALPHA, Resource.KEYS, contend_behind_slow_executors),
     HeavyUser(SYSTEM_NAMESPACE, Resource.GAS, send_encrypted_swaps),
     HeavyUser(SYSTEM_NAMESPACE, Resource.STATE, onboard_accounts),
@@ -157,7 +159,7 @@ ATTACKS = (
     Attack(ALPHA, Resource.STATE, attacks.grow_rollup, block_ms=20_000),
     Attack(ALPHA, Resource.STATE, attacks.grow_by_deliveries, block_ms=20_000),
     Attack(EVM_B, Resource.STATE, attacks.grow_called_chain, block_ms=10_000),
-    Attack(ALPHA, Resource.SLOTS, attacks.fill_joint_slots, block_ms=TICK_MS),
+    Attack(ALPHA, Resource.SLOTS, attacks.fill_share_of_partner, block_ms=TICK_MS, init_options=FEW_SLOTS),
     Attack(
         EVM_A,
         Resource.SLOTS,

@@ -14,6 +14,7 @@ from sequencer.protocol.pricing import Resource
 from tests.support.init_network import HONEST, InitNetwork
 from tests.support.price_attacks import (
     EVM_A,
+    FEW_SLOTS,
     OPTIMISTIC_EVM,
     Items,
     Network,
@@ -53,7 +54,8 @@ pytestmark = needs_engine
 def test_A54_ten_minutes_of_an_attack_cost_a_hundred_times_the_first_while_a_user_gets_through(
     make_items: Callable[[Network], Items],
 ) -> None:
-    net, costs = Network(), list[int]()
+    net = Network(*FEW_SLOTS) if make_items is fill_slots else Network()
+    costs: list[int] = []
     funds = net.get_funds()
     block_ms = net.genesis.parameters.idle_ms if make_items is hold_key else 1_000  # Keys are metered by the tick.
     minute = 60_000 // block_ms

@@ -33,6 +33,8 @@ ROLLUPS = (
 )
 SMALL_QUOTA = 16 << 20
 """Its tolerance is one MiB. A test would need minutes to use up that of a default quota."""
+FEW_SLOTS = ("--param", "max_pending_items_per_rollup=256")
+"""Options of `init` for the attacks that fill slots with bundles, which would need minutes to sign the default."""
 FILL = bytes.fromhex("5b5f195a556175305a115f57")
 """Initcode that writes new slots until little gas is left."""
 Items: TypeAlias = list[SignedBundle | Transaction | bytes]
@@ -50,6 +52,8 @@ class Network(InitNetwork):
         self.max_price = max_price
         """The highest price that the attacker accepts."""
         self.attacker, self.user = self.keys["faucet"], self.keys["bob"]
+        self.share = self.genesis.parameters.max_pending_items_per_rollup * 3 // 4
+        """The number of bundles that may wait on one rollup for the same partner."""
         self.names: Iterator[bytes] = (number.to_bytes(32) for number in count(1))
 
     def attack(self, *legs: Leg, **changes: object) -> SignedBundle:
@@ -184,7 +188,7 @@ def grow_called_chain(net: Network) -> Items:
 
 def fill_slots(net: Network) -> Items:
     verdicts = net.refuse_due()
-    free = 190 - len(net.engine.pending) + len(verdicts)
+    free = net.share - 2 - len(net.engine.pending) + len(verdicts)
     attacks = [
         net.attack(*net.hold(net.attacker, f"kv/{next(net.names).hex()}"), decide_within=256) for _ in range(free)
     ]
@@ -208,14 +212,14 @@ def restart_uploads(net: Network) -> Items:
     return [*(net.attack(make_part(net.attacker)) for _ in range(parts)), net.bundle(net.user, make_part(net.user))]
 
 
-def fill_joint_slots(net: Network) -> Items:
-    """Keep all the joint bundles that one partner may have waiting until their deadlines."""
+def fill_share_of_partner(net: Network) -> Items:
+    """Keep all the bundles that one partner may have waiting until their deadlines."""
 
     def make_legs(payer: Ed25519Signer) -> tuple[Leg, Leg]:
         return net.hold(payer, f"kv/{next(net.names).hex()}")
 
     verdicts = net.refuse_due()
-    attacks = [net.attack(*make_legs(net.attacker), decide_within=256) for _ in range(net.count_missing(192))]
+    attacks = [net.attack(*make_legs(net.attacker), decide_within=256) for _ in range(net.count_missing(net.share))]
     return [*verdicts, *attacks, net.bundle(net.user, *make_legs(net.user), decide_within=10)]
 
 
