@@ -5,6 +5,8 @@ A validator runs three libp2p hosts, each with one stream: `votes` and `data` co
 
     libp2p_network
     ├── admission                 peer limits and bans
+    ├── peer_exchange             signed addresses and the reasons for refusals
+    │   └── address_book          the addresses that the node has learned
     ├── host, dialer, connection  listening, dialing and keepalive
     │   └── yamux, noise_socket   streams, flow control and encryption
     ├── peer                      combines a peer's sessions into up, message and down events

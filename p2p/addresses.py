@@ -6,6 +6,7 @@ which is slow to load, so that the CLI can create and inspect node homes quickly
 
 from __future__ import annotations
 
+import enum
 import ipaddress
 import re
 from dataclasses import dataclass
@@ -31,6 +32,14 @@ _MULTIHASH_CODES: Final = (0x00, 0x12)  # identity and sha2-256
 _MAX_PEER_ID_LENGTH: Final = 64
 
 
+class Scope(enum.IntEnum):
+    """From where an address can be reached, from the narrowest scope to the widest."""
+
+    LOCAL = 0
+    PRIVATE = 1
+    PUBLIC = 2
+
+
 @dataclass(frozen=True, slots=True)
 class HostPort:
     """A TCP address. `host` is a DNS name, an IPv4 address, or an IPv6 address without brackets."""
@@ -52,6 +61,11 @@ class HostPort:
             raise ConfigurationError(f"expected HOST:PORT or [IPV6]:PORT, got {text[:80]!r}")
         return cls(match["ipv6"] or match["host"].lower(), int(match["port"]))
 
+    @classmethod
+    def from_multiaddress(cls, address: str) -> HostPort:
+        """Parse an address as `parse_address` does."""
+        return cls(*parse_address(address))
+
     def __str__(self) -> str:
         if ":" in self.host:
             return f"[{self.host}]:{self.port}"
@@ -72,6 +86,29 @@ class HostPort:
     @property
     def is_wildcard(self) -> bool:
         return self.ip is not None and self.ip.is_unspecified
+
+    @property
+    def scope(self) -> Scope:
+        """The scope of the host. A name other than localhost counts as public until it is resolved."""
+        ip = self._unmapped_ip
+        if ip is None:
+            return Scope.LOCAL if self.is_loopback else Scope.PUBLIC
+        if ip.is_loopback or ip.is_link_local or ip.is_unspecified or ip.is_multicast:
+            return Scope.LOCAL
+        return Scope.PUBLIC if ip.is_global and not ip.is_reserved else Scope.PRIVATE
+
+    @property
+    def subnet(self) -> str:
+        """The range that one party easily controls: an IPv4 /24, an IPv6 /48, or the last two labels of a name."""
+        ip = self._unmapped_ip
+        if ip is None:
+            return ".".join(self.host.lower().rstrip(".").split(".")[-2:])
+        return str(ipaddress.ip_network((ip.packed, 24 if ip.version == 4 else 48), strict=False))
+
+    @property
+    def _unmapped_ip(self) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+        ip = self.ip
+        return (ip.ipv4_mapped or ip) if isinstance(ip, ipaddress.IPv6Address) else ip
 
     @property
     def multiaddress(self) -> str:
@@ -101,6 +138,21 @@ def parse_address(address: str) -> tuple[str, int]:
     if match[1] not in ((f"ip{parsed.ip.version}",) if parsed.ip else _NAME_PROTOCOLS):
         raise ConfigurationError(f"address {address!r}: {parsed.host} is not a {match[1]} host")
     return parsed.host, parsed.port
+
+
+def format_peer_address(peer_id: str, address: HostPort) -> str:
+    """Return a multiaddress with a peer id, such as /dns/a.example.org/tcp/21002/p2p/12D3Koo..."""
+    return f"{address.multiaddress}/p2p/{peer_id}"
+
+
+def parse_peer_address(text: str) -> tuple[str, HostPort]:
+    """Invert `format_peer_address`. Raise `ConfigurationError` for another form or an address that cannot be dialed."""
+    multiaddress, _, peer_id = text.rpartition("/p2p/")
+    if not multiaddress or not is_peer_id(peer_id):
+        raise ConfigurationError(f"expected /dns/HOST/tcp/PORT/p2p/PEER_ID, or ip4 or ip6 for dns, got {text[:160]!r}")
+    address = HostPort.from_multiaddress(multiaddress)
+    address.check(1, is_dialed=True)
+    return peer_id, address
 
 
 def compute_peer_id(seed: bytes) -> str:

@@ -17,12 +17,14 @@ from p2p.network import NetworkConfig, RemotePeer
 from p2p.protocols import BAN_SECONDS, MAX_BANS, MAX_STRIKES, StreamName
 from p2p.rate_limit import TokenBucket
 
-ACTIVE_EVICTION_SECONDS: Final = 2.0
+ACTIVE_EVICTION_SECONDS: Final = 30.0
 """The minimum interval between evictions of active peers for a new peer whose address is no less crowded."""
+IDLE_EVICTION_SECONDS: Final = 2.0
+"""The same for idle peers. An evicted peer redials at once, and would otherwise evict the next one."""
 
 
 class ConnectedPeer(Protocol):
-    """The attributes of a `Connection` that determine its eviction."""
+    """The attributes of a `PeerConnection` that determine its eviction."""
 
     address: str
     last_active: float
@@ -38,6 +40,7 @@ class AdmissionControl:
         self.set_peers(config.peers)
         self._limits = config.limits
         self._active_evictions = TokenBucket(1 / ACTIVE_EVICTION_SECONDS, 1)
+        self._idle_evictions = TokenBucket(1 / IDLE_EVICTION_SECONDS, 1)
         self._banned_until: dict[str, float] = {}
         self._strikes: Counter[str] = Counter()
 
@@ -71,12 +74,13 @@ class AdmissionControl:
         # A crowded address must not displace other addresses' peers before they have sent their first request.
         idle = [peer for peer in idle if counts[peer.address] >= counts[new.address]]
         victim = min(idle or connected, key=lambda peer: (-counts[peer.address], peer.last_active), default=new)
-        if idle or counts[victim.address] > counts[new.address]:
+        if counts[victim.address] > counts[new.address]:
             return victim
         # Sending requests is cheap, so it cannot secure a slot forever.
-        if self._active_evictions.get_delay(now, 1):
+        evictions = self._idle_evictions if idle else self._active_evictions
+        if evictions.get_delay(now, 1):
             return new
-        self._active_evictions.charge(1, now)
+        evictions.charge(1, now)
         return victim
 
     def ban(self, peer_id: str, until: float) -> None:

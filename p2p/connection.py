@@ -4,25 +4,29 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import Final
+from typing import Final, Literal
 
 import trio
 
 from p2p.errors import ConnectionLost
 from p2p.py_libp2p.handshake import select_protocol
+from p2p.rate_limit import get_address_group
 from p2p.yamux import CloseReason, Muxer, Stream
 
 MAX_PENDING_STREAMS: Final = 2
 """The number of inbound streams that may wait for `accept_stream`."""
 
 
-class Connection:
+class PeerConnection:
     """One authenticated connection with a peer."""
 
-    def __init__(self, peer_id: str, muxer: Muxer, address: str = "") -> None:
+    def __init__(self, peer_id: str, muxer: Muxer, ip: str) -> None:
         self.peer_id = peer_id
-        self.address = address
-        """The address group of an inbound connection."""
+        self.ip = ip
+        self.address = get_address_group(ip)
+        """The key for the limits per address."""
+        self.refusal: Literal["full", "banned"] | None = None
+        """Set if the connection stays open only so that the peer can learn why it was refused."""
         self.last_active = -math.inf
         """The time of the peer's latest stream message or useful gossip. Pings do not count."""
         self.muxer = muxer

@@ -11,12 +11,14 @@ from collections.abc import Callable
 
 import trio
 
-from p2p.host import ConnectionHandler, Host
+from p2p.host import CLOSED_WITHOUT_REASON, ConnectionHandler, Host
 from p2p.network import RemoteHost
 
 FALLBACK_SECONDS = 2.0
 """The fallback waits between one and two times this long before each dial."""
 FAILURES_BEFORE_REPORT = 3
+MAX_REPORTS = 16
+MIN_REFUSED_SECONDS = 2.0
 
 
 def compute_backoff(attempt: int, random_value: float, min_seconds: float, max_seconds: float) -> float:
@@ -46,6 +48,8 @@ class Dialer:
     ) -> None:
         self.error: str | None = None
         """The reason why the latest dial failed."""
+        self.refusal: str | None = None
+        """The reason that the peer has given for not serving this node, until the peer becomes unreachable."""
         self._host = host
         self.remote = remote
         self._serve = serve
@@ -56,11 +60,20 @@ class Dialer:
         self.is_fallback = False
         self._scope = trio.CancelScope()
         self._failures = 0
+        self._refusals = 0
+        self._pause_seconds = 0.0
+        self._address = ""
+        """The address that is being dialed, or that has last worked."""
         self._reported: set[str] = set()
 
     def retry_now(self) -> None:
         """Skip the current backoff, because the peer has just connected to another of this node's hosts."""
         self._retry.set()
+
+    def back_off(self, max_seconds: float) -> None:
+        """Wait longer before the next dial, because the peer has refused this one."""
+        self._pause_seconds = compute_backoff(self._refusals, random.random(), MIN_REFUSED_SECONDS, max_seconds)
+        self._refusals += 1
 
     def close(self) -> None:
         """Stop dialing, and end the connection that this dialer has made."""
@@ -80,13 +93,16 @@ class Dialer:
             if await self._connect():
                 self._retry = trio.Event()  # Discard retry requests that were made while the connection was still up.
                 self._failures = 0
+                self._refusals = 0
                 self.error = None
                 self._reported.clear()
             else:
                 self._failures += 1
             min_seconds, max_seconds = self._delay_seconds
             attempt = max(self._failures - 1, 0)
-            with trio.move_on_after(compute_backoff(attempt, random.random(), min_seconds, max_seconds)):
+            delay = self._pause_seconds or compute_backoff(attempt, random.random(), min_seconds, max_seconds)
+            self._pause_seconds = 0.0
+            with trio.move_on_after(delay):
                 await self._retry.wait()
 
     async def _connect(self) -> bool:
@@ -96,11 +112,26 @@ class Dialer:
             return True
         if not self.remote.address or self._is_banned(peer_id):
             return False
-        return await self._host.dial(self.remote, self._serve, self._report)
+        return await self._host.dial(self._choose_address(), self._serve, self._report)
+
+    def _choose_address(self) -> RemoteHost:
+        """Return the address at which the peer has last answered, or else the next one in turn."""
+        hosts = (self.remote, *self.remote.alternatives)
+        addresses = [host.address for host in hosts]
+        index = 0
+        if self._address in addresses:
+            index = addresses.index(self._address)
+            if self.error is not None and self.refusal is None:
+                index = (index + 1) % len(hosts)
+        self._address = addresses[index]
+        return hosts[index]
 
     def _report(self, reason: str) -> None:
         """Record why a dial failed. After several failures in a row, report each distinct reason once."""
-        self.error = reason
-        if self._failures + 1 >= FAILURES_BEFORE_REPORT and reason not in self._reported:
-            self._reported.add(reason)
-            self._on_unreachable(self.remote.address, reason)
+        if reason != CLOSED_WITHOUT_REASON:
+            self.refusal = None
+        self.error = self.refusal or reason
+        is_new = self.error not in self._reported and len(self._reported) < MAX_REPORTS
+        if self._failures + 1 >= FAILURES_BEFORE_REPORT and is_new:
+            self._reported.add(self.error)
+            self._on_unreachable(self._address, self.error)

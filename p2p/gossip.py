@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from p2p.connection import Connection
+from p2p.connection import PeerConnection
 from p2p.errors import ConfigurationError, ConnectionLost
 from p2p.gossip_topic import GossipLimiter, Topic
 from p2p.host import Host
@@ -91,7 +91,7 @@ class GossipService:
         config: NetworkConfig,
         host: Host,
         topics: Sequence[Topic],
-        connections: Mapping[str, Connection],
+        connections: Mapping[str, PeerConnection],
         is_banned: Callable[[str], bool],
         report_misbehaviour: Callable[[str], None],
         counters: Counter[str],
@@ -123,12 +123,12 @@ class GossipService:
         self.set_peers(config.peers)
 
     def set_peers(self, peers: Sequence[RemotePeer]) -> None:
-        """Replace the validators and seed peers, whose messages are exempt from the CPU budget."""
-        self._trusted = self._allowed | {peer.open.peer_id for peer in peers}
+        """Replace the known peers. The messages of validators and seed peers are exempt from the CPU budget."""
+        self._trusted = self._allowed | {peer.open.peer_id for peer in peers if not peer.is_discovered}
         self._replay_window.set_origins(self._trusted)
-        self._router.known = self._trusted
+        self._router.known = self._allowed | {peer.open.peer_id for peer in peers}
         self._router.validators_and_seeds = frozenset(peer.open.peer_id for peer in peers)
-        upstream = [peer.open.peer_id for peer in peers if peer.votes is None]
+        upstream = [peer.open.peer_id for peer in peers if peer.votes is None and not peer.is_discovered]
         self._router.upstream = {peer_id: self._router.upstream.get(peer_id, -math.inf) for peer_id in upstream}
 
     def relay_from(self, peer_id: str) -> None:
@@ -152,6 +152,10 @@ class GossipService:
         """The number of peers that subscribe to the first topic."""
         return self._gossipsub.count_subscribers(next(iter(self._topics)))
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while no message is under way, by name."""
+        return {"p2p_gossip_bytes": self._gossipsub.total_queued_bytes, "p2p_gossip_validating": len(self._validating)}
+
     def get_queued_bytes(self, muxer: Muxer) -> int:
         """Return the size of the packets that wait to be sent on a connection."""
         return self._gossipsub.get_queued_bytes(muxer)
@@ -171,18 +175,21 @@ class GossipService:
         topic.count("published")
 
     async def _on_packet(self, forwarder: str, packet: Packet) -> None:
-        if forwarder in self._trusted:
+        connection = self._connections.get(forwarder)
+        if connection is not None and connection.refusal is not None:
+            await connection.wait_closed()  # An error would close it before the peer has learned the reason.
+        elif forwarder in self._trusted:
             await trio.lowlevel.checkpoint()
             for index, message in enumerate(await self._gossipsub.unpack(packet)):
                 if index:
                     await trio.lowlevel.checkpoint()
                 await self._on_message(forwarder, message, Quota())
-        elif forwarder in self._connections:
-            await self._on_untrusted_packet(self._connections[forwarder], packet)
+        elif connection is not None:
+            await self._on_untrusted_packet(connection, packet)
         else:
             raise ConnectionLost("gossip: the peer was not admitted")
 
-    async def _on_untrusted_packet(self, connection: Connection, packet: Packet) -> None:
+    async def _on_untrusted_packet(self, connection: PeerConnection, packet: Packet) -> None:
         quota = Quota(self._budget, connection.address, connection.peer_id)
         async with self._take_turn(connection, quota):
             messages, seconds = await measure_cpu(self._gossipsub.unpack(packet))
@@ -193,7 +200,7 @@ class GossipService:
                     connection.last_active = trio.current_time()
 
     @asynccontextmanager
-    async def _take_turn(self, connection: Connection, quota: Quota) -> AsyncIterator[None]:
+    async def _take_turn(self, connection: PeerConnection, quota: Quota) -> AsyncIterator[None]:
         """Wait until an untrusted peer has CPU budget again, and keep other such peers waiting during the context.
 
         Work is charged afterwards, so only one peer at a time may cause it.

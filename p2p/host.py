@@ -19,26 +19,28 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import trio
 
 from p2p.addresses import HostPort, parse_address
-from p2p.connection import Connection
+from p2p.connection import PeerConnection
 from p2p.error_log import ErrorLog
 from p2p.errors import ConnectionLost
 from p2p.network import NetworkConfig, RemoteHost
 from p2p.protocols import MAX_HANDSHAKES, StreamName
 from p2p.py_libp2p.handshake import Libp2pHost
 from p2p.rate_limit import get_address_group
-from p2p.sockets import describe_socket_error, open_listeners, serve_listeners
+from p2p.sockets import connect, describe_socket_error, open_listeners, serve_listeners
 from p2p.work_budget import Quota, WorkBudget
 from p2p.yamux import Muxer, Stream
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
-HANDSHAKE_SECONDS: Final = 5.0
+HANDSHAKE_SECONDS: Final = 20.0
+"""With a short timeout, overloaded nodes would spend all their time on handshakes that they abandon and start again."""
 DIAL_SECONDS: Final = 5.0
-"""The timeout of a dial, including its handshake."""
+"""The timeout for opening a TCP connection, and for the whole of a probe."""
 LISTEN_BACKLOG: Final = 128
+CLOSED_WITHOUT_REASON: Final = "the connection ended after the handshake, and the peer gave no reason"
 
-ConnectionHandler: TypeAlias = Callable[[Connection], Awaitable[bool]]
+ConnectionHandler: TypeAlias = Callable[[PeerConnection], Awaitable[bool]]
 """Serves a connection and returns whether it ever became usable. The host then closes the connection."""
 
 
@@ -47,7 +49,7 @@ class Host:
 
     def __init__(self, config: NetworkConfig, role: StreamName, counters: Counter[str]) -> None:
         local = config.hosts[role]
-        protocols = config.list_protocol_ids(role)
+        protocols = list(config.list_protocol_ids(role))
         self.libp2p = Libp2pHost(local.seed, protocols, self._on_stream, ErrorLog(counters, config.log_warning))
         self.peer_id = self.libp2p.peer_id
         self._config = config
@@ -60,7 +62,7 @@ class Host:
         """The address group of each inbound handshake, oldest first."""
         rate = config.limits.handshakes_per_second
         self._handshake_budget = WorkBudget(rate, rate / 2, rate / 2)
-        self._connections: dict[Muxer, Connection] = {}
+        self._connections: dict[Muxer, PeerConnection] = {}
 
     @property
     def address(self) -> str:
@@ -68,7 +70,7 @@ class Host:
         return self._address
 
     @property
-    def connections(self) -> tuple[Connection, ...]:
+    def connections(self) -> tuple[PeerConnection, ...]:
         return tuple(self._connections.values())
 
     async def bind(self) -> None:
@@ -100,28 +102,47 @@ class Host:
         """Connect to `peer`, serve the connection until it ends, and return whether it became usable."""
         connection = None
         reason = "timed out"
-        with trio.move_on_after(DIAL_SECONDS):
+        with trio.move_on_after(DIAL_SECONDS) as timeout:
             try:
-                stream = await trio.open_tcp_stream(*parse_address(peer.address))
-                if self.get_connection(peer.peer_id):  # The peer's own dial was faster.
-                    stream.socket.close()
-                    return False
-                peer_id, muxer = await self.libp2p.upgrade(stream, peer.peer_id)
-                connection = Connection(peer_id, muxer)
+                stream = await connect(HostPort.from_multiaddress(peer.address), peer.scope)
+                timeout.deadline = trio.current_time() + HANDSHAKE_SECONDS
+                with stream.socket:  # After the handshake, the muxer owns the descriptor.
+                    if self.get_connection(peer.peer_id):  # The peer's own dial was faster.
+                        return False
+                    ip = stream.socket.getpeername()[0]
+                    peer_id, muxer = await self.libp2p.upgrade(stream, peer.peer_id)
+                connection = PeerConnection(peer_id, muxer, ip)
             except OSError as error:
                 reason = describe_socket_error(error)
             except ConnectionLost:
-                reason = "the handshake failed; check the port, and that the peer has the same genesis"
+                reason = "the handshake failed; check the port and the peer id"
         if connection is None:
             self._counters["dial_failed"] += 1
         elif await self._serve(connection, serve):
             return True
         else:
-            reason = "the peer closed the connection; it may be full, have banned this node or have another genesis"
+            reason = CLOSED_WITHOUT_REASON
         on_failure(reason)
         return False
 
-    def get_connection(self, peer_id: str) -> Connection | None:
+    async def probe(self, peer: RemoteHost) -> bool:
+        """Return whether a peer listens at its address. This takes no slot there and disturbs no connection to it."""
+        with suppress(OSError), trio.move_on_after(DIAL_SECONDS):
+            stream = await connect(HostPort.from_multiaddress(peer.address), peer.scope)
+            with stream.socket:
+                return await self.libp2p.has_identity(stream, peer.peer_id)
+        return False
+
+    def set_handler(self, protocol: str, handler: Callable[[PeerConnection, Stream], Awaitable[None]]) -> None:
+        """Serve a further protocol. Its stream is closed when `handler` returns."""
+
+        async def handle(stream: Stream) -> None:
+            if stream.muxer in self._connections:
+                await handler(self._connections[stream.muxer], stream)
+
+        self.libp2p.set_handler(protocol, handle)
+
+    def get_connection(self, peer_id: str) -> PeerConnection | None:
         """Return an open connection with a peer, whichever side dialed it."""
         for connection in self.connections:
             if connection.peer_id == peer_id and not connection.is_closed:
@@ -146,7 +167,8 @@ class Host:
     async def _accept(self, stream: trio.SocketStream, serve: ConnectionHandler) -> None:
         connection = None
         with suppress(OSError, ConnectionLost):
-            address = get_address_group(stream.socket.getpeername()[0])
+            ip = stream.socket.getpeername()[0]
+            address = get_address_group(ip)
             with self._hold_handshake_slot(address):
                 # A socket that stays silent or closes at once, as in a health check, uses none of the budget.
                 if await stream.socket.recv(1, socket.MSG_PEEK):
@@ -154,7 +176,7 @@ class Host:
                     await quota.wait()
                     quota.charge(1)
                     peer_id, muxer = await self.libp2p.upgrade(stream, None)
-                    connection = Connection(peer_id, muxer, address)
+                    connection = PeerConnection(peer_id, muxer, ip)
         if connection is None:
             self._counters["handshake_failed"] += 1
         else:
@@ -175,7 +197,7 @@ class Host:
             finally:
                 self._handshakes.pop(scope, None)
 
-    async def _serve(self, connection: Connection, serve: ConnectionHandler) -> bool:
+    async def _serve(self, connection: PeerConnection, serve: ConnectionHandler) -> bool:
         connection.muxer.wrap_socket(partial(self._config.wrap_socket, connection.peer_id))
         self._connections[connection.muxer] = connection
         try:

@@ -7,17 +7,17 @@ followers, which are peers outside the validator set. Each new connection passes
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import ChainMap, Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 import trio
 
 from p2p.admission import AdmissionControl
-from p2p.connection import Connection
+from p2p.connection import PeerConnection
 from p2p.dialer import Dialer
 from p2p.errors import ConfigurationError
 from p2p.gossip import GossipService
@@ -25,7 +25,8 @@ from p2p.gossip_topic import Topic, make_topics
 from p2p.host import Host
 from p2p.network import EventHandler, NetworkConfig, NetworkStatistics, RemotePeer
 from p2p.peer import Peer
-from p2p.protocols import LIMITS, StreamName, TopicName
+from p2p.peer_exchange import Admission, Greeting, PeerExchange
+from p2p.protocols import LIMITS, MAX_REFUSED_CONNECTIONS, StreamName, TopicName
 from p2p.session import Session
 from p2p.sockets import IsolatedResolver
 from p2p.work_budget import Quota, WorkBudget
@@ -34,6 +35,12 @@ if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 BUFFER_CHECK_SECONDS = 0.25
+REFUSAL_SECONDS = 4.0
+"""The time that a refused peer has to ask for the reason and for other addresses."""
+MAX_REFUSED_BACKOFF_SECONDS = {"full": 60.0, "banned": 2.0}
+_TOO_SLOW = "the peer has not opened its stream in time; check the load on both nodes"
+_OTHER_PROTOCOLS = "the peer does not speak the protocols of this network; check p2p.peers"
+DISCOVERED_BACKOFF_SECONDS = (1.0, 8.0)
 MESH: tuple[StreamName, ...] = ("votes", "data")
 
 
@@ -43,6 +50,7 @@ class _Link:
 
     peer: Peer
     dialer: Dialer
+    is_discovered: bool
 
 
 class Libp2pNetwork:
@@ -59,8 +67,18 @@ class Libp2pNetwork:
         self._unflushed: dict[Session, None] = {}
         self._coalescing_depth = 0
         self._links: dict[str, dict[StreamName, _Link]] = {}
-        self._untrusted: dict[str, Connection] = {}
+        self._untrusted: dict[str, PeerConnection] = {}
         """The connections of all non-validators, including allowed peers, oldest first."""
+        self._discovered: dict[str, PeerConnection] = {}
+        self._refused: dict[str, PeerConnection] = {}
+        self._exchange = PeerExchange(
+            config,
+            self._hosts["open"],
+            get_admission=self._get_admission,
+            on_greeting=self._on_greeting,
+            report_misbehaviour=self.report_misbehaviour,
+            counters=self._counters,
+        )
         limits = config.limits
         self._budget = WorkBudget(limits.cpu_share, limits.cpu_share_per_address, limits.cpu_share_per_peer)
         self._followers: dict[str, Peer] = {}
@@ -71,7 +89,7 @@ class Libp2pNetwork:
                 config=config,
                 host=self._hosts["open"],
                 topics=tuple(self._topics.values()),
-                connections=self._untrusted,
+                connections=ChainMap(self._untrusted, self._discovered, self._refused),
                 is_banned=self._is_banned,
                 report_misbehaviour=self.report_misbehaviour,
                 counters=self._counters,
@@ -98,6 +116,7 @@ class Libp2pNetwork:
                 link.dialer.remote = remote.hosts[stream]
                 link.dialer.is_fallback = has_mesh and self._hosts[stream].peer_id > link.dialer.remote.peer_id
             if remote.open.peer_id in self._untrusted:  # It reconnects as a known peer.
+                links["open"].dialer.is_fallback |= remote.is_discovered
                 self._untrusted[remote.open.peer_id].abort()
         for links in previous.values():
             for link in links.values():
@@ -117,6 +136,7 @@ class Libp2pNetwork:
     def _add_links(self, remote: RemotePeer, streams: tuple[StreamName, ...]) -> dict[StreamName, _Link]:
         config = self._config
         peer = Peer(remote.name, streams)
+        backoff_seconds = (config.min_backoff_seconds, config.max_backoff_seconds)
         links = {}
         self._nursery.start_soon(peer.run, self._handler)
         for stream in streams:
@@ -125,12 +145,12 @@ class Libp2pNetwork:
                 remote=remote.hosts[stream],
                 serve=partial(self._serve, stream),
                 is_banned=self._is_banned,
-                delay_seconds=(config.min_backoff_seconds, config.max_backoff_seconds),
+                delay_seconds=DISCOVERED_BACKOFF_SECONDS if remote.is_discovered else backoff_seconds,
                 on_unreachable=lambda address, reason: config.log_warning(
                     "peer_unreachable", peer=peer.name, address=address, reason=reason
                 ),
             )
-            links[stream] = _Link(peer, dialer)
+            links[stream] = _Link(peer, dialer, remote.is_discovered)
             self._nursery.start_soon(dialer.run)
         return links
 
@@ -174,11 +194,6 @@ class Libp2pNetwork:
         if self._gossip is not None:
             self._gossip.refund(peer_id)
 
-    def accept_responses_from(self, name: str) -> None:
-        follower = self._followers.get(name)
-        if follower is not None and (session := follower.get_session("open")) is not None:
-            session.allow_full_messages()
-
     def relay_gossip_from(self, name: str) -> None:
         if self._gossip is not None and name in self._links:
             self._gossip.relay_from(self._links[name]["open"].dialer.remote.peer_id)
@@ -206,13 +221,26 @@ class Libp2pNetwork:
             untrusted_peers=len(self._untrusted),
             gossip_peers=0 if self._gossip is None else self._gossip.peer_count,
             counters={name: self._counters[name] for name in sorted(self._counters)},
-            dial_errors={
-                name: link.dialer.error
-                for name, links in self._links.items()
-                for link in links.values()
-                if link.dialer.error and not is_up[name]
-            },
+            dial_errors=self._get_dial_errors(),
+            queue_sizes=self._get_queue_sizes(),
         )
+
+    def _get_dial_errors(self) -> dict[str, str]:
+        errors = {}
+        for name, links in self._links.items():
+            if "votes" in links and links["votes"].peer.is_up:
+                continue
+            reasons = [links["open"].dialer.refusal]
+            reasons += [link.dialer.error for link in links.values() if not link.peer.is_up]
+            if reason := next(filter(None, reasons), None):
+                errors[name] = reason
+        return errors
+
+    def _get_queue_sizes(self) -> dict[str, int]:
+        sizes = {} if self._gossip is None else self._gossip.get_queue_sizes()
+        for stream, host in self._hosts.items():
+            sizes[f"p2p_{stream}_bytes"] = sum(connection.muxer.buffered_bytes for connection in host.connections)
+        return sizes
 
     def get_listen_addresses(self) -> dict[StreamName, str]:
         return {stream: host.address for stream, host in self._hosts.items()}
@@ -225,6 +253,8 @@ class Libp2pNetwork:
             self._nursery = nursery
             await self._start_hosts(nursery)
             nursery.start_soon(self._limit_buffers)
+            nursery.start_soon(self._exchange.refresh)
+            nursery.start_soon(self._exchange.probe)
             self.set_peers(self._config.peers)
             task_status.started()
 
@@ -243,10 +273,12 @@ class Libp2pNetwork:
         if self._gossip is not None:
             await nursery.start(self._gossip.run, self._handler)
 
-    async def _serve(self, stream: StreamName, connection: Connection) -> bool:
+    async def _serve(self, stream: StreamName, connection: PeerConnection) -> bool:
         name = self._admission.get_name(stream, connection.peer_id)
         if self._is_banned(connection.peer_id):
             self._counters["banned_rejected"] += 1
+            if stream == "open":
+                await self._refuse(connection, "banned")
         elif name is not None:
             return await self._serve_known(self._links.get(name, {}), stream, connection)
         elif stream == "open":
@@ -255,7 +287,9 @@ class Libp2pNetwork:
             self._counters[f"{stream}_untrusted_rejected"] += 1
         return False
 
-    async def _serve_known(self, links: dict[StreamName, _Link], stream: StreamName, connection: Connection) -> bool:
+    async def _serve_known(
+        self, links: dict[StreamName, _Link], stream: StreamName, connection: PeerConnection
+    ) -> bool:
         if stream not in links:  # The network is still starting.
             return False
         if not connection.is_outbound:
@@ -267,12 +301,73 @@ class Libp2pNetwork:
             self._counters["duplicate_connection"] += 1
             return False
         try:
-            await session.run(peer.notify, is_passive=False)
+            if stream == "open":
+                await self._run_open_session(links[stream], session)
+            else:
+                await session.run(peer.notify, is_passive=False)
         finally:
             peer.detach(session)
         return session.was_usable
 
-    async def _serve_untrusted(self, connection: Connection) -> None:
+    async def _run_open_session(self, link: _Link, session: Session) -> None:
+        """Run the `open` stream to a known peer. If it cannot be opened, let both sides learn why."""
+        connection = session.connection
+        link.dialer.refusal = None
+        if link.is_discovered and connection.peer_id not in self._config.allowed_peer_ids:
+            self._limit_work(connection)
+            self._discovered[connection.peer_id] = connection
+        try:
+            async with trio.open_nursery() as nursery:
+                if connection.is_outbound:
+                    nursery.start_soon(self._greet, link.dialer, connection)
+                await session.run(link.peer.notify, is_passive=False)
+                with trio.move_on_after(REFUSAL_SECONDS):
+                    await connection.wait_closed()
+                if not connection.is_closed and link.dialer.refusal is None:
+                    link.dialer.refusal = _TOO_SLOW if session.has_timed_out else _OTHER_PROTOCOLS
+                nursery.cancel_scope.cancel()
+        finally:
+            if self._discovered.get(connection.peer_id) is connection:
+                del self._discovered[connection.peer_id]
+
+    async def _greet(self, dialer: Dialer, connection: PeerConnection) -> None:
+        greeting = await self._exchange.greet(connection)
+        if greeting is not None and greeting.admission in MAX_REFUSED_BACKOFF_SECONDS:
+            dialer.back_off(MAX_REFUSED_BACKOFF_SECONDS[greeting.admission])
+            connection.abort()
+
+    async def _refuse(self, connection: PeerConnection, reason: Literal["full", "banned"]) -> None:
+        """Keep a connection just long enough for the peer to ask for the reason and for other addresses."""
+        if connection.peer_id in self._refused:
+            return
+        if len(self._refused) >= MAX_REFUSED_CONNECTIONS:
+            self._refused.pop(next(iter(self._refused))).abort()
+        connection.refusal = reason
+        self._limit_work(connection)
+        self._refused[connection.peer_id] = connection
+        try:
+            with trio.move_on_after(REFUSAL_SECONDS):
+                await connection.wait_closed()
+        finally:
+            if self._refused.get(connection.peer_id) is connection:
+                del self._refused[connection.peer_id]
+
+    def _get_links(self, connection: PeerConnection) -> dict[StreamName, _Link]:
+        """Return the links to the peer of a connection on the `open` host. An unknown peer has none."""
+        return self._links.get(self._admission.get_name("open", connection.peer_id) or "", {})
+
+    def _get_admission(self, connection: PeerConnection) -> Admission:
+        return connection.refusal or ("validator" if "votes" in self._get_links(connection) else "follower")
+
+    def _on_greeting(self, connection: PeerConnection, greeting: Greeting) -> None:
+        links = self._get_links(connection)
+        for link in links.values():
+            link.dialer.refusal = greeting.describe_refusal(self._config.genesis_hash, needs_mesh="votes" in links)
+
+    def _limit_work(self, connection: PeerConnection) -> None:
+        connection.muxer.quota = Quota(self._budget, connection.address, connection.peer_id)
+
+    async def _serve_untrusted(self, connection: PeerConnection) -> None:
         peer_id = connection.peer_id
         existing = self._untrusted.get(peer_id)
         if existing is not None:
@@ -280,6 +375,7 @@ class Libp2pNetwork:
             existing.abort()
         elif not self._admit(connection):
             self._counters["untrusted_rejected"] += 1
+            await self._refuse(connection, "full")
         else:
             self._untrusted[peer_id] = connection
             try:
@@ -287,11 +383,11 @@ class Libp2pNetwork:
             finally:
                 del self._untrusted[peer_id]
 
-    def _get_limited_connections(self) -> list[Connection]:
+    def _get_limited_connections(self) -> list[PeerConnection]:
         allowed = self._config.allowed_peer_ids
         return [other for other in self._untrusted.values() if other.peer_id not in allowed and not other.is_closed]
 
-    def _admit(self, connection: Connection) -> bool:
+    def _admit(self, connection: PeerConnection) -> bool:
         """Give a non-validator a slot and a work quota, evicting another peer if necessary, or return False."""
         if connection.peer_id in self._config.allowed_peer_ids:
             return True
@@ -300,7 +396,7 @@ class Libp2pNetwork:
             return False
         if victim is not None:
             victim.abort("evicted")
-        connection.muxer.quota = Quota(self._budget, connection.address, connection.peer_id)
+        self._limit_work(connection)
         return True
 
     async def _limit_buffers(self) -> None:
@@ -308,17 +404,18 @@ class Libp2pNetwork:
         while True:
             await trio.sleep(BUFFER_CHECK_SECONDS)
             total = 0
-            for connection in sorted(self._get_limited_connections(), key=self._get_buffered_bytes):
+            limited = [connection for connection in self._hosts["open"].connections if connection.muxer.is_untrusted]
+            for connection in sorted(limited, key=self._get_buffered_bytes):
                 total += self._get_buffered_bytes(connection)
                 if total > self._config.limits.max_buffer_bytes:
                     self._counters["untrusted_buffers_full"] += 1
                     connection.abort("evicted")
 
-    def _get_buffered_bytes(self, connection: Connection) -> int:
+    def _get_buffered_bytes(self, connection: PeerConnection) -> int:
         queued = 0 if self._gossip is None else self._gossip.get_queued_bytes(connection.muxer)
         return connection.muxer.buffered_bytes + queued
 
-    async def _serve_follower(self, peer: Peer, connection: Connection) -> None:
+    async def _serve_follower(self, peer: Peer, connection: PeerConnection) -> None:
         session = self._create_session("open", connection)
         peer.attach(session)
         self._followers[peer.name] = peer
@@ -332,7 +429,7 @@ class Libp2pNetwork:
         finally:
             del self._followers[peer.name]
 
-    def _create_session(self, stream: StreamName, connection: Connection) -> Session:
+    def _create_session(self, stream: StreamName, connection: PeerConnection) -> Session:
         return Session(connection, stream, self._config.list_protocol_ids(stream), self._counters)
 
     def _is_banned(self, peer_id: str) -> bool:

@@ -23,6 +23,8 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 import trio
 
+from p2p.address_book import AddressBook
+from p2p.addresses import Scope
 from p2p.errors import ConfigurationError
 from p2p.limits import PeerLimits
 from p2p.noise_socket import MessageSocket
@@ -49,16 +51,22 @@ class RemoteHost:
     """The base58 libp2p peer id."""
     address: str
     """A multiaddress without the peer id, such as /dns/a.example.org/tcp/21000. If empty, the host is not dialed."""
+    scope: Scope = Scope.LOCAL
+    """The narrowest scope to which the address may resolve."""
+    alternatives: tuple[RemoteHost, ...] = ()
+    """The same host at further addresses, which are tried in turn."""
 
 
 @dataclass(frozen=True, slots=True)
 class RemotePeer:
-    """A validator with its three hosts, or a seed peer, which has only an `open` host."""
+    """A validator with its three hosts, or a seed peer or discovered peer, which has only an `open` host."""
 
     name: str
     votes: RemoteHost | None
     data: RemoteHost | None
     open: RemoteHost
+    is_discovered: bool = False
+    """Whether it comes from the address book. It then has the CPU and memory limits of an untrusted peer."""
 
     @property
     def hosts(self) -> dict[StreamName, RemoteHost]:
@@ -96,6 +104,12 @@ class NetworkConfig:
     """The peers to connect to until `Network.set_peers` replaces them. Names and peer ids must be distinct."""
     allowed_peer_ids: frozenset[str] = frozenset()
     """Followers to which `limits` do not apply."""
+    network_id: bytes | None = None
+    """The hash of the network's first genesis. It defaults to `genesis_hash`."""
+    advertised_address: str = ""
+    """The multiaddress at which others can dial the `open` host, if any. The node signs a peer record with it."""
+    address_book: AddressBook = field(default_factory=AddressBook)
+    """The book that the network fills and shares."""
     limits: PeerLimits = field(default_factory=PeerLimits)
     is_gossip_enabled: bool = True
     """Whether to join the `items` topic, which carries transactions."""
@@ -110,8 +124,8 @@ class NetworkConfig:
     """The idle timeout of a connection, which must span at least two heartbeats."""
     min_backoff_seconds: float = 0.1
     max_backoff_seconds: float = 0.5
-    previous_genesis_hash: bytes | None = None
-    """After an upgrade, the `open` stream also accepts the peers that still follow this genesis."""
+    earlier_genesis_hashes: tuple[bytes, ...] = ()
+    """After upgrades, the `open` stream also accepts the peers that still follow one of these, newest first."""
 
     def __post_init__(self) -> None:
         if len({peer.name for peer in self.peers}) != len(self.peers):
@@ -128,11 +142,12 @@ class NetworkConfig:
         if not 0 < self.min_backoff_seconds <= self.max_backoff_seconds:
             raise ConfigurationError("min_backoff_seconds: must be positive and at most max_backoff_seconds")
 
-    def list_protocol_ids(self, stream: StreamName) -> list[str]:
-        """Return the protocol ids that the node accepts for a stream, the current one first."""
-        protocol_ids = [get_protocol_id(stream, self.genesis_hash)]
-        if stream == "open" and self.previous_genesis_hash is not None:
-            protocol_ids.append(get_protocol_id(stream, self.previous_genesis_hash))
+    def list_protocol_ids(self, stream: StreamName) -> dict[str, bytes | None]:
+        """Return the protocol ids of a stream, the current one first. Each earlier one maps to its genesis hash."""
+        protocol_ids: dict[str, bytes | None] = {get_protocol_id(stream, self.genesis_hash): None}
+        if stream == "open":
+            for earlier_hash in self.earlier_genesis_hashes:
+                protocol_ids[get_protocol_id(stream, earlier_hash)] = earlier_hash
         return protocol_ids
 
     @property
@@ -161,8 +176,8 @@ class OpenPeerUp:
     """The `open` stream to a validator or seed peer is connected. Either side can follow the other over it."""
 
     name: str
-    is_outdated: bool = False
-    """Whether the peer still follows the previous genesis. It can only ask for the blocks before the upgrade."""
+    outdated_genesis: bytes | None = None
+    """If the peer lacks this node's genesis, the hash of the newest one that both know."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,8 +192,8 @@ class FollowerUp:
     """An unknown peer has connected to the `open` stream. Its peer id serves as its name."""
 
     name: str
-    is_outdated: bool = False
-    """Whether the peer still follows the previous genesis. It can only ask for the blocks before the upgrade."""
+    outdated_genesis: bytes | None = None
+    """If the peer lacks this node's genesis, the hash of the newest one that both know."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,7 +275,9 @@ class NetworkStatistics:
     counters: dict[str, int]
     """Cumulative event counts, such as `data_queue_full`. Events that have not occurred are omitted."""
     dial_errors: dict[str, str] = field(default_factory=dict)
-    """For validators that are down, the reason why the latest dial failed."""
+    """For known peers that are down or have another genesis, the reason."""
+    queue_sizes: dict[str, int] = field(default_factory=dict)
+    """The counts that are zero while no message is under way, by name."""
 
 
 class Network(Protocol):
@@ -299,9 +316,6 @@ class Network(Protocol):
 
     def refund_gossip(self, peer_id: str) -> None:
         """Credit an untrusted peer's CPU budgets with the cost of one small gossip message that a fee has paid for."""
-
-    def accept_responses_from(self, name: str) -> None:
-        """Let a connected follower send messages of the `open` stream's full size, so that it can serve blocks."""
 
     def relay_gossip_from(self, name: str) -> None:
         """For the next minute, forward a known peer's gossip to the other known peers too.

@@ -95,10 +95,10 @@ class Peer:
     def _make_up_event(self) -> NetworkEvent:
         if "open" not in self.streams:
             return PeerUp(self.name)
-        is_outdated = self._active["open"].is_outdated
+        outdated_genesis = self._active["open"].outdated_genesis
         if self._is_follower:
-            return FollowerUp(self.name, is_outdated)
-        return OpenPeerUp(self.name, is_outdated)
+            return FollowerUp(self.name, outdated_genesis)
+        return OpenPeerUp(self.name, outdated_genesis)
 
     def _make_down_event(self) -> NetworkEvent:
         if self._is_follower:

@@ -22,6 +22,8 @@ SILENCE_SECONDS: Final = 4.0
 
 MAX_HANDSHAKES: Final = 64
 """The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""
+MAX_REFUSED_CONNECTIONS: Final = 32
+"""The limit on refused peers that are still connected to learn the reason. A further one evicts the oldest."""
 MAX_GOSSIP_BYTES: Final = (64 << 10) + 32
 """The largest payload of a gossip message, which fits a transaction of 64 KiB and its framing."""
 GOSSIP_ORIGIN_BYTES_PER_SECOND: Final = 512 << 10
@@ -104,6 +106,11 @@ LIMITS: Final[dict[StreamName, StreamLimits]] = {
 def get_protocol_id(stream: StreamName, genesis_hash: bytes) -> str:
     """Return a stream's protocol id, such as /sequencer/votes/2/0011223344556677."""
     return f"/sequencer/{LIMITS[stream].path}/2/{genesis_hash[:MIN_GENESIS_HASH_BYTES].hex()}"
+
+
+def get_exchange_protocol_id(network_id: bytes) -> str:
+    """Return the protocol id of the peer exchange, which stays the same across upgrades."""
+    return f"/sequencer/peers/1/{network_id[:MIN_GENESIS_HASH_BYTES].hex()}"
 
 
 def get_gossip_topic(topic: TopicName, genesis_hash: bytes) -> str:

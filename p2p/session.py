@@ -13,13 +13,13 @@ from __future__ import annotations
 
 import struct
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Final
 
 import trio
 
-from p2p.connection import Connection
+from p2p.connection import PeerConnection
 from p2p.errors import ConnectionLost
 from p2p.network import EventHandler, MessageArrived
 from p2p.protocols import (
@@ -44,15 +44,21 @@ class Session:
     _incoming: Stream
 
     def __init__(
-        self, connection: Connection, stream: StreamName, protocols: Sequence[str], counters: Counter[str]
+        self,
+        connection: PeerConnection,
+        stream: StreamName,
+        protocols: Mapping[str, bytes | None],
+        counters: Counter[str],
     ) -> None:
         """Prepare to exchange the messages of `stream` over `connection`. `run` then opens the yamux streams.
 
-        `protocols` holds the stream's current protocol id, followed by any that outdated peers may use.
+        `protocols` is the result of `NetworkConfig.list_protocol_ids`.
         """
         self.connection = connection
         self.stream = stream
         self.was_usable = False
+        self.has_timed_out = False
+        """Whether the peer has neither opened nor refused the yamux streams in time."""
         self.ended = trio.Event()
         self._protocols = protocols
         self._counters = counters
@@ -65,9 +71,9 @@ class Session:
         return self.was_usable and not self.connection.is_closed
 
     @property
-    def is_outdated(self) -> bool:
-        """Whether the peer of this usable session has refused the current protocol id and accepted an earlier one."""
-        return self._outgoing.protocol != self._protocols[0]
+    def outdated_genesis(self) -> bytes | None:
+        """The hash of the earlier genesis whose protocol id the peer of this usable session has accepted, if any."""
+        return self._protocols[self._outgoing.protocol]
 
     def enqueue(self, payload: bytes) -> bool:
         """Queue a message for `flush`, or return False if the queue is full or the session is not usable."""
@@ -86,13 +92,6 @@ class Session:
         self._outgoing.enqueue(payload)
         return True
 
-    def allow_full_messages(self) -> None:
-        """Lift the lower size limit that applies to the messages of an untrusted peer."""
-        full_limits = LIMITS[self.stream]
-        if self.is_usable and self._limits != full_limits:
-            self._incoming.extend_window(full_limits.max_message_bytes - self._limits.max_message_bytes)
-            self._limits = full_limits
-
     def flush(self) -> None:
         """Write queued messages now. Those that flow control holds back follow without another call."""
         self.connection.muxer.flush()
@@ -106,7 +105,7 @@ class Session:
 
         With `is_passive`, the peer is a follower. It opens its yamux stream first, or never if it only gossips.
         """
-        if self.connection.muxer.is_untrusted:
+        if is_passive and self.connection.muxer.is_untrusted:
             self._limits = replace(self._limits, max_message_bytes=MAX_FOLLOWER_MESSAGE_BYTES)
         try:
             self._outgoing, self._incoming = await self._open_streams(is_passive)
@@ -119,7 +118,8 @@ class Session:
         except ConnectionLost:
             pass  # The host counts closed connections.
         finally:
-            self.abort()
+            if self.was_usable:  # Otherwise the caller may still need the connection to learn the reason.
+                self.abort()
             self.ended.set()
 
     async def _open_streams(self, is_passive: bool) -> tuple[Stream, Stream]:
@@ -132,6 +132,7 @@ class Session:
             if incoming is None:
                 incoming = await self.connection.accept_stream()
             return outgoing, incoming
+        self.has_timed_out = True
         raise ConnectionLost("open: timed out waiting for the peer's yamux stream")
 
     async def deliver(self, name: str, handler: EventHandler) -> None:

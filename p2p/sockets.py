@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import errno
 import os
+import random
 import socket
-from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
+from weakref import WeakValueDictionary
 
 import trio
 
-from p2p.addresses import HostPort
+from p2p.addresses import HostPort, Scope
 from p2p.errors import ListenError
 
 ACCEPT_RETRY_SECONDS = 0.1
@@ -63,6 +64,21 @@ async def serve_listeners(
             nursery.start_soon(accept, listener)
 
 
+async def connect(address: HostPort, scope: Scope) -> trio.SocketStream:
+    """Open a TCP connection to an IP address of at least this scope, or raise `OSError`."""
+    host = address.host
+    if scope is not Scope.LOCAL:
+        resolved = [host]
+        if address.ip is None:
+            results = await trio.socket.getaddrinfo(host, address.port, 0, socket.SOCK_STREAM, 0, socket.AI_ADDRCONFIG)
+            resolved = [str(result[4][0]) for result in results]
+        permitted = [ip for ip in resolved if HostPort(ip, 0).scope >= scope]
+        if not permitted:
+            raise OSError("the address is private, but was learned from outside; list it in p2p.peers to use it")
+        host = random.choice(permitted)  # A second lookup of the name could give another answer.
+    return await trio.open_tcp_stream(host, address.port)
+
+
 def describe_socket_error(error: OSError) -> str:
     """Return the cause of a failed bind or dial. trio reports the attempts of a dial as an exception group."""
     if isinstance(error, socket.gaierror):
@@ -94,7 +110,7 @@ class IsolatedResolver(trio.abc.HostnameResolver):
     """
 
     def __init__(self) -> None:
-        self._limiters: defaultdict[object, trio.CapacityLimiter] = defaultdict(lambda: trio.CapacityLimiter(1))
+        self._limiters: WeakValueDictionary[object, trio.CapacityLimiter] = WeakValueDictionary()
 
     async def getaddrinfo(
         self, host: Any, port: Any, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0
@@ -105,5 +121,6 @@ class IsolatedResolver(trio.abc.HostnameResolver):
         return await self._run(socket.getnameinfo, sockaddr, flags)
 
     async def _run(self, lookup: Any, host: object, *arguments: object) -> Any:
-        options: dict[str, Any] = {"abandon_on_cancel": True, "limiter": self._limiters[host]}
+        limiter = self._limiters.setdefault(host, trio.CapacityLimiter(1))
+        options: dict[str, Any] = {"abandon_on_cancel": True, "limiter": limiter}
         return await trio.to_thread.run_sync(lookup, host, *arguments, **options)

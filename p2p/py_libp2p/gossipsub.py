@@ -115,6 +115,7 @@ class Gossipsub:
             msg_id_constructor=_compute_message_id,
             allowed_topics=set(topic_ids),
         )
+        self._pubsub.seen_messages.stop()  # A task sweeps this cache, because its thread would ignore trio's clock.
         self._pubsub.counters = counters
         self._pubsub.streams = Counter()
         self._pubsub.close_peer = close_peer
@@ -125,14 +126,18 @@ class Gossipsub:
     @asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
         """Stay subscribed to the topics within the context. The host must already be running."""
-        try:
-            async with background_trio_service(self._pubsub), background_trio_service(self._router):
-                await self._pubsub.wait_until_ready()
-                for topic_id in self._topic_ids:
-                    await self._pubsub.subscribe(topic_id)
-                yield
-        finally:
-            self._pubsub.seen_messages.stop()  # Stops the cache's background thread.
+        async with background_trio_service(self._pubsub), background_trio_service(self._router):
+            await self._pubsub.wait_until_ready()
+            self._pubsub.manager.run_daemon_task(self._forget_seen_messages)
+            for topic_id in self._topic_ids:
+                await self._pubsub.subscribe(topic_id)
+            yield
+
+    async def _forget_seen_messages(self) -> None:
+        cache = self._pubsub.seen_messages
+        while True:
+            await trio.sleep(cache.sweep_interval)
+            cache._sweep()
 
     async def publish(self, topic_id: str, data: bytes) -> None:
         await self._pubsub.publish(topic_id, data)
@@ -184,6 +189,11 @@ class Gossipsub:
 
     def count_subscribers(self, topic_id: str) -> int:
         return len(self._pubsub.peer_topics.get(topic_id, ()))
+
+    @property
+    def total_queued_bytes(self) -> int:
+        """The size of the packets that wait to be sent to any peer."""
+        return sum(queue._waiting_bytes for queue in self._pubsub.peer_queues.values() if isinstance(queue, PeerQueue))
 
     def get_queued_bytes(self, muxer: Muxer) -> int:
         queue = self._pubsub.peer_queues.get(self._host._connections[muxer].muxed_conn.peer_id)

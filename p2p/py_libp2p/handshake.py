@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import socket
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Final, cast
 
@@ -83,6 +83,19 @@ class Libp2pHost:
         self._swarm.set_stream_handler(self._handle_stream)
         for protocol in protocols:
             self._host.set_stream_handler(TProtocol(protocol), self._hand_over)
+
+    def set_handler(self, protocol: str, handler: Callable[[Stream], Awaitable[None]]) -> None:
+        """Serve a further protocol. Its stream is closed when `handler` returns."""
+        self._host.set_stream_handler(TProtocol(protocol), lambda stream: handler(unwrap_stream(stream)))
+
+    async def has_identity(self, stream: trio.SocketStream, peer_id: str) -> bool:
+        """Run only the Noise handshake on a dialed socket, and return whether the other side proves this peer id."""
+        try:
+            connection = RawConnection(_HandshakeStream(stream), True)
+            await self._swarm.upgrader.upgrade_security(connection, True, ID.from_string(peer_id))
+        except Exception:  # noqa: BLE001  # Malformed input can raise any exception.
+            return False
+        return True
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[None]:
@@ -314,7 +327,7 @@ class _MuxedConn(IMuxedConn):
 
 
 class _RecordlessPeerStore(PeerStore):
-    """Discards the addresses that peers advertise. They are never dialed, and their size is unbounded."""
+    """Discards the addresses in gossip packets, whose size is unbounded. `AddressBook` has those that are dialed."""
 
     def consume_peer_record(self, envelope: Envelope, ttl: int) -> bool:
         return True
