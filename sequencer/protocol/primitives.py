@@ -91,10 +91,6 @@ class LaneLimits(NamedTuple):
     """The limits for proposals that it votes for, or None until it has executed the blocks that determine them."""
 
 
-TableBounds: TypeAlias = dict[str, tuple[int, int]]
-"""The current and maximum size of each in-memory table by name, for checking that memory is bounded (I11)."""
-
-
 def get_earliest(*times: int | None) -> int | None:
     """Return the smallest time that is not None, or None if there is none."""
     earliest: int | None = None

@@ -69,7 +69,7 @@ class ReplicaConfig:
         return interval
 
     @property
-    def external_rollups(self) -> frozenset[RollupId]:
+    def own_external_rollups(self) -> frozenset[RollupId]:
         """The external rollups that this node executes."""
         if self.executor is None:
             return frozenset()

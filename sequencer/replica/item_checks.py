@@ -17,11 +17,12 @@ from typing import TypeAlias
 
 from sequencer.ordering.mempool.screening import ScreenedItems
 from sequencer.ordering.mempool.window import Charge
+from sequencer.protocol.bounds import TableBounds, measure_miscount
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.host.effects import CheckItems, OutputQueue
 from sequencer.protocol.items.item import CheckedItem, estimate_decoded_bytes
 from sequencer.protocol.parameters import BATCH_OVERHEAD_BYTES
-from sequencer.protocol.primitives import Digest, TableBounds, ValidatorIndex
+from sequencer.protocol.primitives import Digest, ValidatorIndex
 
 MAX_CHECKED_BYTES = 64 << 20
 """The limit on the decoded size of the results that wait for a later block."""
@@ -96,7 +97,11 @@ class ItemChecks:
 
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
-        return {"batches_checked_bytes": (self._lane_bytes.total(), self._max_bytes)}
+        charged = sum(size for _, size in self._ahead.values())
+        return {
+            "batches_checked_bytes": (self._lane_bytes.total(), self._max_bytes),
+            "batches_checked_miscount": measure_miscount(self._lane_bytes.total() - charged),
+        }
 
     def check_batch(self, batch: Batch) -> None:
         """Check a batch ahead of its execution, unless a check was already requested."""

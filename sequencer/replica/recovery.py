@@ -100,7 +100,7 @@ def execute_block(
     # An admitted INBOX item can hold forged forced items, and its entries shift the indices of all later items (B4).
     # Decrypted items shift the indices of all others (H8).
     are_indices_valid = not block.shares
-    rules = engine.genesis.item_rules
+    rules = engine.amended_genesis.item_rules
     checked = []
     for index, item in enumerate(items):
         if is_inbox_item(item):
@@ -113,12 +113,12 @@ def execute_block(
 
 def _restore_engine(config: ReplicaConfig, recovery: RecoveredState) -> ExecutionEngine:
     if recovery.snapshot is None or recovery.snapshot_header is None:
-        return ExecutionEngine(config.genesis, config.external_rollups, config.vms)
+        return ExecutionEngine(config.genesis, config.own_external_rollups, config.vms)
     return ExecutionEngine.restore(
         genesis=config.genesis,
         snapshot=recovery.snapshot,
         header=recovery.snapshot_header,
-        external_rollups=config.external_rollups,
+        own_external_rollups=config.own_external_rollups,
         vms=config.vms,
         storage=recovery.storage,
     )

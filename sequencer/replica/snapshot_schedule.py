@@ -56,7 +56,7 @@ class SnapshotSchedule:
             return True
         is_at_height = engine.height % self._interval_heights == 0
         # A node that lacks the predecessor's last state can join a continuation only by state sync (U4).
-        is_at_height |= 0 < engine.genesis.header.height == engine.height - 1
+        is_at_height |= 0 < engine.amended_genesis.header.height == engine.height - 1
         # mutant: no_snapshots
         return is_at_height or self._bytes >= self._limits.max_bytes or self._items >= self._target_items
 

@@ -25,7 +25,7 @@ from sequencer.replica.sync.tree_download import MissingNodes
 
 ARCHIVE_TOO_FAR_BEHIND = (
     "cannot sync: peers have pruned the next block, and an archive node skips none; add another archive node to "
-    "p2p.seeds in config.toml, or sync with storage.archive = false and then start the history from there"
+    "p2p.peers in config.toml, or sync with storage.archive = false and then start the history from there"
 )
 TRUST_EXPIRED = (
     "cannot sync: this node's newest committee is too old to vouch for blocks or a snapshot; "
@@ -265,7 +265,7 @@ class SyncScheduler:
     def _waits_for_blocks(self, now: Instant) -> bool:
         """Return whether this node is a watcher that may still get the next block from some peer (W13)."""
         epoch = self._epoch
-        kinds = map(epoch.engine.genesis.item_rules.securities.get, epoch.config.external_rollups)
+        kinds = map(epoch.engine.amended_genesis.item_rules.secured_kinds.get, epoch.config.own_external_rollups)
         return (
             any(kind is not None and kind.is_optimistic for kind in kinds)
             and not self._services.block_sync.lacks_source(epoch.pipeline.supplied_height)

@@ -73,9 +73,9 @@ def load_rollup_vm(rollup: Rollup) -> VMDefinition:
 
 
 def load_node_vms(
-    genesis: Genesis, external_rollups: Collection[RollupId] = (), upstreams: Collection[Upstream] = ()
+    genesis: Genesis, own_external_rollups: Collection[RollupId] = (), upstreams: Collection[Upstream] = ()
 ) -> dict[str, VMDefinition]:
-    """Return the VMs of a node that executes the embedded rollups and `external_rollups`, or raise `LocalError`.
+    """Return the VMs of a node that executes the embedded rollups and `own_external_rollups`, or raise `LocalError`.
 
     Raises `MissingEngineError` if one of them needs the EVM engine, which this installation does not have yet.
     """
@@ -84,7 +84,7 @@ def load_node_vms(
         make_factory=partial(make_rollup_factory, wait_seconds=RESPONSIVE_WAIT_SECONDS, upstreams=upstreams)
     )
     vms = {**BUILTIN_VMS, EVM_VM: evm}
-    for rollup in list_executed(genesis, external_rollups):
+    for rollup in list_executed(genesis, own_external_rollups):
         if rollup.supports.needs_engine:
             require_engine(f"the rollup {rollup.name}")
         elif rollup.plugin is not None:

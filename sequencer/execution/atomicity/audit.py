@@ -43,19 +43,19 @@ class Dispute(WireStruct, frozen=True, dict=True):
     def certificate(self) -> ExecutorCertificate:
         return decode_certificate_file(self.certificate_file)
 
-    def list_signers(self, genesis: Genesis) -> tuple[str, ...]:
+    def list_signers(self, amended_genesis: Genesis) -> tuple[str, ...]:
         """Return the names of the executors that signed the certificate."""
-        executors = genesis.get_rollup(self.certificate.attestation.rollup).executors
+        executors = amended_genesis.get_rollup(self.certificate.attestation.rollup).executors
         return tuple(executors[index].name for index in self.certificate.signers)
 
-    def describe(self, genesis: Genesis) -> str:
+    def describe(self, amended_genesis: Genesis) -> str:
         """Return a sentence that names the signers, the rollup and the bundle or height."""
         attestation = self.certificate.attestation
         subject = f"height {attestation.height}"
         if self.certificate.verdicts:
             subject = f"bundle 0x{self.certificate.verdicts[0].bundle_id.hex()}"
-        signers = ", ".join(self.list_signers(genesis))
-        rollup = genesis.get_rollup(attestation.rollup).name
+        signers = ", ".join(self.list_signers(amended_genesis))
+        rollup = amended_genesis.get_rollup(attestation.rollup).name
         return f"{signers} certified {self.offence} for {subject} on rollup {rollup} (A12)"
 
 
@@ -109,12 +109,12 @@ class Auditor:
         self._roots[height] = attestation.digest
         self._roots.pop(height - AUDITED_HEIGHTS, None)
 
-    def check_roots(self, roots: RootAttestation, certificate: ExecutorCertificate, has_geth: bool = False) -> None:
+    def check_roots(self, roots: RootAttestation, certificate: ExecutorCertificate, has_client: bool = False) -> None:
         """Record a dispute if certified roots differ from this node's own.
 
         If the rollup has an execution client, the receipt root is a block hash that the engine does not know (A38).
         """
-        if has_geth:
+        if has_client:
             self._keep(roots.receipt_root, certificate)
             roots = structs.replace(roots, receipt_root=ZERO_DIGEST)
         if self._roots.get(roots.height) not in (None, roots.digest):

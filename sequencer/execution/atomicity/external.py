@@ -14,7 +14,7 @@ from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.runner import TentativeRun
-from sequencer.execution.atomicity.system.system_state import make_changed_key
+from sequencer.execution.atomicity.system_state import make_changed_key
 from sequencer.execution.security import bonds
 from sequencer.execution.security.step_log import LoggedStep
 from sequencer.execution.security.supervisor import Supervisor
@@ -25,8 +25,8 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.lazy_map import LazyMap
 from sequencer.protocol.primitives import Height, RollupId
 from sequencer.protocol.state.journal import Journal
+from sequencer.vm.client.vm import ClientVM
 from sequencer.vm.evaluation import RollupResult, make_rollup_result
-from sequencer.vm.geth.vm import GethVM
 from sequencer.vm.interface import VM, Outputs
 from sequencer.vm.steps import StepVM
 
@@ -75,7 +75,7 @@ class ExternalRollup(Generic[_VM]):
         elif self.vm and item.bundle and participant.verdict is not None:
             run = TentativeRun(item.bundle, {self.id: self.vm}, item.context, item.outputs)
             result = make_rollup_result(item.bundle, self.id, run.evaluation)
-            # There is no verdict if geth is behind (A38).
+            # There is no verdict if the client is behind (A38).
             if result.verdict is not None and self._audit(participant, result, freezes=False):
                 participant.failure = result.failure
             run.revert()
@@ -108,8 +108,8 @@ class ExternalRollup(Generic[_VM]):
         self.system.set(make_changed_key(self.id), self.height)
 
 
-class GethRollup(ExternalRollup[GethVM]):
-    """An external rollup whose blocks geth builds from the items that this class collects.
+class ClientRollup(ExternalRollup[ClientVM]):
+    """An external rollup whose blocks the client builds from the items that this class collects.
 
     Even a bundle that aborts after waiting opens a block (A38).
     """
@@ -121,7 +121,7 @@ class GethRollup(ExternalRollup[GethVM]):
 
     def on_roots(self, roots: RootAttestation, certificate: ExecutorCertificate) -> None:
         if self.vm:
-            self.auditors[self.id].check_roots(roots, certificate, has_geth=True)
+            self.auditors[self.id].check_roots(roots, certificate, has_client=True)
             self.vm.on_certified(roots)
 
     def on_decided(self, participant: Participant, outputs: list[Outputs | None], has_waited: bool) -> None:
@@ -173,9 +173,9 @@ def open_external_rollups(
     """Return the external rollups of the block at `height`."""
 
     def create(rollup: RollupId) -> ExternalRollup[Any]:
-        kind: type[ExternalRollup[Any]] = GethRollup if rollup in config.geth_rollups else ExternalRollup
+        kind: type[ExternalRollup[Any]] = ClientRollup if rollup in config.rollups.client_rollups else ExternalRollup
         kind = SecuredRollup if rollup in config.security.rollups else kind
         vm: Any = vms.get(rollup)  # Its class follows from the same kind of rollup.
         return kind(rollup, height, system, supervisor, auditors, vm)
 
-    return LazyMap(config.external_rollups, create)
+    return LazyMap(config.rollups.external_rollups, create)

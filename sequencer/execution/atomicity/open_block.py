@@ -9,12 +9,12 @@ from sequencer.execution.atomicity import clock
 from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.decisions import BlockDecisions, OutcomeWindow
-from sequencer.execution.atomicity.development.controller import Controller
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.atomicity.external import open_external_rollups
 from sequencer.execution.atomicity.pending_table import PendingTable
 from sequencer.execution.atomicity.runner import BundleRunner
-from sequencer.execution.atomicity.system.operations import SystemOperations
+from sequencer.execution.atomicity.system_items import SystemOperations
+from sequencer.execution.development.controller import Controller
 from sequencer.execution.security.supervisor import Supervisor
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.deadlines import compute_catch_up_ticks
@@ -37,7 +37,7 @@ class OpenBlock:
 
     def __init__(
         self,
-        genesis: Genesis,
+        amended_genesis: Genesis,
         config: ExecutionConfig,
         context: BlockContext,
         parent_states: Mapping[RollupId, StateTree],
@@ -51,7 +51,7 @@ class OpenBlock:
 
         `vms` are the VMs of the rollups that this node executes, and `items` are the items of the block's batches.
         """
-        self._genesis = genesis
+        self._amended_genesis = amended_genesis
         self.config = config
         self.context = context
         self.parent_states = parent_states
@@ -68,9 +68,11 @@ class OpenBlock:
         logs = {rollup: auditor.steps for rollup, auditor in auditors.items()}
         self.supervisor = Supervisor(config.security, context, system, config.vm_factories, logs)
         self.evm = EvmRunner(config, context, system, vms)
-        self.has_forked_rollups = bool(genesis.pins)
+        self.has_forked_rollups = bool(amended_genesis.pins)
         self.meters = self.evm.meters
-        self.controller = Controller(genesis, self.evm, parent_states, items) if genesis.is_development else None
+        self.controller = (
+            Controller(amended_genesis, self.evm, parent_states, items) if amended_genesis.is_development else None
+        )
         self.system_operations = SystemOperations(system, config, self.supervisor, self.controller)
         self.runner = BundleRunner(vms)
         self.external = open_external_rollups(config, context.height, system, vms, auditors, self.supervisor)
@@ -94,7 +96,7 @@ class OpenBlock:
             header,
             parent_ms=parent_ms,
             tick_ms=self.config.parameters.idle_ms,
-            catch_up_ticks=compute_catch_up_ticks(self._genesis.founders.max_faulty_leader_run),
+            catch_up_ticks=compute_catch_up_ticks(self._amended_genesis.founders.max_faulty_leader_run),
         )
         self.tick = self._read_tick()
 

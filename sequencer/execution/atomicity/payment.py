@@ -23,6 +23,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
+from sequencer.execution.atomicity import system_state
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.meters import Meters
 from sequencer.execution.atomicity.open_block import OpenBlock
@@ -30,7 +31,6 @@ from sequencer.execution.atomicity.origin import Origin
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.pending_limits import count_slots
 from sequencer.execution.atomicity.state_quota import Growth, sum_growth
-from sequencer.execution.atomicity.system import system_state
 from sequencer.execution.security import rewards
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.attestation import Verdict
@@ -63,11 +63,11 @@ class Quote(Struct, gc=False):
 def quote_admission(meters: Meters, config: ExecutionConfig, bundle: Bundle, origin: Origin = Origin.BATCH) -> Quote:
     """Return what the bundle pays at admission."""
     fee = fees.compute_fee(bundle, config.parameters)
-    usage = fees.list_usage(bundle, config.security.settings)
+    usage = fees.list_usage(bundle, config.rollups.secured_kinds)
     if origin is Origin.FORCED:
         return Quote(usage=usage)
     for use in usage:
-        fee += fees.compute_step_fee(use, config.security.settings, config.parameters)
+        fee += fees.compute_step_fee(use, config.rollups.secured_kinds, config.parameters)
     if usage:
         return _add_surcharges(meters, config, bundle, fee, usage)
     return Quote(fee)
@@ -96,7 +96,7 @@ def quote_waiting(block: OpenBlock, item: PendingItem, bundle: Bundle) -> tuple[
     usage = [_measure_slots(config, participant, bundle) for participant in item.participants.values()]
     slots = _add_surcharges(block.meters, config, bundle, 0, usage)
     for leg in bundle.legs:
-        if not config.is_external[leg.rollup]:
+        if leg.rollup in config.rollups.embedded_rollups:
             size = compute_max_growth(leg) if leg.rollup in config.plugin_rollups else leg.max_growth
             growth[leg.rollup] = Growth(growth.get(leg.rollup, Growth()).total + size)
     keys = _quote_keys(block, item, bundle, dict.fromkeys(_list_holders(item), config.blocking_ticks))
@@ -110,7 +110,7 @@ def charge(block: OpenBlock, bundle: Bundle, quote: Quote, origin: Origin = Orig
     for usage in quote.usage:
         if not usage.is_counted_later and block.meters.has(usage.namespace, usage.resource):
             block.meters.add(usage.namespace, usage.resource, usage.amount, origin)
-        step_fee = fees.compute_step_fee(usage, block.config.security.settings, block.config.parameters)
+        step_fee = fees.compute_step_fee(usage, block.config.rollups.secured_kinds, block.config.parameters)
         if step_fee and origin is not Origin.FORCED:
             rewards.collect(block.system, usage.namespace, step_fee)
 
@@ -141,9 +141,9 @@ def release_deposit(block: OpenBlock, item: PendingItem, bundle: Bundle) -> None
 def is_prompt(block: OpenBlock, item: PendingItem) -> bool:
     """Return whether a bundle that is decided now has waited for no more blocks than the protocol needs (A25).
 
-    On a geth rollup, it may first have to wait for the decisions of the rollup's previous block (A38).
+    On a rollup with a client, it may first have to wait for the decisions of the rollup's previous block (A38).
     """
-    rounds = 2 if any(rollup in block.config.geth_rollups for rollup in item.participants) else 1
+    rounds = 2 if any(rollup in block.config.rollups.client_rollups for rollup in item.participants) else 1
     return not item.has_expired and block.context.height - item.context.height <= rounds * FREE_HEIGHTS
 
 

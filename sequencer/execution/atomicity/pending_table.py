@@ -79,13 +79,13 @@ class PendingTable:
         self._config = config
         self._secured = config.security.rollups
         self._tracers = {
-            rollup: config.vm_factories[rollup](StateTree())
-            for rollup, external in config.is_external.items()
-            if not external
+            rollup: config.vm_factories[rollup](StateTree()) for rollup in sorted(config.rollups.embedded_rollups)
         }
         self.items: dict[Digest, PendingItem] = {}
         """In log order. An aborted item stays while it has unresolved ancestors, to keep the graph connected."""
-        self.rollups = LazyMap(config.is_external, lambda rollup: RollupLoad(config.is_external[rollup]))
+        self.rollups = LazyMap(
+            config.rollups.kinds, lambda rollup: RollupLoad(config.rollups.kinds[rollup].is_external)
+        )
         self._due: defaultdict[int, list[PendingItem]] = defaultdict(list)
         """Undecided items by deadline, in log order. One that inherited its deadline is decided before it is due."""
         self._dependents: defaultdict[Digest, dict[Digest, PendingItem]] = defaultdict(dict)
@@ -128,7 +128,7 @@ class PendingTable:
                 excess_bytes=load.excess_bytes,
                 edges=load.edge_count,
                 sends=load.send_count,
-                is_embedded_evm=rollup in self._config.evm_rollups,
+                is_embedded_evm=rollup in self._config.rollups.embedded_evm_rollups,
             )
             if 4 * slots >= capacity:
                 meters.add_duration(rollup, Resource.SLOTS, min(slots, capacity), MAX_METERED_MS)
@@ -188,7 +188,7 @@ class PendingTable:
         access = None if rollup in self._secured else compute_access(item, rollup, self._tracers.get(rollup))
         participant = Participant(item, rollup, self.rollups[rollup].is_external, access)
         if item.bundle is not None:
-            participant.runs_last = rollup in self._config.evm_rollups
+            participant.runs_last = rollup in self._config.rollups.embedded_evm_rollups
             item.is_mixed |= participant.runs_last
             item.needs_no_verdict = participant.is_external and not item.can_time_out
         return participant
@@ -277,13 +277,15 @@ class PendingTable:
         # Each pair has what is left of one limit, and how much of it one such bundle takes.
         free_slots = max_items - load.item_count
         limits = [(free_slots, 1), (EDGES_PER_SLOT * max_items - load.edge_count, 1)]
-        partners = [other for other in bundle.rollups if other != rollup and self._config.is_external.get(other)]
+        partners = [
+            other for other in bundle.rollups if other != rollup and other in self._config.rollups.external_rollups
+        ]
         if partners:
             taken = load.count_by_partner[partners[0] if len(partners) == 1 else MULTIPLE_PARTNERS]
             limits.append((PARTNER_SHARE * free_slots - taken, PARTNER_SHARE + 1))
         if bundle.work > WORK_PER_SLOT:
             limits.append((WORK_PER_SLOT * max_items - load.work, bundle.work))
-        if rollup in self._config.evm_rollups:
+        if rollup in self._config.rollups.embedded_evm_rollups:
             limits.append((parameters.evm_gas_burst - load.work * GAS_PER_WORK, bundle.work * GAS_PER_WORK))
         if bundle.excess_bytes:
             limits.append((EXCESS_BYTES_PER_SLOT * max_items - load.excess_bytes, bundle.excess_bytes))
@@ -297,7 +299,10 @@ class PendingTable:
         """Return whether the rollup's items take at least a quarter of one of its limits."""
         parameters = self._config.parameters
         load = self.rollups.created.get(rollup, _NO_LOAD)
-        if rollup in self._config.evm_rollups and 4 * load.work * GAS_PER_WORK >= parameters.evm_gas_burst:
+        if (
+            rollup in self._config.rollups.embedded_evm_rollups
+            and 4 * load.work * GAS_PER_WORK >= parameters.evm_gas_burst
+        ):
             return True
         slots = count_slots(
             parameters,

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from sequencer.execution.atomicity.open_block import OpenBlock
 from sequencer.execution.atomicity.payment import is_prompt
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
-from sequencer.execution.atomicity.system.system_state import get_suspension
+from sequencer.execution.atomicity.system_state import get_suspension
 from sequencer.protocol.items.outcome import Status
 
 MAX_BLOCKING_PERIODS = 3

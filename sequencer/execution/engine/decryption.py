@@ -125,8 +125,10 @@ class _Admitted:
 class BlockDecryption:
     """Admits and decrypts the encrypted bundles of one block, before any of its items runs."""
 
-    def __init__(self, genesis: Genesis, header: BlockHeader, committees: CommitteeSource, verifier: Verifier) -> None:
-        self._genesis = genesis
+    def __init__(
+        self, amended_genesis: Genesis, header: BlockHeader, committees: CommitteeSource, verifier: Verifier
+    ) -> None:
+        self._amended_genesis = amended_genesis
         self._header = header
         self._committees = committees
         self._allocation: ShareAllocation | None = None
@@ -212,7 +214,7 @@ class BlockDecryption:
         return None
 
     def _add_plaintext(self, admitted: _Admitted, item: bytes) -> None:
-        checked = check_plaintext(item, admitted.bundle, self._genesis.item_rules, self._verifier)
+        checked = check_plaintext(item, admitted.bundle, self._amended_genesis.item_rules, self._verifier)
         if isinstance(checked, Rejection):
             admitted.outcome = _make_plaintext_abort(checked.reason.value)
         else:

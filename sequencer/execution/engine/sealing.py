@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from sequencer.execution.atomicity.development.controller import Controller
 from sequencer.execution.atomicity.open_block import OpenBlock
+from sequencer.execution.development.controller import Controller
 from sequencer.execution.engine.agenda import Agenda
 from sequencer.execution.engine.empty_blocks import compute_empty_block_time
 from sequencer.protocol.ethereum.state import read_head

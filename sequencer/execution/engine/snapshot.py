@@ -24,7 +24,7 @@ from msgspec import Meta, MsgspecError, Raw, msgpack
 from sequencer.execution.atomicity.audit import AuditRecord
 from sequencer.execution.atomicity.decisions import MAX_DEPENDENCY_HEIGHTS, DecidedHeight, is_complete_window
 from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.execution.atomicity.system.directory import read_amended_genesis
+from sequencer.execution.directory.operations import read_amended_genesis
 from sequencer.execution.engine.baseline import BASELINE_KEY, Baseline, BaselineState, compute_baseline_root
 from sequencer.execution.engine.commitments import compute_exec_root, compute_outcome_root, compute_pending_root
 from sequencer.execution.engine.version_18 import read_detached_entry, read_snapshot_size

@@ -11,20 +11,19 @@ from sequencer.protocol.chain.directory import DIRECTORY_KEY
 from sequencer.protocol.chain.genesis import Genesis
 
 
-def take_over(genesis: Genesis, block: OpenBlock, header: BlockHeader) -> None:
+def take_over(amended_genesis: Genesis, block: OpenBlock, header: BlockHeader) -> None:
     """Reset the prices and shorten waits if this is the first block of a continuation.
 
     A recovery also replaces the validators. The block must have advanced the deadline clock.
     """
-    if genesis.predecessor is None or header.height != genesis.header.height + 1:
+    if amended_genesis.predecessor is None or header.height != amended_genesis.header.height + 1:
         return
     system = block.system
-    if genesis.predecessor.is_recovery:
-        current, following = genesis.predecessor.committees
-        retire_validators(system, current + following, genesis.first_epoch, header.time_ms)
-        register_validators(system, genesis)
-    convert_registrations(system, genesis)
-    reset_prices(genesis, system)
-    system.set(DIRECTORY_KEY, genesis.directory_digest or None)  # It covers quotas and plug-in versions.
-    # mutant: old_blocking_limit_kept
+    if amended_genesis.predecessor.is_recovery:
+        current, following = amended_genesis.predecessor.committees
+        retire_validators(system, current + following, amended_genesis.first_epoch, header.time_ms)
+        register_validators(system, amended_genesis)
+    convert_registrations(system, amended_genesis)
+    reset_prices(amended_genesis, system)
+    system.set(DIRECTORY_KEY, amended_genesis.directory_digest or None)  # It covers quotas and plug-in versions.
     block.table.apply_blocking_limit(block.tick)

@@ -11,8 +11,8 @@ Delete this module once `OLDEST_PREDECESSOR_VERSION` rises above 18.
 
 from __future__ import annotations
 
-from sequencer.execution.atomicity.system import capacity
-from sequencer.execution.atomicity.system.directory import list_rollup_ids, read_listing
+from sequencer.execution.directory import capacity
+from sequencer.execution.directory.operations import list_rollup_ids, read_listing
 from sequencer.execution.engine.stored_size import read_stored_size
 from sequencer.protocol.chain.directory import make_listing_key
 from sequencer.protocol.chain.genesis import Genesis
@@ -39,10 +39,10 @@ def read_snapshot_size(read: ReadState, namespace: RollupId) -> int:
     return weight * read_stored_size(read, namespace)
 
 
-def convert_registrations(system: Journal, genesis: Genesis) -> None:
+def convert_registrations(system: Journal, amended_genesis: Genesis) -> None:
     """Give every registered rollup its full capacity for good. This changes nothing in a state of a later version."""
     requests = []
-    for rollup in list_rollup_ids(system.get, genesis):
+    for rollup in list_rollup_ids(system.get, amended_genesis):
         listing = read_listing(system.get, rollup)
         if listing is not None:
             requests.append(listing.request)

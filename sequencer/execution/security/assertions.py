@@ -61,7 +61,7 @@ def may_assert(context: RollupContext, uploader: Address) -> bool:
 
 
 def admit_assertion(context: RollupContext, assertion: Assertion, accounts: Sequence[Address]) -> None:
-    """Start the window of an assertion that has passed `check_assertion`, for which `accounts` are liable."""
+    """Start the challenge window of an assertion that has passed `check_assertion`. `accounts` become liable for it."""
     system = context.system
     rollup = context.rollup.id
     progress = context.progress
@@ -109,7 +109,7 @@ def _is_in_window(context: RollupContext, record: AssertionRecord) -> bool:
 
 
 def finalize_next(context: RollupContext, queue_head: int) -> bool:
-    """Finalize the oldest assertion if its window has passed and no challenge holds it. Return whether it has."""
+    """Finalize the oldest assertion if its challenge window is over and no challenge waits. Return whether it has."""
     progress = context.progress
     record = read_assertion(context.system.get, context.rollup.id, progress.final)
     if record is None or queue_head < record.held_until:

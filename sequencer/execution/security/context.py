@@ -25,7 +25,7 @@ class RollupContext(NamedTuple):
     parameters: Parameters
     destinations: Container[RollupId]
     """Where transfers can go: the rollups with balances, and `L1_DESTINATION` in a network with an L1."""
-    secured: Mapping[RollupId, Kind]
+    secured_kinds: Mapping[RollupId, Kind]
     """The kind of each secured rollup."""
 
     @property

@@ -90,7 +90,9 @@ def _count_send(context: RollupContext, step: int, destination: int) -> None:
     the users' way out, which a few cheap steps would close for a whole window if they counted too (W7).
     """
     has_balances = destination in context.destinations and destination != L1_DESTINATION
-    if not has_balances or (destination in context.secured and context.secured[destination].has_validity_proofs):
+    if not has_balances or (
+        destination in context.secured_kinds and context.secured_kinds[destination].has_validity_proofs
+    ):
         context.system.set(_make_counted_key(context.rollup.id, step), destination.to_bytes(8))
         queues.count_step_send(context.system, context.rollup.id, destination, 1)
 

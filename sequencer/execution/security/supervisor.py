@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Container, Mapping
-from dataclasses import replace
-from typing import NamedTuple
+from dataclasses import dataclass, replace
+from functools import cached_property
 
 from sequencer.execution.security import assertions, bonds, challenges, segments, validity
 from sequencer.execution.security.context import RollupContext
@@ -38,7 +38,8 @@ MAX_FINALIZED_PER_BLOCK = 4
 """The number of a rollup's assertions that can become final in one block."""
 
 
-class SecurityConfig(NamedTuple):
+@dataclass(frozen=True)
+class SecurityConfig:
     """The part of the genesis that the rules of secured rollups need."""
 
     rollups: Mapping[RollupId, Rollup]
@@ -46,14 +47,18 @@ class SecurityConfig(NamedTuple):
     parameters: Parameters
     destinations: Container[RollupId]
     """Where transfers can go."""
-    settings: Mapping[RollupId, Kind]
-    """The setting of each secured rollup."""
+
+    @cached_property
+    def _secured_kinds(self) -> Mapping[RollupId, Kind]:
+        return {rollup.id: rollup.supports for rollup in self.rollups.values()}
 
     def make_context(self, rollup: RollupId, system: Journal, block: BlockContext) -> RollupContext:
-        return RollupContext(self.rollups[rollup], system, block, self.parameters, self.destinations, self.settings)
+        return RollupContext(
+            self.rollups[rollup], system, block, self.parameters, self.destinations, self._secured_kinds
+        )
 
 
-NO_SECURED_ROLLUPS = SecurityConfig({}, Parameters(), (), {})
+NO_SECURED_ROLLUPS = SecurityConfig({}, Parameters(), ())
 
 
 class Supervisor:

@@ -86,23 +86,26 @@ class Uploads:
 
     @property
     def queue_head(self) -> int:
-        """The number of places that have left the queue."""
+        """The number of places that have left the queue of uploads that await verification."""
         return self._completed.head
 
     def announce(self, digest: Digest) -> None:
-        """Reserve the last place in the queue for the upload with this digest, unless it already has a place."""
+        """Reserve the last place in the verification queue for the upload with this digest, unless it has one."""
         if not self._system.get(key := _make_announcement_key(digest)):
             self._completed.push(_DATED.pack(digest, *self._now))
             self._system.set(key, self._completed.tail)
 
     def take_place(self, account: Address) -> int | None:
-        """End the reservation for a complete upload, and return its position if there was one."""
+        """Return the place that an announcement has reserved for the account's complete upload, or None (W16).
+
+        The place is a position in the queue of uploads that await verification. This call ends the reservation.
+        """
         end = self._system.get_amount(key := _make_announcement_key(hash_upload(account, self.read(account))))
         self._system.set(key, None)
         return end - 1 if end else None
 
     def enqueue(self, account: Address, place: int | None) -> int:
-        """Queue a complete upload at its reserved place or else last, and return its position."""
+        """Queue a complete upload for verification, at its reserved place or else last, and return that place."""
         if place is None:
             self._completed.push(account)
             return self._completed.tail - 1
@@ -132,7 +135,7 @@ class Uploads:
                 yield position, entry
 
     def cancel(self, position: int, account: Address) -> None:
-        """Refund a queued upload. Its place becomes an unused one that is not reserved."""
+        """Refund an upload that awaits verification, and leave its place in the queue empty."""
         self._completed.set(position, bytes(_DATED.size))
         self.settle(account, is_refunded=True)
 

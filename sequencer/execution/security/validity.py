@@ -46,7 +46,7 @@ from sequencer.vm.steps.payments import find_movement
 
 
 def record_payment(context: RollupContext, step: Step, make_vm: VMFactory) -> None:
-    """Extend the rollup's step chain by a step that commits, and hold its transfer."""
+    """Extend the rollup's step chain by a step that commits, and hold its transfer until the step is proven."""
     system = context.system
     rollup = context.rollup.id
     record = read_validity(system.get, rollup)

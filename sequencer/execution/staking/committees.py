@@ -55,10 +55,10 @@ class CommitteeCache:
         return self._read(epoch)
 
 
-def read_epoch_start(read: ReadState, genesis: Genesis, epoch: Epoch) -> EpochStart:
+def read_epoch_start(read: ReadState, amended_genesis: Genesis, epoch: Epoch) -> EpochStart:
     """Return where the current epoch started, or the next one once the closing block has been executed."""
-    if epoch == genesis.first_epoch:
-        return EpochStart(genesis.header.height, genesis.time_ms)
+    if epoch == amended_genesis.first_epoch:
+        return EpochStart(amended_genesis.header.height, amended_genesis.time_ms)
     value = read(f"epoch_start/{epoch}")
     assert isinstance(value, bytes)
     return decode(value, EpochStart, "epoch_start")

@@ -46,15 +46,15 @@ class StakingRules(NamedTuple):
     executor_bond: int = 1
 
 
-def get_staking_rules(genesis: Genesis) -> StakingRules:
+def get_staking_rules(amended_genesis: Genesis) -> StakingRules:
     """Return the staking settings of a genesis."""
-    parameters = genesis.parameters
-    secured = tuple(genesis.item_rules.securities)
+    parameters = amended_genesis.parameters
+    secured = tuple(amended_genesis.item_rules.secured_kinds)
     return StakingRules(
         stake_unit=parameters.stake_unit,
         unbonding_ms=parameters.unbonding_ms,
-        has_l1=genesis.l1 is not None,
-        allowed_accounts=genesis.allowed_accounts,
+        has_l1=amended_genesis.l1 is not None,
+        allowed_accounts=amended_genesis.allowed_accounts,
         secured_rollups=secured,
         executor_bond=parameters.executor_bond,
     )

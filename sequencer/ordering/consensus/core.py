@@ -35,6 +35,7 @@ from sequencer.ordering.consensus.view_change import ViewChange
 from sequencer.ordering.consensus.vote_history import ViewVotes
 from sequencer.ordering.consensus.vote_signer import VoteSigner
 from sequencer.ordering.consensus.voter import Voter
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.chain.block import BlockHeader, Proposal
 from sequencer.protocol.chain.evidence import Evidence, SignedDigest
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
@@ -51,7 +52,7 @@ from sequencer.protocol.host.peer_messages import (
 )
 from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Digest, Height, Instant, TableBounds, ValidatorIndex, View, get_earliest
+from sequencer.protocol.primitives import Digest, Height, Instant, ValidatorIndex, View, get_earliest
 
 
 @dataclass(frozen=True, slots=True)

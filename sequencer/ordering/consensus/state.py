@@ -26,6 +26,7 @@ from sequencer.ordering.consensus.timeouts import (
 from sequencer.ordering.consensus.view_record import MAX_DIGESTS_PER_SIGNER, ViewRecord
 from sequencer.ordering.consensus.vote_history import MAX_VIEWS, VoteHistory
 from sequencer.ordering.consensus.vote_signer import VoteSigner
+from sequencer.protocol.bounds import QueueBound, TableBounds
 from sequencer.protocol.chain.block import BlockHeader, Proposal
 from sequencer.protocol.chain.evidence import Evidence, SignedDigest
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
@@ -34,7 +35,7 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.host.effects import Effect, OutputQueue, RaiseAlarm, Send
 from sequencer.protocol.host.peer_messages import MAX_CERTIFICATES_PER_RESPONSE, GetCertificates
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Digest, TableBounds, ValidatorIndex, View
+from sequencer.protocol.primitives import Digest, ValidatorIndex, View
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 
 MAX_FUTURE_VIEWS = 16
@@ -254,7 +255,7 @@ def compute_bounds(state: ConsensusState) -> TableBounds:
         "headers_unfinalized": (headers, MAX_UNFINALIZED_HEADERS),
         "headers_finalized": (finalized, MAX_FINALIZED_HEADERS),
         "header_fetches": (state.fetcher.size, MAX_HEADER_FETCHES),
-        "finalizations_waiting": (state.finality.certificates_waiting, MAX_UNFINALIZED_HEADERS),
+        "finalizations_waiting": QueueBound(state.finality.certificates_waiting, MAX_UNFINALIZED_HEADERS),
     }
 
 

@@ -225,6 +225,12 @@ class Lane:
         above = sum(batch.header.position > self.floor.position for batch in self._batches.values())
         return above - len(self.chain), self._retained_bytes
 
+    def count_miscounted_bytes(self) -> int:
+        """Return by how much the running sizes of the pushed and the retained batches differ from those batches."""
+        pushed = sum(size for _, size in self._pushed.values())
+        retained = sum(map(_compute_size, self._retained.values()))
+        return abs(self.pushed_bytes - pushed) + abs(self._retained_bytes - retained)
+
     def _update_top(self) -> None:
         # mutant: have_with_gap.3
         position = self.floor.position + len(self.chain)

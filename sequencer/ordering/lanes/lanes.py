@@ -21,6 +21,7 @@ from sequencer.ordering.lanes.reputation import LaneReputation
 from sequencer.ordering.lanes.spam import ItemClass, SpamWindow, make_spam_window
 from sequencer.ordering.lanes.state import LaneCounters, LanesState
 from sequencer.ordering.lanes.tips import TipSelector
+from sequencer.protocol.bounds import QueueBound, TableBounds, measure_miscount
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.evidence import SignedDigest
 from sequencer.protocol.committee import Committee
@@ -38,7 +39,6 @@ from sequencer.protocol.primitives import (
     LaneLimits,
     Position,
     SupportedPosition,
-    TableBounds,
     Tip,
     ValidatorIndex,
     get_earliest,
@@ -420,17 +420,22 @@ def _compute_bounds(
     sizes = [lane.sizes for lane in state.lanes]
     max_waiting = MAX_WAITING_BYTES + MAX_ITEM_BYTES + ITEM_OVERHEAD_BYTES + parameters.max_batch_bytes // 2
     max_pushed = parameters.lane_window + parameters.lane_window_slack
+    urgent_items, urgent_bytes = (0, 0) if own is None else own.urgent_sizes
+    max_urgent_bytes = parameters.max_batch_bytes // 2
     return {
         "lane_chain": _find_fullest_chain(state, max(max_pushed, parameters.max_lane_advance * views_open)),
         "lane_reorder_buffer": (max(len(lane.reorder_buffer) for lane in state.lanes), MAX_REORDER_BATCHES),
         "lane_forks": (max(forks for forks, _ in sizes), MAX_FORK_BATCHES),
         "lane_pushed_bytes": (max(lane.pushed_bytes for lane in state.lanes), state.max_memory_bytes),
         "lane_retained_bytes": (max(retained for _, retained in sizes), state.lanes[0].max_retained_bytes),
+        "lane_miscount": measure_miscount(*(lane.count_miscounted_bytes() for lane in state.lanes)),
         "lane_positions_signed": (state.fork_detector.largest_size, MAX_TRACKED_POSITIONS),
         "haves_per_peer": (max(haves.largest_size for haves in state.haves), MAX_HAVES_PER_PEER),
         "batch_fetches": (fetcher.size, MAX_BATCH_FETCHES),
         "batch_requests_per_peer": (max(fetcher.count_requests(now_ms).values(), default=0), MAX_REQUESTS_PER_PEER),
-        "own_lane_waiting_bytes": (own.waiting_bytes if own is not None else 0, max_waiting),
+        "own_lane_waiting_bytes": QueueBound(own.waiting_bytes if own is not None else 0, max_waiting),
+        "own_lane_urgent_items": QueueBound(urgent_items, max_urgent_bytes // ITEM_OVERHEAD_BYTES),
+        "own_lane_urgent_bytes": QueueBound(urgent_bytes, max_urgent_bytes),
         "own_lane_receivers": (own.receivers if own is not None else 0, len(state.lanes) - 1),
     }
 

@@ -93,6 +93,11 @@ class OwnLane:
         return self._waiting_bytes
 
     @property
+    def urgent_sizes(self) -> tuple[int, int]:
+        """The number of queued urgent items, and their size including framing."""
+        return self._urgent, self._urgent_bytes
+
+    @property
     def receivers(self) -> int:
         """The number of connected peers."""
         return len(self._receivers)

@@ -11,9 +11,9 @@ A transaction has a `Readiness`, which says what it waits for, and an `EntryStag
                          is filled      capacity       has come           is on disk
 
 * A *gapped* transaction follows a missing sequence number. It may never pay a fee, so such transactions get little
-room. * A *parked* one has all its predecessors. It waits for the admission window, for gas, for decryption or for a
-slot. * The *backlog* is the work that the node has taken on. The admission windows keep it small enough to finish
-quickly.
+  room.
+* A *parked* one has all its predecessors. It waits for the admission window, for gas, for decryption or for a slot.
+* The *backlog* is the work that the node has taken on. The admission windows keep it small enough to finish quickly.
 
 A new transaction starts as far to the right as it can. It moves back if a predecessor is dropped, or if a block orders
 it without using its sequence number. It leaves when that number is used, or when it expires, is replaced or is evicted.

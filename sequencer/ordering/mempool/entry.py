@@ -122,7 +122,7 @@ class MempoolEntry:
         return self.readiness is Readiness.BACKLOG
 
     def enter_backlog(self, now_ms: int) -> None:
-        """Count a parked transaction towards its window and its pacers. Do nothing for any other."""
+        """Count a parked transaction towards its admission window and its pacers. Do nothing for any other."""
         if self.readiness is Readiness.PARKED:
             self.readiness = Readiness.BACKLOG
             self.ready_ms = now_ms

@@ -95,7 +95,7 @@ class GasPacer:
         return None
 
     def is_queued(self, demand: GasDemand) -> bool:
-        """Return whether transactions already wait for the demand's budget."""
+        """Return whether transactions already wait for the demand's gas budget."""
         return bool(self.queues[demand.budget].waiting)
 
     def outbids_waiting(self, demands: Iterable[GasDemand]) -> bool:

@@ -43,6 +43,7 @@ from sequencer.ordering.mempool.tables import (
     TimerQueue,
 )
 from sequencer.ordering.mempool.window import INITIAL_LIMIT, AdmissionWindow, BlockShare
+from sequencer.protocol.bounds import QueueBound, TableBounds
 from sequencer.protocol.chain.batch import decode_payload
 from sequencer.protocol.host.effects import (
     OutputQueue,
@@ -63,7 +64,6 @@ from sequencer.protocol.primitives import (
     Instant,
     Nonce,
     QueueKey,
-    TableBounds,
     ValidatorIndex,
     get_earliest,
 )
@@ -165,9 +165,9 @@ class Mempool:
         """Return the size and bound of every table (I11)."""
         return {
             **self.queues.get_bounds(),
-            "submissions_checked": (self.client_window.checking, self.client_window.max_checking),
-            "gossip_checked": (self.gossip_window.checking, self.gossip_window.max_checking),
-            "requests_waiting": (self._responses.size, MAX_PENDING_REQUESTS),
+            "submissions_checked": QueueBound(self.client_window.checking, self.client_window.max_checking),
+            "gossip_checked": QueueBound(self.gossip_window.checking, self.gossip_window.max_checking),
+            "requests_waiting": QueueBound(self._responses.size, MAX_PENDING_REQUESTS),
             "dropped_transactions": (self.dropped.size, MAX_DROPPED_TXS),
             "gossip_records": (len(self.gossip.log.records), MAX_GOSSIP_RECORDS),
         }

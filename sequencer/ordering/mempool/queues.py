@@ -23,9 +23,10 @@ from sequencer.ordering.mempool.gas_pacing import GasPacer
 from sequencer.ordering.mempool.slot_pacing import SlotPacer
 from sequencer.ordering.mempool.unpaid import UnpaidQuotas
 from sequencer.ordering.mempool.window import AdmissionWindow, PayerTotals
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.items.evm_bundle import BudgetId
 from sequencer.protocol.items.outcome import Reason, Rejection
-from sequencer.protocol.primitives import Digest, Nonce, QueueKey, TableBounds
+from sequencer.protocol.primitives import Digest, Nonce, QueueKey
 
 MAX_ENTRIES = 20_000
 MAX_BYTES = 64 << 20

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.window import PayerTotals
-from sequencer.protocol.primitives import Address, Digest, TableBounds
+from sequencer.protocol.bounds import TableBounds
+from sequencer.protocol.primitives import Address, Digest
 
 MAX_GAPPED_ENTRIES = 2_000
 MAX_GAPPED_BYTES = 6 << 20

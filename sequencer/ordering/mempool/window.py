@@ -126,7 +126,7 @@ class AdmissionWindow:
         return is_admitted
 
     def release(self, charges: Iterable[Charge]) -> None:
-        """End reservations."""
+        """Free the room in the admission window that was reserved for items."""
         for payer, weight in charges:
             self.checking -= weight
             self._usage.add(payer, -weight)

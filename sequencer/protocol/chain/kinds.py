@@ -20,11 +20,13 @@ EVM_VM = "evm"
 """The VM that executes Ethereum transactions in this program, on validators or on executors."""
 GETH_VM = "geth"
 """The VM of an external rollup whose executors run geth."""
+CLIENT_VM = "client"
+"""The VM of an external rollup whose executors run any program that serves the execution protocol (A58)."""
 PAYMENT_VM = "transfer"
 """The only VM whose execution a validity proof covers."""
 OPERATION_VMS = (PAYMENT_VM, "amm", "key_value")
 """The built-in VMs whose legs hold operations."""
-VM_NAMES = (*OPERATION_VMS, DATA_VM, EVM_VM, GETH_VM)
+VM_NAMES = (*OPERATION_VMS, DATA_VM, EVM_VM, GETH_VM, CLIENT_VM)
 PLUGIN = "PLUGIN"
 """Stands for the name of any VM that is not built in."""
 MAX_ROLLUPS = 256
@@ -37,6 +39,11 @@ MAX_CHAIN_ID = 2**53 - 1
 MIN_GAS_PER_SECOND = 4_000_000
 MAX_GAS_PER_SECOND = 50_000_000
 """The range of a rollup's own gas rate. Two seconds of the lowest hold the largest wrapper (A36)."""
+MAX_GETH_GAS_PER_SECOND = 35_000_000
+"""The highest gas rate of a geth rollup, which keeps its blocks below the 8 MiB of EIP-7934.
+
+A block holds two seconds of gas, and each byte of a transaction needs more than 9 gas (A38).
+"""
 
 
 class Security(str, enum.Enum):
@@ -94,7 +101,7 @@ class Kind:
     @property
     def has_operations(self) -> bool:
         """Whether the rollup's legs hold named operations."""
-        return not (self.is_data or self.is_ethereum)
+        return not (self.is_data or self.is_ethereum or self.is_client)
 
     @property
     def has_evm_state(self) -> bool:
@@ -103,8 +110,23 @@ class Kind:
 
     @property
     def is_geth(self) -> bool:
-        """Whether the rollup's executors have another program build its blocks and keep its accounts (A37)."""
+        """Whether the rollup's executors run geth (A37)."""
         return GETH_VM in self.vms
+
+    @property
+    def is_client(self) -> bool:
+        """Whether the rollup's legs hold transactions that only its own client understands (A58)."""
+        return CLIENT_VM in self.vms
+
+    @property
+    def has_client(self) -> bool:
+        """Whether the rollup's executors have another program run its blocks and keep its state (A37)."""
+        return self.is_geth or self.is_client
+
+    @property
+    def block_clock_ms(self) -> int:
+        """The unit of the timestamps of an execution client's blocks, which must rise from each to the next (A38)."""
+        return 1_000 if self.is_ethereum else 1
 
     @property
     def is_external(self) -> bool:
@@ -154,7 +176,7 @@ class Kind:
     @property
     def has_gas_rate(self) -> bool:
         """Whether the rollup sets the gas that it admits per second (A36, W4)."""
-        return self.is_external_ethereum or self.is_secured
+        return self.is_external_ethereum or self.is_secured or self.is_client
 
     @property
     def has_state_quota(self) -> bool:
@@ -178,7 +200,10 @@ class Kind:
         """Raise `DecodeError` unless a rollup of this kind can have this `gas_per_second`."""
         is_valid = rate >= MIN_GAS_PER_SECOND if self.has_gas_rate else rate == 0
         if not is_valid:
-            detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum or secured rollup, and else 0"
+            detail = f"must be at least {MIN_GAS_PER_SECOND} for an external Ethereum, client or secured rollup, or 0"
+            raise DecodeError("gas_per_second", detail)
+        if self.is_geth and rate > MAX_GETH_GAS_PER_SECOND:
+            detail = f"must be at most {MAX_GETH_GAS_PER_SECOND} for a geth rollup, whose blocks cannot exceed 8 MiB"
             raise DecodeError("gas_per_second", detail)
 
     def explain(self, feature: Feature) -> str:
@@ -217,6 +242,14 @@ class HasKind:
     @property
     def is_geth(self) -> bool:
         return self.supports.is_geth
+
+    @property
+    def is_client(self) -> bool:
+        return self.supports.is_client
+
+    @property
+    def has_client(self) -> bool:
+        return self.supports.has_client
 
     @property
     def is_external(self) -> bool:
@@ -272,6 +305,7 @@ KINDS = (
     Kind("attested plug-in", (PLUGIN,), Security.ATTESTED, registration=True),
     Kind("attested EVM", (EVM_VM,), Security.ATTESTED, registration=True, bridge=True),
     Kind("geth", (GETH_VM,), Security.ATTESTED, registration=True, bridge=True),
+    Kind("client", (CLIENT_VM,), Security.ATTESTED, registration=True),
     Kind("optimistic built-in", OPERATION_VMS, Security.OPTIMISTIC, registration=True, bridge=True, escapes=True),
     Kind("optimistic plug-in", (PLUGIN,), Security.OPTIMISTIC, bridge=True, escapes=True),
     Kind("optimistic EVM", (EVM_VM,), Security.OPTIMISTIC, registration=True, bridge=True, escapes=True),

@@ -14,11 +14,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import count, takewhile
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from sequencer.protocol.ethereum.authorization import DELEGATION_BYTES, DELEGATION_PREFIX
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.readable_state import State as State
+from sequencer.protocol.readable_state import read_bytes as read_bytes
 
 EMPTY_CODE_HASH = keccak(b"")
 CODE_CHUNK_BYTES = 1_024
@@ -27,13 +29,7 @@ HEAD_KEY = "head"
 ACCOUNT_BYTES = 72
 
 
-class State(Protocol):
-    """A readable state, such as a `StateTree`, a `Journal` or a dictionary."""
-
-    def get(self, key: str, /) -> int | bytes | None: ...
-
-
-class Account(NamedTuple):
+class EvmAccount(NamedTuple):
     """An account. The defaults describe one that does not exist."""
 
     nonce: int = 0
@@ -48,7 +44,7 @@ class Account(NamedTuple):
         return self.nonce.to_bytes(8) + self.balance.to_bytes(32) + self.code_hash
 
 
-EMPTY_ACCOUNT = Account()
+EMPTY_ACCOUNT = EvmAccount()
 
 
 def make_account_key(address: bytes) -> str:
@@ -102,21 +98,15 @@ def list_code_entries(code_hash: bytes, code: bytes) -> Iterator[tuple[str, byte
 
 def list_account_entries(address: bytes, balance: int = 0, code: bytes = b"") -> list[tuple[str, bytes]]:
     """Return the entries of a genesis account, which must have a balance or code. A contract starts with nonce 1."""
-    account = Account(int(bool(code)), balance, keccak(code))
+    account = EvmAccount(int(bool(code)), balance, keccak(code))
     return [(make_account_key(address), account.to_bytes()), *list_code_entries(account.code_hash, code)]
 
 
-def read_bytes(state: State, key: str) -> bytes:
-    """Return a key's value, or empty bytes if it is absent."""
-    value = state.get(key)
-    return value if isinstance(value, bytes) else b""
-
-
-def read_account(state: State, address: bytes) -> Account:
+def read_account(state: State, address: bytes) -> EvmAccount:
     """Return an account."""
     value = read_bytes(state, make_account_key(address))
     if value:
-        return Account(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:])
+        return EvmAccount(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:])
     return EMPTY_ACCOUNT
 
 
@@ -137,7 +127,7 @@ def read_code(state: State, code_hash: bytes) -> bytes:
     return b"".join(takewhile(bool, (read_bytes(state, f"{prefix}{index}") for index in count())))
 
 
-def is_delegated(state: State, account: Account) -> bool:
+def is_delegated(state: State, account: EvmAccount) -> bool:
     """Return whether an account's code is an EIP-7702 delegation, so that its key can still send transactions."""
     if account.code_hash == EMPTY_CODE_HASH:
         return False
@@ -145,7 +135,7 @@ def is_delegated(state: State, account: Account) -> bool:
     return len(code) == DELEGATION_BYTES and code.startswith(DELEGATION_PREFIX)
 
 
-def is_contract(state: State, account: Account) -> bool:
+def is_contract(state: State, account: EvmAccount) -> bool:
     """Return whether an account has code other than a delegation, so that it cannot send transactions (EIP-3607)."""
     return account.code_hash != EMPTY_CODE_HASH and not is_delegated(state, account)
 

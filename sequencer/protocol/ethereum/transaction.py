@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import enum
 from typing import TypeAlias
 
 from coincurve import PrivateKey
@@ -34,15 +33,6 @@ _FIELD_COUNTS = {LEGACY: 9, ACCESS_LIST: 11, DYNAMIC_FEE: 12, SET_CODE: 13}
 
 AccessList: TypeAlias = tuple[tuple[bytes, tuple[bytes, ...]], ...]
 """20-byte addresses, each with 32-byte storage keys."""
-
-
-class Fork(str, enum.Enum):
-    """A hard fork of Ethereum, which is a version of its rules."""
-
-    CANCUN = "Cancun"
-    """For rollups that an execution client runs, and for Ethereum's state tests."""
-    OSAKA = "Osaka"
-    """For embedded EVM rollups."""
 
 
 class InvalidTransactionError(ValueError):
@@ -100,7 +90,7 @@ class Transaction(Struct, frozen=True, kw_only=True):
 
     @property
     def min_gas(self) -> int:
-        """The lowest valid gas limit under Osaka. A leg that does not run pays for this much."""
+        """The lowest valid gas limit. A leg that does not run pays for this much."""
         return max(self.intrinsic_gas, self.floor_gas)
 
     @property
@@ -120,18 +110,17 @@ class Transaction(Struct, frozen=True, kw_only=True):
         return min(self.max_fee_per_gas, base_fee + self.max_priority_fee_per_gas)
 
 
-def decode_transaction(raw: bytes, sender: bytes | None = None, fork: Fork = Fork.OSAKA) -> Transaction:
+def decode_transaction(raw: bytes, sender: bytes | None = None) -> Transaction:
     """Decode a transaction, recover its sender and check everything that does not depend on a chain.
 
     Args:
         raw: Untrusted bytes, as passed to `eth_sendRawTransaction`.
         sender: The sender if it is already known, which skips the recovery.
-        fork: The rules to apply.
 
     Raises:
         InvalidTransactionError: The transaction is malformed or invalid on every chain.
     """
-    return recover_authorities(recover_sender(parse_transaction(raw, fork), sender))
+    return recover_authorities(recover_sender(parse_transaction(raw), sender))
 
 
 def recover_sender(transaction: Transaction, sender: bytes | None = None) -> Transaction:
@@ -168,26 +157,24 @@ def recover_authorities(transaction: Transaction) -> Transaction:
     )
 
 
-def parse_transaction(raw: bytes, fork: Fork = Fork.OSAKA) -> Transaction:
+def parse_transaction(raw: bytes) -> Transaction:
     """Decode and check a transaction without recovering its sender or the signers of its authorizations."""
     try:
-        transaction = _parse(raw, fork)
+        transaction = _parse(raw)
     except rlp.RlpError as error:
         raise InvalidTransactionError(f"rlp: {error}") from None
-    check_transaction(transaction, fork)
+    check_transaction(transaction)
     return transaction
 
 
-def check_transaction(transaction: Transaction, fork: Fork = Fork.OSAKA) -> None:
-    """Raise `InvalidTransactionError` if the fields contradict each other or exceed a limit of the hard fork."""
+def check_transaction(transaction: Transaction) -> None:
+    """Raise `InvalidTransactionError` if the fields contradict each other or exceed a limit."""
     if transaction.max_priority_fee_per_gas > transaction.max_fee_per_gas:
         raise InvalidTransactionError("max priority fee per gas higher than max fee per gas")
     if transaction.nonce > MAX_NONCE:
         raise InvalidTransactionError("nonce has max value")
     if transaction.gas < (needed := transaction.intrinsic_gas):
         raise IntrinsicGasError(f"intrinsic gas too low: gas {transaction.gas}, minimum needed {needed}")
-    if fork is Fork.CANCUN:
-        return
     if transaction.gas < (needed := transaction.floor_gas):
         problem = "insufficient gas for floor data gas cost"
         raise IntrinsicGasError(f"{problem}: gas {transaction.gas}, minimum needed {needed}")
@@ -242,11 +229,10 @@ def get_address(private_key: bytes) -> bytes:
     return to_address(PrivateKey(private_key).public_key)
 
 
-def _parse(raw: bytes, fork: Fork) -> Transaction:
+def _parse(raw: bytes) -> Transaction:
     is_typed = bool(raw) and raw[0] < 0x80
-    if is_typed and raw[0] not in (ACCESS_LIST, DYNAMIC_FEE) and (raw[0], fork) != (SET_CODE, Fork.OSAKA):
-        types = "0, 1, 2 or 4" if fork is Fork.OSAKA else "0, 1 or 2"
-        raise InvalidTransactionError(f"transaction type not supported: type {raw[0]}; use type {types}")
+    if is_typed and raw[0] not in (ACCESS_LIST, DYNAMIC_FEE, SET_CODE):
+        raise InvalidTransactionError(f"transaction type not supported: type {raw[0]}; use type 0, 1, 2 or 4")
     kind, fields = (raw[0], rlp.decode(raw[1:])) if is_typed else (LEGACY, rlp.decode(raw))
     if not isinstance(fields, list) or len(fields) != _FIELD_COUNTS[kind]:
         raise rlp.RlpError(f"a transaction of type {kind} must be a list of {_FIELD_COUNTS[kind]} elements")

@@ -1,130 +1,103 @@
 """The calls that an executor makes to its execution client, and their results (A37).
 
-The replica emits a call as an effect and receives its result as an event. geth stores only sealed blocks, and
-every call but `OpenGeth` and `FetchBlocks` refers to the last of them, its *head*.
+The replica emits a call as an effect and receives its result as an event. A client stores only final blocks, the last
+of which is its *head*. It can also run a block in a *trial*, which leaves no trace.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
-from sequencer.protocol.ethereum.block import Log
-from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.codec import U64, WireStruct
+from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.primitives import Digest
 
 RECENT_HASHES = 256
 """The number of blocks whose hashes an executor can compare with certified ones."""
 
 
+class ClientBlock(WireStruct, frozen=True):
+    """The inputs of the block that follows a client's head."""
+
+    number: U64
+    parent: Digest
+    timestamp: U64
+    """In the unit of the rollup's clock (A38)."""
+    position: bytes
+    """The height (8 bytes) and the index (4 bytes) of the block's last item in the log."""
+    bundles: tuple[Bundle, ...]
+
+
 @dataclass(frozen=True, slots=True)
-class OpenGeth:
-    """Check geth's settings and restore the blocks that it has lost. The result is a `GethHead`."""
+class OpenClient:
+    """Check the client's settings and restore the blocks that it has lost. The result is a `ClientHead`."""
 
 
 @dataclass(frozen=True, slots=True)
 class FetchBlocks:
-    """Obtain the blocks up to a certified one from other executors. The result is a `GethHead`."""
+    """Obtain the blocks up to a certified one from other executors. The result is a `ClientHead`."""
 
     number: int
     hash: Digest
 
 
 @dataclass(frozen=True, slots=True)
-class ReadAccounts:
-    """Read accounts at the head. The result is `GethAccounts`."""
+class TryBlock:
+    """Run a block and keep nothing. The result is a `Trial`."""
 
-    head: Digest
-    addresses: tuple[bytes, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class SimulateBlock:
-    """Run valid transactions as the next block, and store nothing. The result is a `SimulatedBlock`."""
-
-    head: Digest
-    timestamp: int
-    transactions: tuple[Transaction, ...]
+    block: ClientBlock
+    first: int
+    """The index of the first bundle whose result is needed. The earlier ones are expected to succeed."""
 
 
 @dataclass(frozen=True, slots=True)
-class SealBlock:
-    """Build the next block from valid transactions and make it final. The result is a `GethHead`."""
+class CommitBlock:
+    """Run a block and make it final. The result is a `ClientHead`."""
 
-    head: Digest
-    timestamp: int
-    extra_data: bytes
-    transactions: tuple[bytes, ...]
-    needs_receipts: bool
-
-
-class GethReceipt(NamedTuple):
-    """The result of one transaction."""
-
-    hash: Digest
-    is_success: bool
-    logs: tuple[Log, ...]
-    """The logs that the mailbox has emitted."""
-    revert_data: bytes | None = None
-    """The start of the output, if a simulated transaction reverted."""
-    error: str = ""
-    """Why a simulated transaction failed. It only serves explanations."""
-
-
-class GethAccount(NamedTuple):
-    """The fields of an account in geth that decide whether its transactions are valid."""
-
-    nonce: int
-    balance: int
-    has_code: bool = False
+    block: ClientBlock
 
 
 @dataclass(frozen=True, slots=True)
-class GethHead:
-    """geth's last block."""
+class ClientHead:
+    """A client's last block."""
 
     number: int
     hashes: tuple[Digest, ...]
     """The hashes of up to `RECENT_HASHES` consecutive blocks, of which this is the last."""
-    next_base_fee: int
-    receipts: tuple[GethReceipt, ...]
-    """The block's receipts, which may be omitted if `SealBlock` does not need them."""
+    failed: Digest | None = None
+    """The id of the first bundle that has failed in this block, although the log has committed it."""
 
     @property
     def hash(self) -> Digest:
         return self.hashes[-1]
 
 
+class Failure(NamedTuple):
+    """Why a client refuses a bundle. A verdict has the code and the path, and the rest explains it to users."""
+
+    code: str
+    path: str
+    expected: str
+    actual: str
+
+
 @dataclass(frozen=True, slots=True)
-class GethAccounts:
-    """The requested accounts by address."""
+class Trial:
+    """The results of a block's bundles from `TryBlock.first` on, where None is a success.
 
-    accounts: Mapping[bytes, GethAccount]
+    No bundle has seen the effects of a failed one. A client that cannot undo them ends the results at that failure.
+    """
 
-
-@dataclass(frozen=True, slots=True)
-class SimulatedBlock:
-    """The result of `SimulateBlock`, with one receipt per transaction."""
-
-    receipts: tuple[GethReceipt, ...]
+    results: tuple[Failure | None, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutionCallError:
-    """The call failed or timed out. This says nothing about the transactions, and geth must be opened again."""
+    """The call failed or timed out. This says nothing about the bundles, and the client must be opened again."""
 
     message: str
 
 
-ExecutionCall: TypeAlias = OpenGeth | FetchBlocks | ReadAccounts | SimulateBlock | SealBlock
-ExecutionCallResult: TypeAlias = GethHead | GethAccounts | SimulatedBlock | ExecutionCallError
-
-
-def adjust_base_fee(base_fee: int, gas_used: int, gas_limit: int) -> int:
-    """Return the base fee of the child of geth's block (EIP-1559)."""
-    target = gas_limit // 2
-    change = base_fee * abs(gas_used - target) // target // 8
-    if gas_used > target:
-        return base_fee + max(1, change)
-    return base_fee - change
+ExecutionCall: TypeAlias = OpenClient | FetchBlocks | TryBlock | CommitBlock
+ExecutionCallResult: TypeAlias = ClientHead | Trial | ExecutionCallError

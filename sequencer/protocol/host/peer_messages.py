@@ -57,7 +57,7 @@ MAX_SYNC_HEADERS = 512
 """Limit on the consecutive blocks that it carries as headers only, in order to reach a finalization."""
 
 
-class Stream(enum.Enum):
+class StreamKind(enum.Enum):
     """One of the two independent, ordered streams between a pair of nodes."""
 
     VOTES = "votes"
@@ -371,7 +371,7 @@ class MessageType:
 
     number: int
     body: type[PeerMessage]
-    stream: Stream
+    stream: StreamKind
     max_bytes: int
     """The limit on its encoding, which is checked before decoding."""
     _: KW_ONLY
@@ -389,78 +389,78 @@ _SHARES_RATE = Rate(per_second=256, burst=1_024, counter="shares_over_budget")
 """A peer sends one message per block. Block sync replaces any that are dropped (H10)."""
 
 _ROWS = (
-    MessageType(1, Hello, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=_HELLO_RATE),
-    MessageType(2, Have, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
-    MessageType(3, Proposal, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
-    MessageType(4, Vote, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
-    MessageType(5, Certificate, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
+    MessageType(1, Hello, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=_HELLO_RATE),
+    MessageType(2, Have, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(3, Proposal, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(4, Vote, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(5, Certificate, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
     MessageType(
         6,
         GetBlockHeaders,
-        Stream.VOTES,
+        StreamKind.VOTES,
         MAX_FIXED_SIZE_MESSAGE_BYTES,
         limit=Request(BlockHeaders, cost_bytes=128 << 10, name="headers"),
     ),
-    MessageType(7, BlockHeaders, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=Response()),
-    MessageType(8, CommitmentVote, Stream.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None, is_routine=True),
-    MessageType(9, CommitmentCertificate, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
-    MessageType(10, Batch, Stream.DATA, MAX_MESSAGE_BYTES, limit=None, is_bulk=True, is_routine=True),
+    MessageType(7, BlockHeaders, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=Response()),
+    MessageType(8, CommitmentVote, StreamKind.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(9, CommitmentCertificate, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
+    MessageType(10, Batch, StreamKind.DATA, MAX_MESSAGE_BYTES, limit=None, is_bulk=True, is_routine=True),
     MessageType(
         11,
         GetBatches,
-        Stream.DATA,
+        StreamKind.DATA,
         MAX_FIXED_SIZE_MESSAGE_BYTES,
         limit=Request(Batches, cost_bytes=64 << 10, name="batches"),
     ),
-    MessageType(12, Batches, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(12, Batches, StreamKind.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
     MessageType(
         13,
         SyncRequest,
-        Stream.DATA,
+        StreamKind.DATA,
         MAX_FIXED_SIZE_MESSAGE_BYTES,
         limit=Request(SyncResponse, cost_bytes=2 << 20, name="blocks"),
     ),
-    MessageType(14, SyncResponse, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(14, SyncResponse, StreamKind.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
     MessageType(
         15,
         GetSnapshot,
-        Stream.DATA,
+        StreamKind.DATA,
         MAX_FIXED_SIZE_MESSAGE_BYTES,
         limit=Request(SnapshotOffer, cost_bytes=2 << 20, name="offers"),
     ),
-    MessageType(16, SnapshotOffer, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response()),
+    MessageType(16, SnapshotOffer, StreamKind.DATA, MAX_MESSAGE_BYTES, limit=Response()),
     MessageType(
         17,
         GetSnapshotChunk,
-        Stream.DATA,
+        StreamKind.DATA,
         MAX_FIXED_SIZE_MESSAGE_BYTES,
         limit=Request(SnapshotChunk, cost_bytes=64 << 10, name="chunks"),
     ),
-    MessageType(18, SnapshotChunk, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
-    MessageType(20, EvidenceMessage, Stream.DATA, MAX_MESSAGE_BYTES, limit=None, is_bulk=True),
-    MessageType(21, SignedDigest, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
-    MessageType(22, GetCertificates, Stream.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
+    MessageType(18, SnapshotChunk, StreamKind.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(20, EvidenceMessage, StreamKind.DATA, MAX_MESSAGE_BYTES, limit=None, is_bulk=True),
+    MessageType(21, SignedDigest, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
+    MessageType(22, GetCertificates, StreamKind.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
     MessageType(
         23,
         GetEpochChanges,
-        Stream.DATA,
+        StreamKind.DATA,
         MAX_FIXED_SIZE_MESSAGE_BYTES,
         limit=Request(EpochChanges, cost_bytes=128 << 10, name="epoch_changes"),
     ),
-    MessageType(24, EpochChanges, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
-    MessageType(25, L1Vote, Stream.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
-    MessageType(26, RangeVote, Stream.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
-    MessageType(27, DecryptionShares, Stream.VOTES, MAX_SHARES_MESSAGE_BYTES, limit=_SHARES_RATE),
+    MessageType(24, EpochChanges, StreamKind.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(25, L1Vote, StreamKind.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
+    MessageType(26, RangeVote, StreamKind.VOTES, MAX_FIXED_SIZE_MESSAGE_BYTES, limit=None),
+    MessageType(27, DecryptionShares, StreamKind.VOTES, MAX_SHARES_MESSAGE_BYTES, limit=_SHARES_RATE),
     MessageType(
         28,
         GetStateNodes,
-        Stream.DATA,
+        StreamKind.DATA,
         128 * MAX_STATE_NODES,
         limit=Request(StateNodes, cost_bytes=256 << 10, name="state_nodes"),
     ),
-    MessageType(29, StateNodes, Stream.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
-    MessageType(30, LinkReport, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
-    MessageType(31, ForwardedProposal, Stream.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
+    MessageType(29, StateNodes, StreamKind.DATA, MAX_MESSAGE_BYTES, limit=Response(), is_bulk=True),
+    MessageType(30, LinkReport, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None),
+    MessageType(31, ForwardedProposal, StreamKind.VOTES, MAX_VOTES_MESSAGE_BYTES, limit=None, is_routine=True),
 )
 MESSAGE_TYPES: Mapping[type, MessageType] = {row.body: row for row in _ROWS}
 """The row of each member of `PeerMessage`, in order of number."""
@@ -469,7 +469,7 @@ assert MESSAGE_TYPES.keys() == set(get_args(PeerMessage)), "every peer message n
 _TYPES_BY_PREFIX = {bytes((0x92, row.number)): row.body for row in _ROWS}
 
 
-def get_stream(message: PeerMessage) -> Stream:
+def get_stream(message: PeerMessage) -> StreamKind:
     """Return the stream on which the message must be sent."""
     return MESSAGE_TYPES[type(message)].stream
 
@@ -529,14 +529,14 @@ def encode_message(message: PeerMessage) -> bytes:
     return encode((MESSAGE_TYPES[type(message)].number, body))
 
 
-def decode_message(data: bytes, stream: Stream) -> PeerMessage:
+def decode_message(data: bytes, stream: StreamKind) -> PeerMessage:
     """Decode a message that arrived on `stream`, without verifying its signatures.
 
     Raises:
         DecodeError: If the message is too large, malformed, or not allowed on this stream.
     """
     kind = peek_message_type(data)
-    stream_limit = MAX_VOTES_MESSAGE_BYTES if stream is Stream.VOTES else MAX_MESSAGE_BYTES
+    stream_limit = MAX_VOTES_MESSAGE_BYTES if stream is StreamKind.VOTES else MAX_MESSAGE_BYTES
     check_size(data, stream_limit, "message")
     if kind is None or MESSAGE_TYPES[kind].stream is not stream:
         raise DecodeError("message.number", f"does not identify a message of the {stream.value} stream")
@@ -554,4 +554,4 @@ def decode_message(data: bytes, stream: Stream) -> PeerMessage:
 def decode_open_message(data: bytes) -> PeerMessage:
     """Decode a message between a follower and its server: a commitment certificate, or a message of the data stream."""
     is_certificate = peek_message_type(data) is CommitmentCertificate
-    return decode_message(data, Stream.VOTES if is_certificate else Stream.DATA)
+    return decode_message(data, StreamKind.VOTES if is_certificate else StreamKind.DATA)

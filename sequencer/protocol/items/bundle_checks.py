@@ -11,8 +11,10 @@ from collections.abc import Iterator, Mapping
 from typing import TypeAlias
 
 from sequencer.protocol.chain.genesis import ExecutorSet, ItemRules
+from sequencer.protocol.items import client_legs
 from sequencer.protocol.items.bundle import (
     BURN,
+    EXECUTE,
     MINT,
     SEND,
     TRANSACT,
@@ -54,9 +56,14 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
     if bundle.is_upload:
         return _check_system_item(bundle) or check_part(bundle, rules)
     for index, leg in enumerate(bundle.legs):
-        if (leg.entries or leg.rollup in rules.chain_ids) and (detail := _check_leg_format(leg, rules)):
+        if leg.rollup in rules.executor_sets and rules.kinds[leg.rollup].is_client:
+            if rejection := client_legs.check_client_leg(leg, index) or client_legs.check_client_gas(bundle):
+                return rejection
+        elif (leg.entries or leg.rollup in rules.chain_ids) and (detail := _check_leg_format(leg, rules)):
             return Rejection(Reason.UNKNOWN_ROLLUP, f"item.body.legs[{index}].{detail[0]}", detail[1])
-    wrapper = check_wrapper(bundle, rules) if bundle.declared_gas else None
+    if bundle.declared_gas and client_legs.is_plain(bundle):
+        return None
+    wrapper = check_wrapper(bundle, rules) if bundle.ethereum_gas else None
     if isinstance(wrapper, Rejection):
         return wrapper
     if wrapper is not None and wrapper.is_plain:
@@ -68,14 +75,14 @@ def check_bundle(bundle: Bundle, rules: ItemRules) -> Rejection | None:
             return Rejection(
                 Reason.BAD_DECIDE_WITHIN, "item.body.decide_within", "must be 0 if all rollups are embedded"
             )
-        return _check_legs(bundle) or check_delivery_gas(bundle, rules.securities)
+        return _check_legs(bundle) or check_delivery_gas(bundle, rules.secured_kinds)
     return (
         _check_external(bundle, rules)
         or _check_legs(bundle)
         or _check_cycles(bundle, rules.executor_sets)
         or _check_access(bundle, rules)
         or check_secured_legs(bundle, wrapper, rules)
-        or check_delivery_gas(bundle, rules.securities)
+        or check_delivery_gas(bundle, rules.secured_kinds)
     )
 
 
@@ -88,6 +95,8 @@ def _check_leg_format(leg: Leg, rules: ItemRules) -> tuple[str, str] | None:
         return ("rollup", f"rollup {leg.rollup} is an EVM rollup; {remedy}")
     if leg.gas:
         return "rollup", f"rollup {leg.rollup} is not an Ethereum rollup; remove the operation {TRANSACT}"
+    if leg.client_gas:
+        return "rollup", f"rollup {leg.rollup} is not a client rollup; remove the operation {EXECUTE}"
     if not rules.takes_entries(leg.rollup):
         return "entries", f"rollup {leg.rollup} is not a data rollup; publish to a rollup whose VM is 'data'"
     return None
@@ -162,7 +171,7 @@ def _check_references(bundle: Bundle) -> Rejection | None:
             for arg_index, argument in enumerate(operation.arguments):
                 if isinstance(argument, OutputReference):
                     path = f"item.body.legs[{leg_index}].operations[{op_index}].arguments[{arg_index}]"
-                    if argument.leg >= leg_index or bundle.legs[argument.leg].gas:
+                    if argument.leg >= leg_index or bundle.legs[argument.leg].rollup in bundle.declared_gas:
                         return Rejection(Reason.BAD_REFERENCE, path, "must point to an earlier leg of operations")
                     if operation.name == SEND and arg_index == 0:
                         return Rejection(Reason.BAD_REFERENCE, path, "is a destination, so it must be a rollup id")

@@ -198,7 +198,7 @@ def check_control_rules(control: Control | Part, rules: ItemRules) -> Rejection 
     path = "item.body.legs[0]"
     if isinstance(control, TakeSnapshot | RevertToSnapshot | EditAccounts | Reset) and not rules.allows_state_edits:
         return Rejection(Reason.UNKNOWN_KIND, path, L1_REFUSAL)
-    if isinstance(control, EditAccounts | EditChain) and control.rollup not in rules.evm_rollups.values():
+    if isinstance(control, EditAccounts | EditChain) and control.rollup not in rules.embedded_evm_rollups:
         return Rejection(Reason.UNKNOWN_ROLLUP, f"{path}.entries[0].rollup", "must be an embedded EVM rollup")
     if isinstance(control, EditChain) and (control.gas_limit or 0) > rules.max_item_gas:
         detail = f"must set a gas limit of at most {rules.max_item_gas}; raise that with --param evm_max_item_gas=N"

@@ -380,8 +380,8 @@ def make_evm_bundle(
             chain_id = terms.conditions[0].chain_id
         if chain_id is None:
             return Rejection(Reason.WRONG_CHAIN, path, "only replay-protected (EIP-155) transactions allowed over RPC")
-        if chain_id not in rules.evm_rollups:
-            return Rejection(Reason.WRONG_CHAIN, path, _describe_chain_ids(chain_id, rules.evm_rollups))
+        if chain_id not in rules.embedded_evm_by_chain_id:
+            return Rejection(Reason.WRONG_CHAIN, path, _describe_chain_ids(chain_id, rules.embedded_evm_by_chain_id))
         if problem := admission.check_gas_cap(gas, rules.max_item_gas, "bundle"):
             return Rejection(Reason.OVERSIZE, path, problem[1])
         if not rules.is_development and (problem := admission.check_fee(transaction.max_fee_per_gas, MIN_BASE_FEE)):
@@ -389,10 +389,10 @@ def make_evm_bundle(
         if transaction.authorizations and terms.valid_until:
             detail = "transaction type not supported in a bundle; send the EIP-7702 transaction alone first"
             return Rejection(Reason.BAD_BINDING, path, detail)
-        rollups.append(rules.evm_rollups[chain_id])
+        rollups.append(rules.embedded_evm_by_chain_id[chain_id])
     for index, condition in enumerate(terms.conditions):
-        if condition.chain_id not in rules.evm_rollups:
-            detail = _describe_chain_ids(condition.chain_id, rules.evm_rollups)
+        if condition.chain_id not in rules.embedded_evm_by_chain_id:
+            detail = _describe_chain_ids(condition.chain_id, rules.embedded_evm_by_chain_id)
             return Rejection(Reason.WRONG_CHAIN, f"item.body.conditions[{index}]", detail)
     bundle = EvmBundle(tuple(transactions), tuple(rollups), terms, item)
     return _reject_leg(check_nonce_order(transactions)) or bundle

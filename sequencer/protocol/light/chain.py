@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeVar
+from typing import Protocol, TypeVar, runtime_checkable
 
 from sequencer.protocol.chain.commitment import CertifiedChain, Commitment, CommitmentCertificate
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import DecodeError, VerificationError
-from sequencer.protocol.primitives import Height, ValidatorIndex
+from sequencer.protocol.primitives import Epoch, Height, ValidatorIndex
 
 _T = TypeVar("_T")
 
@@ -53,10 +53,25 @@ def decode_file(decode: Callable[[bytes], _T], data: bytes) -> _T:
         raise VerificationError(f"decode: {error}", check=error.path) from None
 
 
+@runtime_checkable
+class GenesisSource(Protocol):
+    """A source of committees that follows upgrades, such as a `LightClient`."""
+
+    def get_genesis(self, epoch: Epoch) -> Genesis: ...
+
+
+def select_genesis(epoch: Epoch, genesis: Genesis, committees: CommitteeSource | None) -> Genesis:
+    """Return the genesis under which an epoch ran. Only `committees` can know one that precedes `genesis`."""
+    if epoch < genesis.first_epoch and isinstance(committees, GenesisSource):
+        return committees.get_genesis(epoch)
+    return genesis
+
+
 def verify_chain(
     chain: CertifiedChain, genesis: Genesis, verifier: Verifier, committees: CommitteeSource | None = None
 ) -> Commitment:
     """Return the chain's first commitment, or raise `VerificationError` if this network has not certified it."""
+    genesis = select_genesis(chain.certificate.epoch, genesis, committees)
     chain.verify(genesis.hash, (committees or genesis).get_committee(chain.certificate.epoch), verifier)
     return chain.commitments[0]
 

@@ -6,9 +6,11 @@ It does no I/O and reads no clock. Callers fetch the proofs of epoch changes, an
 from __future__ import annotations
 
 import math
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from sequencer.protocol.chain.commitment import CommitmentCertificate
+from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
+from sequencer.protocol.chain.directory import amend_genesis, list_entries
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.evidence import Equivocation, SignedDigest, find_equivocation
 from sequencer.protocol.chain.genesis import Genesis
@@ -17,10 +19,11 @@ from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import LocalError, PeerError, SequencerError, UnknownEpochError, VerificationError
 from sequencer.protocol.light.chain import VerifiedBlock
 from sequencer.protocol.light.trust import TrustedEpoch, compute_trust_expiry, is_seeded
-from sequencer.protocol.primitives import Epoch, Height
+from sequencer.protocol.primitives import Digest, Epoch, Height
 from sequencer.protocol.signing import SignatureKind
 
 MAX_EPOCHS_IN_MEMORY = 2_048
+MAX_PREDECESSORS = 32
 MAX_REMEMBERED_CERTIFICATES = 1_024
 DEFAULT_MAX_AGE_SECONDS = 120.0
 """How old a block may be for its state to count as current. This allows for a slow node and an inexact clock."""
@@ -101,13 +104,19 @@ class LightClient:
         archive: EpochArchive | None = None,
         *,
         is_expiring: bool = True,
+        predecessors: Sequence[Genesis] = (),
+        on_upgrade: Callable[[Genesis], None] = lambda successor: None,
     ) -> None:
         """Start from the genesis, from `trust` or from the newest change in `archive`, whichever is latest.
 
-        With `is_expiring` off, the client also believes committees that may have withdrawn their stake.
+        With `is_expiring` off, the client also believes committees that may have withdrawn their stake. A caller
+        that keeps `archive` for a later run saves each new genesis in `on_upgrade`, and restores the `predecessors`.
         """
+        self.predecessors = list(predecessors)
+        """The earlier genesis files that this client has followed, oldest first. They verify old proofs."""
+        self._on_upgrade = on_upgrade
         self.genesis = genesis
-        """The genesis, with the rollups and executors of the newest verified directory (A50)."""
+        """The newest genesis, with the rollups and executors of the newest verified directory (A50)."""
         self.directory_height: Height = 0
         """The height at which that directory was proven."""
         self.verifier = verifier
@@ -134,10 +143,16 @@ class LightClient:
         """Return whether further proofs can reveal the committee of `epoch`."""
         return self.trust is not None or epoch > max(self.genesis.first_epoch + 1, self.epoch)
 
+    def get_genesis(self, epoch: Epoch) -> Genesis:
+        """Return the genesis under which an epoch's committee signs, as far as this client knows."""
+        newest_first = (self.genesis, *reversed(self.predecessors))
+        return next((genesis for genesis in newest_first if genesis.first_epoch <= epoch), self.genesis)
+
     def get_committee(self, epoch: Epoch) -> Committee:
         """Return the committee of an epoch, or raise `UnknownEpochError`."""
-        if epoch < self.genesis.first_epoch + 2:
-            return self.genesis.get_committee(epoch)
+        genesis = self.get_genesis(epoch)
+        if epoch < genesis.first_epoch + 2:
+            return genesis.get_committee(epoch)
         if epoch != self._committee.epoch:
             if (change := self.archive.get(epoch - 1)) is None:
                 problem = "is not known yet" if self.is_behind(epoch) else "precedes the trusted epoch"
@@ -148,7 +163,7 @@ class LightClient:
     def get_expiry(self, epoch: Epoch) -> float:
         """Return the time from which the signatures of an epoch's committee no longer count. It can be infinite."""
         if self._is_expiring:
-            return compute_trust_expiry(self.genesis, epoch, self.archive.get)
+            return compute_trust_expiry(self.get_genesis(epoch), epoch, self.archive.get)
         return math.inf
 
     def check_trust(self, now_ms: int) -> None:
@@ -170,8 +185,9 @@ class LightClient:
             ForkError: A different proof for this epoch is known.
         """
         known = self.archive.get(change.epoch)
+        genesis = self.get_genesis(change.epoch)
         if self.trust is not None:
-            _check_trusted(change, self.trust, self.genesis)
+            _check_trusted(change, self.trust, genesis)
             if known is not None and known.commitment != change.commitment:
                 message = f"trust: {self.trust} contradicts the saved state; correct it or delete that state"
                 raise LocalError(message, check="trust.mismatch")
@@ -181,7 +197,7 @@ class LightClient:
                 message = f"expected the end of epoch {self.next_epoch}, got {change.epoch}"
                 raise VerificationError(message, check="epoch_change.epoch")
             try:
-                change.verify(self.genesis.hash, self.genesis.l1, self.get_committee(change.epoch), self.verifier)
+                change.verify(genesis.hash, genesis.l1, self.get_committee(change.epoch), self.verifier)
             except PeerError as error:
                 raise VerificationError(str(error), check=error.check) from None
             if known is not None:
@@ -217,6 +233,76 @@ class LightClient:
             del self._certificates[next(iter(self._certificates))]
         self._newest_time_ms = max(self._newest_time_ms, time_ms)
 
+    def follow(self, successor: Genesis, certificate: CommitmentCertificate, now_ms: int) -> None:
+        """Continue under the genesis of a planned upgrade. The arguments and errors are those of `verify_successor`."""
+        self.verify_successor(successor, certificate, now_ms)
+        self._adopt(successor)
+
+    def start_after_upgrades(self, successors: Sequence[Genesis], change: EpochChange, now_ms: int) -> None:
+        """Apply the end of the trusted epoch, which ran under the last of `successors`, if there are any (U6).
+
+        The trusted commitment names that genesis, and each genesis names the one before, so no signature is needed.
+
+        Raises:
+            VerificationError: The change is not the trusted one, or the files are not consecutive upgrades.
+        """
+        if self.trust is None:
+            raise LocalError("trust: the client has no starting point that it has yet to apply")
+        genesis = self.get_genesis(change.epoch)
+        for successor in successors:
+            if successor.predecessor is None or not successor.is_upgrade:
+                raise VerificationError("trust: no planned upgrade leads to that epoch", check="successor.recovery")
+            if successor.predecessor.commitment.genesis_hash != genesis.hash or successor.first_epoch < self.epoch:
+                raise VerificationError("trust: does not continue the known chain", check="successor.predecessor")
+            genesis = successor
+        _check_trusted(change, self.trust, genesis)
+        for successor in successors:
+            self._adopt(successor)
+        self.apply(change, now_ms)
+
+    def _adopt(self, successor: Genesis) -> None:
+        self._on_upgrade(successor)
+        self.predecessors.append(self.genesis.original)
+        del self.predecessors[:-MAX_PREDECESSORS]
+        self._committee = successor.committee
+        if self.genesis.directory_digest:  # A genesis file does not list the rollups that have registered.
+            successor = amend_genesis(successor, list_entries(self.genesis))
+        self.genesis = successor
+
+    def verify_successor(self, successor: Genesis, certificate: CommitmentCertificate, now_ms: int) -> None:
+        """Check that a planned upgrade has replaced this client's genesis with `successor` (U6).
+
+        The client must have applied all epoch changes of its genesis. `certificate` is any commitment certificate of
+        the successor's first epoch.
+
+        Raises:
+            VerificationError: The successor is a recovery, does not continue the verified chain, or is not certified.
+            TrustExpiredError: The committee that would have certified it may have withdrawn its stake.
+        """
+        is_own_epoch = successor.first_epoch > self.genesis.first_epoch
+        closing = self.archive.get(successor.first_epoch - 1) if is_own_epoch else None
+        check_upgrade_from(successor, None if closing is None else closing.commitment)
+        if successor.first_epoch != self.epoch:
+            message = f"successor: the chain has continued after epoch {successor.first_epoch - 1}"
+            raise VerificationError(message, check="successor.continued")
+        self.verify_successor_hash(successor.hash, certificate, now_ms)
+
+    def verify_successor_hash(self, genesis_hash: Digest, certificate: CommitmentCertificate, now_ms: int) -> None:
+        """Check that the newest known committee has begun its epoch under another genesis (U6).
+
+        This part of `verify_successor` does not read that genesis, so it also works for one of a later release.
+        """
+        if self.trust is not None or certificate.epoch != self.epoch or self.epoch == self.genesis.first_epoch:
+            message = f"successor: a certificate of epoch {certificate.epoch} does not follow the last epoch change"
+            raise VerificationError(message, check="successor.epoch")
+        self.check_trust(now_ms)  # The old parameters decide this, because the new ones are not proven yet.
+        if genesis_hash == self.genesis.hash:
+            raise VerificationError("successor: is the current genesis", check="successor.predecessor")
+        try:
+            certificate.verify(genesis_hash, self.get_committee(self.epoch), self.verifier)
+        except PeerError as error:
+            raise VerificationError(f"successor: {error}", check="successor.certificate") from None
+
     def _check_bonded(self, epoch: Epoch, now_ms: int) -> None:
         if now_ms >= (expiry := self.get_expiry(epoch)):
             self.check_trust(now_ms)
@@ -233,6 +319,17 @@ class LightClient:
         """
         now_ms = max(self._newest_time_ms, 0 if is_seeded(self.genesis) else now_ms)
         check_age(block, now_ms, max_age_seconds)
+
+
+def check_upgrade_from(successor: Genesis, halt: Commitment | None) -> None:
+    """Raise `VerificationError` unless `successor` is a planned upgrade from the verified commitment `halt` (U6).
+
+    `halt` is None if the caller has verified no commitment from which the successor could continue.
+    """
+    if successor.predecessor is None or not successor.is_upgrade:
+        raise VerificationError("successor: only a planned upgrade can be proven", check="successor.recovery")
+    if successor.predecessor.commitment != halt:
+        raise VerificationError("successor: does not continue the verified chain", check="successor.predecessor")
 
 
 def check_age(block: VerifiedBlock, now_ms: int, max_age_seconds: float) -> None:

@@ -16,7 +16,7 @@ from sequencer.protocol.chain.evidence import (
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.committee import Committee, CommitteeSource
 from sequencer.protocol.crypto.signatures import Verifier
-from sequencer.protocol.light.chain import decode_file
+from sequencer.protocol.light.chain import decode_file, select_genesis
 from sequencer.protocol.primitives import Digest, Epoch, ValidatorIndex
 
 
@@ -56,7 +56,7 @@ def verify_evidence(
 ) -> EvidenceSummary:
     """Verify an evidence file, or raise `VerificationError`."""
     evidence = decode_file(decode_evidence, data)
-    evidence.verify(genesis, verifier, committees)
+    evidence.verify(select_genesis(evidence.epoch, genesis, committees), verifier, committees)
     return describe_evidence(evidence, (committees or genesis).get_committee(evidence.epoch))
 
 

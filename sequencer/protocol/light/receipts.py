@@ -126,7 +126,7 @@ def get_transaction_hashes(proof: VerifiedInclusion | VerifiedReceipt, genesis: 
 
     Each identifies the item as well as its id does, because a transaction is valid in only one bundle (A30).
     """
-    if set(proof.rollups) <= set(genesis.item_rules.evm_rollups.values()):
+    if set(proof.rollups) <= set(genesis.item_rules.embedded_evm_rollups):
         return proof.leg_digests
     return ()
 

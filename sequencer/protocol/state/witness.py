@@ -58,7 +58,7 @@ class WitnessLimitError(Exception):
     """The step has loaded more than `MAX_WITNESS_BYTES`, and is therefore void."""
 
 
-class NodeStore:
+class WitnessNodes:
     """The nodes that one step has loaded or created."""
 
     def __init__(self, source: _Source) -> None:
@@ -109,14 +109,14 @@ class NodeStore:
 
 
 class PartialTree(StateTree):
-    """A state that loads nodes as `get` and `update` need them, and whose versions all share one `NodeStore`.
+    """A state that loads nodes as `get` and `update` need them, and whose versions all share one `WitnessNodes`.
 
     Both methods raise the store's failure. The methods that walk a whole tree raise `AttributeError`.
     """
 
     __slots__ = ("nodes",)
 
-    def __init__(self, nodes: NodeStore, root: Digest) -> None:
+    def __init__(self, nodes: WitnessNodes, root: Digest) -> None:
         self.nodes = nodes
         self.root = root
         self.replaced_bytes = 0
@@ -124,7 +124,7 @@ class PartialTree(StateTree):
     @classmethod
     def from_tree(cls, tree: StateTree) -> Self:
         """Return a view of a full tree, which records a witness."""
-        return cls(NodeStore(lambda path, _: encode_node(tree.get_node(path))), tree.root)
+        return cls(WitnessNodes(lambda path, _: encode_node(tree.get_node(path))), tree.root)
 
     @classmethod
     def from_witness(cls, root: Digest, witness: Sequence[bytes]) -> Self:
@@ -136,7 +136,7 @@ class PartialTree(StateTree):
         if len(witness) > MAX_WITNESS_NODES or measure_witness(witness) > MAX_ENCODED_WITNESS_BYTES:
             raise InvalidWitnessError("the witness is too large")
         preimages = {sha256(preimage).digest(): preimage for preimage in witness}
-        return cls(NodeStore(lambda _, digest: preimages.get(digest)), root)
+        return cls(WitnessNodes(lambda _, digest: preimages.get(digest)), root)
 
     def get(self, key: str) -> StateValue | None:
         path = compute_key_path(key)

@@ -15,7 +15,7 @@ BATCH_STEPS = 64
 _PADDING = pack(*[0] * 8)
 
 
-class Ledger:
+class ValidityLedger:
     """The complete state of a validity rollup.
 
     Args:
@@ -41,10 +41,10 @@ class Ledger:
     def state(self) -> ProvenState:
         return ProvenState(self.tree.root, len(self.tree.leaves), self._step_chain, self._void_chain)
 
-    def copy(self) -> Ledger:
+    def copy(self) -> ValidityLedger:
         """Return an independent ledger in the same state. This hashes the whole tree."""
         balances = {leaf.key: leaf.balance for leaf in self.tree.leaves[1:]}
-        return Ledger(self.domain, balances, self._step_chain, self._void_chain)
+        return ValidityLedger(self.domain, balances, self._step_chain, self._void_chain)
 
     def run_batch(self, steps: Sequence[Payment], capacity: int = BATCH_STEPS) -> bytes:
         """Run at most `capacity` steps, and return the inputs of a circuit of that capacity."""

@@ -11,16 +11,17 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.bounds import QueueBound, TableBounds, measure_miscount
 from sequencer.protocol.crypto.signatures import Verifier
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import CallExecutionClient, PublishExecutorVotes, PublishItems
 from sequencer.protocol.host.events import ExecutionClientResponded
 from sequencer.protocol.items.attestation import ExecutorCertificate, ExecutorVote, VerdictList
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.primitives import Instant, RollupId, TableBounds
+from sequencer.protocol.primitives import Instant, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity, ExecutorStatus, pack_votes
-from sequencer.replica.attestation.early_votes import MAX_EARLY_WEIGHT, EarlyVotes
+from sequencer.replica.attestation.early_votes import EarlyVotes
 from sequencer.replica.attestation.execution_session import MAX_RESULTS_PER_BUNDLE, ExecutionSession
 from sequencer.replica.attestation.report_pool import ReportPool
 from sequencer.replica.attestation.verdict_lists import compute_subject
@@ -54,7 +55,7 @@ class AttestationExchange:
         engine: ExecutionEngine,
         inclusion: RankedInclusion,
     ) -> None:
-        self._genesis = engine.genesis
+        self._amended_genesis = engine.amended_genesis
         self._engine = engine
         self._is_listening = has_validator_keys or identity is not None
         self._has_validator_keys = has_validator_keys
@@ -77,22 +78,22 @@ class AttestationExchange:
 
     def _follow_directory(self) -> None:
         """Adopt the engine's current rollups and executor keys, and start attesting once this node's rollup exists."""
-        before = self._genesis.item_rules.executor_sets
-        self._genesis = self._engine.genesis
-        self._seat_count = sum(len(rollup.executors) for rollup in self._genesis.rollups)
+        before = self._amended_genesis.item_rules.executor_sets
+        self._amended_genesis = self._engine.amended_genesis
+        self._seat_count = sum(len(rollup.executors) for rollup in self._amended_genesis.rollups)
         for rollup, previous in before.items():
-            if self._genesis.item_rules.executor_sets.get(rollup) != previous:
+            if self._amended_genesis.item_rules.executor_sets.get(rollup) != previous:
                 # The votes of a replaced key no longer count, and must not use up its successor's allowance (A52).
                 self._verdicts.forget_votes(rollup)
                 self._reports.forget_votes(rollup)
         identity = self._identity
         if identity is None:
             return
-        executors = self._genesis.item_rules.executor_sets.get(identity.rollup)
+        executors = self._amended_genesis.item_rules.executor_sets.get(identity.rollup)
         if not executors:
             return
         if self._attester is None:
-            self._attester = Attester(identity, self._genesis, self._engine)
+            self._attester = Attester(identity, self._amended_genesis, self._engine)
         self._is_seated = executors.public_keys[identity.index] == identity.signer.public_key
 
     def rebind(self, engine: ExecutionEngine) -> None:
@@ -111,9 +112,9 @@ class AttestationExchange:
         return None if self._attester is None else self._attester.get_status()
 
     @property
-    def geth(self) -> ExecutionSession | None:
+    def session(self) -> ExecutionSession | None:
         """The session with this executor's execution client, if it has one."""
-        return None if self._attester is None else self._attester.geth
+        return None if self._attester is None else self._attester.session
 
     def on_execution_response(self, response: ExecutionClientResponded) -> None:
         """Process a response of the execution client."""
@@ -123,16 +124,28 @@ class AttestationExchange:
     def get_bounds(self) -> TableBounds:
         """Return the size and limit of each table (I11)."""
         voted, runs = (0, 0) if self._attester is None else self._attester.sizes
-        undecided = self._genesis.parameters.max_pending_items_per_rollup
+        undecided = self._amended_genesis.parameters.max_pending_items_per_rollup
         return {
-            "verdict_lists": (self._verdicts.size, undecided * len(self._genesis.rollups)),
+            "verdict_lists": self._bound_by_pending(
+                self._verdicts.size, undecided * len(self._amended_genesis.rollups)
+            ),
             **self._reports.get_bounds(),
-            "early_votes": (self._early.weight, MAX_EARLY_WEIGHT),
+            **self._early.get_bounds(),
             "certificate_candidates": (self._inclusion.size, MAX_CANDIDATES),
-            "geth_results": (self.geth.cached_results if self.geth else 0, undecided * MAX_RESULTS_PER_BUNDLE),
-            "bundles_voted": (voted, undecided),
-            "speculative_runs": (runs, undecided * len(self._genesis.rollups)),
+            "client_results": self._bound_by_pending(
+                self.session.cached_results if self.session else 0, undecided * MAX_RESULTS_PER_BUNDLE
+            ),
+            "client_gas_miscount": measure_miscount(self.session.count_miscounted_gas() if self.session else 0),
+            "bundles_voted": self._bound_by_pending(voted, undecided),
+            "speculative_runs": self._bound_by_pending(runs, undecided * len(self._amended_genesis.rollups)),
         }
+
+    def _bound_by_pending(self, size: int, limit: int) -> tuple[int, int]:
+        """Return the bound of a table about undecided bundles, which is a queue only while none is pending.
+
+        A bundle whose executors are silent may wait for minutes, until its deadline.
+        """
+        return (size, limit) if self._engine.pending else QueueBound(size, limit)
 
     def get_counters(self) -> dict[str, int]:
         """Return event counts for the replica's statistics."""
@@ -157,7 +170,7 @@ class AttestationExchange:
     def _add(self, vote: ExecutorVote) -> bool:
         """Verify and store a vote, hold it until its block is executed, or ignore it. Return False if it is invalid."""
         attestation = vote.attestation
-        executors = self._genesis.item_rules.executor_sets.get(attestation.rollup)
+        executors = self._amended_genesis.item_rules.executor_sets.get(attestation.rollup)
         if executors is None or vote.executor >= len(executors.public_keys):
             self._counters.rejected += 1
             return False
@@ -173,7 +186,7 @@ class AttestationExchange:
         if self._engine.lacks_bond(attestation.rollup, vote.executor) or not pool.wants(vote):
             return True
         try:
-            vote.verify(self._genesis, self._verifier)
+            vote.verify(self._amended_genesis, self._verifier)
         except PeerError:
             self._counters.rejected += 1
             return False
@@ -199,7 +212,7 @@ class AttestationExchange:
         if self._attester is not None:
             self._attester.on_executed(executed)
             self._update_idleness(self._attester.rollup, executed)
-        if self._engine.genesis is not self._genesis:
+        if self._engine.amended_genesis is not self._amended_genesis:
             self._follow_directory()
         for vote in self._early.pop(self._engine.height):
             self._add(vote)
@@ -215,14 +228,14 @@ class AttestationExchange:
     def poll(
         self, lag: int, now: Instant, *, is_lag_known: bool
     ) -> list[PublishExecutorVotes | PublishItems | CallExecutionClient]:
-        """Put due certificates in this validator's lane and return the votes to gossip and any call to geth.
+        """Put due certificates in this validator's lane and return the votes to gossip and any call to the client.
 
         `lag` is the number of unexecuted finalized blocks. An executor that lags too far does not vote, because the
         bundles it sees as pending have probably been decided. It still challenges, since attacks can make it lag (W13).
         The same holds until a peer has told it how far the chain is.
         """
         effects: list[PublishExecutorVotes | PublishItems | CallExecutionClient] = []
-        if self._attester is not None and is_lag_known and lag <= self._genesis.parameters.max_delivery_lag:
+        if self._attester is not None and is_lag_known and lag <= self._amended_genesis.parameters.max_delivery_lag:
             votes = self._attester.sign_due_votes(self._verdicts, self._verdicts.pop_has_news())
             if self._is_seated:  # Otherwise the attester republishes them once the key has taken effect.
                 self.on_votes(votes)
@@ -230,7 +243,7 @@ class AttestationExchange:
         watcher = None if self._attester is None else self._attester.watcher
         if watcher is not None and self._identity is not None and self._identity.is_watching:
             effects.extend(watcher.poll(self._engine.height + lag))
-        if self.geth is not None and (call := self.geth.poll()) is not None:
+        if self.session is not None and (call := self.session.poll()) is not None:
             effects.append(CallExecutionClient(call))
         if self._has_validator_keys:
             self._include_certificates(now)

@@ -59,7 +59,7 @@ While blocks are frequent, their number alone would be shorter than the round tr
 HEARTBEAT_HEIGHTS = 2
 """Heartbeats are signed at multiples of this height, so that all executors sign the same ones."""
 MAX_AWAITED_ROOTS = 64
-"""The limit on the roots that wait for geth to build a block. The oldest are dropped."""
+"""The limit on the roots that wait for the client to build a block. The oldest are dropped."""
 MAX_PUBLICATION_BYTES = 48 << 10
 """The limit on the encoded votes in one gossip message."""
 MAX_PASSES_PER_BLOCK = 32
@@ -93,7 +93,7 @@ class ExecutorStatus:
     """Whether the executor has stopped attesting because the log contradicts its own result (A12)."""
     dispute: str | None = None
     """Names the latest false verdict, which is the cause of any freeze, or else false roots, and the signers."""
-    geth_error: str | None = None
+    client_error: str | None = None
     """Why the rollup's execution client is unavailable, until it has caught up (A37)."""
     watcher_error: str | None = None
     """Why this node cannot challenge or assert on an optimistic rollup (W13)."""
@@ -119,18 +119,18 @@ class _OwnList:
 class Attester:
     """Produces the votes of one executor, within the limits that other nodes will verify."""
 
-    def __init__(self, identity: ExecutorIdentity, genesis: Genesis, engine: ExecutionEngine) -> None:
+    def __init__(self, identity: ExecutorIdentity, amended_genesis: Genesis, engine: ExecutionEngine) -> None:
         """Create the attester of the executor `identity`, whose rollup `engine` must execute."""
         self._identity = identity
-        self._genesis = genesis
+        self._amended_genesis = amended_genesis
         self._engine = engine
         self._speculation = Speculation(engine, identity.rollup)
-        supports = genesis.get_rollup(identity.rollup).supports
-        self.geth = ExecutionSession(engine, identity.rollup) if supports.is_geth else None
+        supports = amended_genesis.get_rollup(identity.rollup).supports
+        self.session = ExecutionSession(engine, identity.rollup) if supports.has_client else None
         """Set if an execution client runs the rollup."""
         self.watcher = Watcher(identity.rollup, identity.signer) if supports.is_optimistic else None
         self._awaited_roots: deque[tuple[int, RootAttestation]] = deque(maxlen=MAX_AWAITED_ROOTS)
-        """Roots that lack the hash of geth's block with this number (A38)."""
+        """Roots that lack the hash of the client's block with this number (A38)."""
         self._lists: dict[ListId, _OwnList] = {}
         self._list_ids: dict[Digest, ListId] = {}
         """The list of each bundle that has a verdict."""
@@ -160,15 +160,16 @@ class Attester:
         engine = self._engine
         verdicts = [dispute for dispute in engine.disputes if dispute.certificate.verdicts]
         disputes = verdicts or engine.disputes
-        contradiction = None if self.geth is None else self.geth.contradiction
+        contradiction = None if self.session is None else self.session.contradiction
+        described = disputes[-1].describe(self._amended_genesis) if disputes else None
         return ExecutorStatus(
             rollup=rollup,
             index=self._identity.index,
             resolved_height=engine.get_resolved_height(rollup),
             is_suspended=engine.is_suspended(rollup),
             is_frozen=not self._can_attest(),
-            dispute=disputes[-1].describe(self._genesis) if disputes else contradiction,
-            geth_error=None if self.geth is None else self.geth.problem,
+            dispute="; ".join(filter(None, (described, contradiction))) or None,
+            client_error=None if self.session is None else self.session.problem,
             watcher_error=None if self.watcher is None else self.watcher.problem,
         )
 
@@ -181,8 +182,8 @@ class Attester:
         """Switch to the engine that was rebuilt after state sync (R2)."""
         self._engine = engine
         self._speculation = Speculation(engine, self._identity.rollup)
-        if self.geth is not None:
-            self.geth.rebind(engine)
+        if self.session is not None:
+            self.session.rebind(engine)
         self._forget([bundle_id for bundle_id in self._list_ids if engine.get_pending(bundle_id) is None])
         self._state_changed = True
 
@@ -193,20 +194,21 @@ class Attester:
 
     def on_execution_response(self, response: ExecutionClientResponded) -> None:
         """Pass on the execution client's response, which may enable further votes."""
-        assert self.geth is not None
-        self.geth.on_response(response)
-        self._state_changed = True
+        assert self.session is not None
+        self._state_changed |= self.session.on_response(response)
 
     def on_executed(self, executed: ExecutedBlock) -> None:
         """Prune the verdicts on decided bundles and schedule roots or a heartbeat if they are due (A11, A13)."""
         self._forget(decision.item_id for decision in executed.decisions)
-        if self.geth is not None:
-            self.geth.on_executed()
+        if self.session is not None:
+            self.session.on_executed()
         self._state_changed = True
         self._passes = 0
         self._visits = 0
         if self._can_attest():
             self._schedule_reports(executed.header.height)
+        else:
+            self._speculation.clear()  # No further pass would release its runs and its copy of the state.
 
     def _forget(self, decided: Iterable[Digest]) -> None:
         """Drop the verdicts on these bundles, and the lists whose bundles are all decided."""
@@ -228,10 +230,10 @@ class Attester:
         rollup = self._identity.rollup
         roots = find_due_roots(self._engine, rollup)
         if roots is not None:
-            if self.geth is None:
+            if self.session is None:
                 self._due[AttestationKind.ROOT] = roots
             else:
-                self._awaited_roots.append((self.geth.sealed_number, roots))
+                self._awaited_roots.append((self.session.sealed_number, roots))
         if self._engine.is_suspended(rollup) and height % HEARTBEAT_HEIGHTS == 0:
             self._due[AttestationKind.HEARTBEAT] = HeartbeatAttestation(rollup, height)
         if self.watcher is not None:
@@ -254,8 +256,8 @@ class Attester:
         votes = self._sign_reports()
         for verdict in self._speculation.predict(certified):
             self._record(verdict)
-        if self.geth is not None:
-            self.geth.on_predicted(self._speculation.scratch_vm, self._speculation.statuses)
+        if self.session is not None:
+            self.session.on_predicted(self._speculation.scratch_vm, self._speculation.statuses)
         for list_id, own in self._lists.items():
             if own.verdicts and self._is_due(list_id, own):
                 votes.append(self._sign_list(list_id, own))
@@ -263,10 +265,10 @@ class Attester:
         return votes
 
     def _sign_reports(self) -> list[ExecutorVote]:
-        """Sign the queued roots, heartbeat and assertion. They stay queued while geth is unavailable or behind."""
-        if self.geth is not None:
-            self._complete_roots(self.geth)
-            if not self.geth.is_ready:
+        """Sign the queued roots, heartbeat and assertion. They wait while the client is unavailable or behind."""
+        if self.session is not None:
+            self._complete_roots(self.session)
+            if not self.session.is_ready:
                 return []
         votes = []
         for attestation in self._due.values():
@@ -277,20 +279,20 @@ class Attester:
 
     def _use_allowance(self, attestation: Attestation) -> bool:
         """Count roots, a heartbeat or an assertion against the peers' rate limit, and return whether it fits (A14)."""
-        height = find_report_height(attestation, self._engine.genesis, self._engine)
+        height = find_report_height(attestation, self._engine.amended_genesis, self._engine)
         previous = self._reported.get(attestation.KIND)
         self._reported[attestation.KIND] = height
         return height not in (None, previous)
 
-    def _complete_roots(self, geth: ExecutionSession) -> None:
-        """Add geth's block hash to the roots that were waiting for it, and queue the latest for signing (A38)."""
-        built_number = geth.final_number or 0
+    def _complete_roots(self, session: ExecutionSession) -> None:
+        """Add the client's block hash to the roots that were waiting for it, and queue the latest for signing (A38)."""
+        built_number = session.final_number or 0
         while self._awaited_roots:
             number, roots = self._awaited_roots[0]
             if number > built_number:
                 break
             self._awaited_roots.popleft()
-            block_hash = geth.get_block_hash(number)
+            block_hash = session.get_block_hash(number)
             if block_hash is not None:
                 self._due[AttestationKind.ROOT] = structs.replace(roots, receipt_root=block_hash)
 
@@ -314,13 +316,13 @@ class Attester:
     def _is_due(self, list_id: ListId, own: _OwnList) -> bool:
         """Return whether a list has changed or may have been lost, and other nodes would take its next revision."""
         engine = self._engine
-        wait_ms = REPUBLISH_TICKS * self._genesis.parameters.idle_ms
+        wait_ms = REPUBLISH_TICKS * self._amended_genesis.parameters.idle_ms
         is_old = engine.height >= own.signed_height + REPUBLISH_HEIGHTS and engine.time_ms >= own.signed_ms + wait_ms
         if not (own.has_changed or own.is_overdue or is_old):
             return False
-        awaited = None if self.geth is None else self.geth.awaited_bundle
+        awaited = None if self.session is None else self.session.awaited_bundle
         if awaited is not None and own.signed_height == engine.height and self._find_list_id(awaited) == list_id:
-            return False  # geth finds one failure per call, and a revision for each would use up the allowance.
+            return False  # A client may find one failure per call, and a revision for each would use up the allowance.
         missing = filter(engine.lacks_verdict, own.verdicts.values())
         if own.next_revision >= compute_allowance(engine.tick - own.tick):
             return any(map(engine.is_final, missing))
@@ -336,7 +338,7 @@ class Attester:
         return vote
 
     def _sign(self, attestation: Attestation) -> ExecutorVote:
-        message = compute_attestation_signing_bytes(self._genesis.hash, attestation)
+        message = compute_attestation_signing_bytes(self._amended_genesis.hash, attestation)
         return ExecutorVote(attestation, self._identity.index, self._identity.signer.sign(message))
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import TypeAlias
 
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.attestation import (
     Assertion,
@@ -20,7 +21,7 @@ from sequencer.protocol.items.attestation import (
     make_executor_certificate,
 )
 from sequencer.protocol.items.item import compute_item_id
-from sequencer.protocol.primitives import Height, RollupId, TableBounds
+from sequencer.protocol.primitives import Height, RollupId
 from sequencer.replica.relays.ranked_inclusion import InclusionCandidate
 
 IDLE_HEIGHTS = 16
@@ -54,7 +55,7 @@ class ReportPool:
         report = vote.attestation
         if abs(report.height - self._engine.height) >= RETENTION_HEIGHTS:
             return False
-        height = find_report_height(report, self._engine.genesis, self._engine)
+        height = find_report_height(report, self._engine.amended_genesis, self._engine)
         source = (report.rollup, report.KIND)
         return height is not None and (source, vote.executor) not in self._verified.get(height, ())
 
@@ -62,14 +63,14 @@ class ReportPool:
         """Store a verified vote that the pool wants."""
         report = vote.attestation
         source = (report.rollup, report.KIND)
-        genesis = self._engine.genesis
-        height = find_report_height(report, genesis, self._engine)
+        amended_genesis = self._engine.amended_genesis
+        height = find_report_height(report, amended_genesis, self._engine)
         assert height is not None
         self._verified[height].add((source, vote.executor))
         votes = self._votes[report.height].setdefault(source, {})
         votes[vote.executor] = vote
         equal = [other for other in votes.values() if other.attestation.digest == report.digest]
-        threshold = genesis.item_rules.executor_sets[report.rollup].threshold
+        threshold = amended_genesis.item_rules.executor_sets[report.rollup].threshold
         if len(equal) == threshold and report.height >= self._newest.get(source, 0):
             certificate = make_executor_certificate(equal)
             item_id = compute_item_id(certificate.item_bytes, certificate)
@@ -117,7 +118,7 @@ class ReportPool:
         return candidates
 
 
-def find_report_height(attestation: Attestation, genesis: Genesis, state: ExecutionEngine) -> Height | None:
+def find_report_height(attestation: Attestation, amended_genesis: Genesis, state: ExecutionEngine) -> Height | None:
     """Return the height under which a vote on roots, a heartbeat or an assertion is counted for rate limiting (A14).
 
     A node verifies one vote per executor, kind and returned height. An idle registered rollup's heights are rounded
@@ -125,7 +126,7 @@ def find_report_height(attestation: Attestation, genesis: Genesis, state: Execut
     """
     rollup = attestation.rollup
     height = attestation.height
-    if not genesis.get_first_height(rollup):
+    if not amended_genesis.get_first_height(rollup):
         return height
     if isinstance(attestation, Assertion):
         return None if state.check_certificate(attestation) else height

@@ -12,7 +12,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.items.attestation import RootAttestation
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.primitives import RollupId
-from sequencer.vm.geth.blocks import read_block, read_cursor
+from sequencer.vm.client.blocks import read_block, read_cursor
 
 REFRESH_SECONDS = 32
 """An idle rollup signs its roots once in this much block time, which advances its provable resolved height."""
@@ -21,7 +21,7 @@ REFRESH_SECONDS = 32
 def find_due_roots(engine: ExecutionEngine, rollup: RollupId) -> RootAttestation | None:
     """Return the roots to sign for the block that `engine` has just executed, or None if none are due.
 
-    The roots of a geth rollup still lack the hash of its last sealed block (A38).
+    The roots of a rollup with a client still lack the hash of its last sealed block (A38).
     """
     local = engine.get_local_entry(rollup)
     if local is None or not _are_due(engine, local):
@@ -43,9 +43,9 @@ def _are_due(engine: ExecutionEngine, local: ExecutionEntry) -> bool:
 
 
 def _has_new_results(engine: ExecutionEngine, local: ExecutionEntry) -> bool:
-    """Return whether the latest block has decided one of the rollup's items or, on geth, has sealed a block."""
+    """Return whether the latest block has decided one of the rollup's items or, with a client, has sealed a block."""
     rollup = local.namespace
-    if engine.genesis.get_rollup(rollup).is_geth:
+    if engine.amended_genesis.get_rollup(rollup).has_client:
         state = engine.get_state(rollup)
         sealed = read_block(state, read_cursor(state).sealed)
         return sealed is not None and sealed.sealed_height == engine.height

@@ -152,6 +152,12 @@ class Speculation:
         """The number of cached runs, at most one per undecided bundle and local rollup."""
         return len(self._runs)
 
+    def clear(self) -> None:
+        """Discard the results of the latest pass."""
+        self._runs = {}
+        self.scratch_vm = None
+        self.statuses = {}
+
     def predict(self, certified: CertifiedVerdicts) -> list[BundleVerdict]:
         """Return the rollup's verdict on each undecided bundle whose inputs are known, in log order."""
         relevant = list_relevant(self._engine.pending, self._rollup, self._engine.local_rollups)
@@ -161,9 +167,7 @@ class Speculation:
             if self._engine.get_pending(bundle_id) is not None
         }
         if not relevant:
-            self._runs = {}
-            self.scratch_vm = None
-            self.statuses = {}
+            self.clear()
             return []
         state = SpeculationPass(self._engine.create_vms(), self._runs, certified)
         self._runs = {}
@@ -299,7 +303,7 @@ class Speculation:
         """Predict COMMIT unless a verdict is NO, an awaited rollup is suspended or a dependency aborts (A13, A16)."""
         if prediction.entry.status is not Status.PENDING:
             return Status.ABORT
-        if is_escape(prediction.bundle, self._engine.genesis.item_rules.securities):
+        if is_escape(prediction.bundle, self._engine.amended_genesis.item_rules.secured_kinds):
             return Status.COMMIT  # If it fails, it is void and has no writes (W3).
         if Verdict.NO in prediction.verdicts.values() or self._fails_on_embedded_evm(prediction.bundle):
             return Status.ABORT
@@ -319,7 +323,7 @@ class Speculation:
 
         Otherwise each such failure would cost the bundles behind it a round of consensus.
         """
-        if bundle.declared_gas.keys() <= self._engine.genesis.item_rules.executor_sets.keys():
+        if bundle.ethereum_gas.keys() <= self._engine.amended_genesis.item_rules.executor_sets.keys():
             return False
         if bundle.id not in self._embedded_failures:
             failure = self._engine.try_embedded_legs(bundle)

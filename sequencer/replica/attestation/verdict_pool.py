@@ -119,7 +119,7 @@ class VerdictPool:
         bundle = record.bundle
         if bundle is None or not bundle.decide_within or record.status is not Status.PENDING:
             return
-        executor_sets = self._engine.genesis.item_rules.executor_sets
+        executor_sets = self._engine.amended_genesis.item_rules.executor_sets
         list_ids = {rollup: find_list_id(record, rollup) for rollup in bundle.rollups if rollup in executor_sets}
         self._list_ids[bundle.id] = list_ids
         for rollup, list_id in list_ids.items():
@@ -218,7 +218,9 @@ class VerdictPool:
                 subject=compute_subject(owed.offer.certificate.attestation),
                 item_id=owed.offer.item_id,
                 item=owed.offer.certificate.item_bytes,
-                urgent_height=compute_urgent_height(deadline, self._engine.genesis.item_rules.min_decide_within),
+                urgent_height=compute_urgent_height(
+                    deadline, self._engine.amended_genesis.item_rules.min_decide_within
+                ),
                 since=owed.offer.since,
             )
             candidates.append(candidate)

@@ -118,7 +118,7 @@ class Watcher:
         return None
 
     def _challenge(self, engine: ExecutionEngine, log: StepLog, remaining_ms: int) -> None:
-        """Start uploading a challenge, with an announcement first if `remaining_ms` of the window allow that."""
+        """Upload a challenge, with an announcement first if `remaining_ms` of the challenge window allow that."""
         self._balance_to_recover = max(self._balance_to_recover, engine.get_fee_balance(self._account))
         vm = engine.create_vms()[self._rollup]
         assert isinstance(vm, StepVM)
@@ -158,7 +158,7 @@ class Watcher:
 
         If `is_asserting`, the balance must cover an assertion and `RESERVED_CHALLENGES` challenges.
         """
-        parameters = engine.genesis.parameters
+        parameters = engine.amended_genesis.parameters
         balance = engine.get_fee_balance(self._account)
         deposit = 0 if read_upload(engine.get_system_value, self._account) else parameters.upload_deposit
         fee = compute_max_upload_fee(parameters, price)
@@ -220,7 +220,7 @@ class Watcher:
         price at which the window clock runs. A higher price is not worth paying, since it also stops the window.
         """
         account = self._account
-        network_id = engine.genesis.network_id
+        network_id = engine.amended_genesis.network_id
         make_legs = make_announced_legs if announces else make_upload_legs
         legs = enumerate(make_legs(content, account), engine.get_sequence(account, NONCE_KEY))
         bundles = [

@@ -19,6 +19,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import pairwise
 
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.protocol.chain.evidence import Equivocation, SignedDigest, find_equivocation
 from sequencer.protocol.committee import Committee, Tally
@@ -36,7 +37,7 @@ from sequencer.protocol.host.effects import (
 )
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import Digest, Height, Signature, TableBounds, ValidatorIndex
+from sequencer.protocol.primitives import Digest, Height, Signature, ValidatorIndex
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Iterable
 
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.chain.evidence import (
     Equivocation,
     Evidence,
@@ -31,7 +32,7 @@ from sequencer.protocol.errors import DecodeError, PeerError, UnknownEpochError,
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, OutputQueue, Send, StoreEvidence
 from sequencer.protocol.host.peer_messages import EvidenceMessage
 from sequencer.protocol.items.accusation import ConsensusOffence, make_consensus_offence
-from sequencer.protocol.primitives import Epoch, Instant, TableBounds, ValidatorId, ValidatorIndex
+from sequencer.protocol.primitives import Epoch, Instant, ValidatorId, ValidatorIndex
 from sequencer.protocol.signing import SignatureKind
 
 MAX_EVIDENCE_PER_KIND = 4

@@ -12,12 +12,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from sequencer.execution.engine.decryption import DecryptionRound
+from sequencer.protocol.bounds import QueueBound, TableBounds, measure_miscount
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.pvss import derive_public_key
 from sequencer.protocol.errors import PeerError
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, OutputQueue, Send
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, DecryptionShares, SyncResponse
-from sequencer.protocol.primitives import Height, Instant, TableBounds, ValidatorId, ValidatorIndex
+from sequencer.protocol.primitives import Height, Instant, ValidatorId, ValidatorIndex
 from sequencer.protocol.share_allocation import MAX_BLOCK_SHARE_BYTES, ValidatorShares
 
 MAX_EARLY_MESSAGES = 64
@@ -75,11 +76,15 @@ class ShareExchange:
     def get_bounds(self) -> TableBounds:
         """Return the size and bound of every table (I11)."""
         synced = sum(len(share.shares) for _, shares in self._synced.values() for share in shares)
+        early = [shares for by_sender in self._early.values() for shares in by_sender.values()]
         return {
             "early_shares": (max(self._early_counts.values(), default=0), MAX_EARLY_MESSAGES),
             "early_share_bytes": (max(self._early_bytes.values(), default=0), MAX_EARLY_BYTES),
-            "synced_shares": (len(self._synced), MAX_SYNCED_HEIGHTS),
-            "synced_share_bytes": (synced, MAX_SYNCED_HEIGHTS * MAX_BLOCK_SHARE_BYTES),
+            "early_share_miscount": measure_miscount(
+                self._early_counts.total() - len(early), self._early_bytes.total() - sum(map(len, early))
+            ),
+            "synced_shares": QueueBound(len(self._synced), MAX_SYNCED_HEIGHTS),
+            "synced_share_bytes": QueueBound(synced, MAX_SYNCED_HEIGHTS * MAX_BLOCK_SHARE_BYTES),
         }
 
     def on_round(self, pending: DecryptionRound, may_release: bool, now: Instant) -> None:

@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from sequencer.ordering.consensus.core import Consensus
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.link_report import LinkReport
@@ -21,7 +22,7 @@ from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.host.effects import BanPeer, Effect, OutputQueue, Send
 from sequencer.protocol.host.peer_messages import ForwardedProposal, PeerMessage
-from sequencer.protocol.primitives import Instant, TableBounds, ValidatorIndex
+from sequencer.protocol.primitives import Instant, ValidatorIndex
 from sequencer.replica.certification.certifier import CommitmentCertifier
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.links.monitor import REPORT_INTERVAL_MS, LinkMonitor

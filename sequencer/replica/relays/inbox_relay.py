@@ -13,12 +13,13 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from sequencer.ordering.mempool.interface import AddToLane
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, OutputQueue, Send
 from sequencer.protocol.items.inbox import InboxRange, RangeVote, cut_ranges, encode_inbox_item, join_ranges
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
-from sequencer.protocol.primitives import Digest, Height, Instant, TableBounds, ValidatorIndex
+from sequencer.protocol.primitives import Digest, Height, Instant, ValidatorIndex
 from sequencer.replica.relays.ranked_inclusion import InclusionCandidate, RankedInclusion
 
 MAX_RANGES = 32

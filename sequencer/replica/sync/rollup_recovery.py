@@ -15,7 +15,7 @@ from sequencer.protocol.security.records import read_assertion, read_progress
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.sync.state_sync import FetchedSnapshot
-from sequencer.vm.geth.blocks import is_at_rest
+from sequencer.vm.client.blocks import is_at_rest
 
 
 class IncompleteSnapshot:
@@ -37,11 +37,11 @@ class IncompleteSnapshot:
         """What to download, or None if the executor's own state is still that of the rollup."""
         if _has_started(restored, self._rollup):
             if not _has_started(own, self._rollup):
-                definition = restored.genesis.get_rollup(self._rollup)
-                self._state = make_initial_state(restored.genesis, definition, dict(definition.state))
+                definition = restored.amended_genesis.get_rollup(self._rollup)
+                self._state = make_initial_state(restored.amended_genesis, definition, dict(definition.state))
             if self._state is not None:  # A frozen rollup stays frozen.
                 self.requirement = self._find_requirement(config, restored, self._state, own.height)
-            if restored.genesis.get_rollup(self._rollup).is_optimistic:
+            if restored.amended_genesis.get_rollup(self._rollup).is_optimistic:
                 self._note_unchecked_assertions(restored, own.height)
 
     def _note_unchecked_assertions(self, restored: ExecutionEngine, own_height: int) -> None:
@@ -56,10 +56,10 @@ class IncompleteSnapshot:
     def _find_requirement(
         self, config: ReplicaConfig, restored: ExecutionEngine, state: StateTree, own_height: int
     ) -> StateRequirement | None:
-        genesis = restored.genesis
-        rollup = genesis.get_rollup(self._rollup)
+        amended_genesis = restored.amended_genesis
+        rollup = amended_genesis.get_rollup(self._rollup)
         first_height = restored.get_changed_height(rollup.id)
-        if rollup.is_geth:
+        if rollup.has_client:
             if own_height < first_height or not is_at_rest(state):
                 first_height = restored.height
         elif rollup.has_operations and config.vms[rollup.vm].make_factory is not None:
@@ -68,7 +68,9 @@ class IncompleteSnapshot:
             return None
         is_certified = restored.get_certified_height(rollup.id) >= first_height
         root = restored.get_committed_entry(rollup.id).state_root if is_certified else None
-        return StateRequirement(genesis.hash, rollup.id, first_height, restored.height, root, rollup.executor_set)
+        return StateRequirement(
+            amended_genesis.hash, rollup.id, first_height, restored.height, root, rollup.executor_set
+        )
 
     def make_snapshot(self, downloaded: StateTree | None) -> EngineSnapshot:
         """Return the complete snapshot, with the `downloaded` state of the rollup or else the executor's own.
@@ -92,4 +94,4 @@ class RollupRecovery(IncompleteSnapshot):
 
 
 def _has_started(engine: ExecutionEngine, rollup: RollupId) -> bool:
-    return any(known.id == rollup for known in engine.genesis.rollups)
+    return any(known.id == rollup for known in engine.amended_genesis.rollups)

@@ -22,7 +22,7 @@ from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.console import CONSOLE_ADDRESS, MAX_CONSOLE_BYTES, MAX_CONSOLE_CALLS, ConsoleOutput
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, FIRST_WRITE_GAS, SWITCH_ADDRESS, compute_alias
-from sequencer.protocol.ethereum.transaction import Fork, Transaction
+from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.evm.execution import (
     GAS_PER_SLICE,
@@ -166,7 +166,7 @@ class _RecordingReader(_StateReader):
             before = after = layout.read_account(journal, address)
             if change.account is not None:
                 nonce, balance, code_hash = change.account
-                after = layout.Account(nonce, int.from_bytes(balance), code_hash)
+                after = layout.EvmAccount(nonce, int.from_bytes(balance), code_hash)
             new = {int.from_bytes(slot): int.from_bytes(value) for slot, value in change.storage}
             old = {slot: layout.read_storage(journal, address, slot) for slot in {*map(int.from_bytes, read), *new}}
             slots = {slot: (value, new.get(slot, value)) for slot, value in sorted(old.items())}
@@ -175,9 +175,8 @@ class _RecordingReader(_StateReader):
 
 
 class Engine(NamedTuple):
-    """Runs Ethereum transactions on revm. Of its settings, only the hard fork affects a result."""
+    """Runs Ethereum transactions on revm, under the Osaka rules. None of its settings affects a result."""
 
-    fork: Fork = Fork.OSAKA
     wait_seconds: float | None = None
     """How long a slice waits for an expensive precompile or trace, which another thread computes.
 
@@ -211,7 +210,6 @@ class Engine(NamedTuple):
         slots = [(address, slot.to_bytes(32), value) for (address, slot), value in transient.items()]
         console = _CONSOLE_OPTIONS if self.records_console else None
         request = (
-            self.fork,
             environment,
             _list_fields(transaction),
             _CROSSING_RULES,
@@ -283,7 +281,7 @@ def _list_fields(transaction: Transaction) -> tuple[object, ...]:
 def _apply_change(journal: Journal, change: _AccountChange) -> None:
     if change.account is not None:
         nonce, balance, code_hash = change.account
-        account = layout.Account(nonce, int.from_bytes(balance), code_hash)
+        account = layout.EvmAccount(nonce, int.from_bytes(balance), code_hash)
         journal.set(layout.make_account_key(change.address), account.to_bytes())
         for key, chunk in layout.list_code_entries(code_hash, change.code):
             journal.set(key, chunk)

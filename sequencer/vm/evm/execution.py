@@ -8,7 +8,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header, Log
 from sequencer.protocol.ethereum.console import ConsoleOutput
-from sequencer.protocol.ethereum.state import Account
+from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_CODE_BYTES
 from sequencer.protocol.items.bundle import GAS_PER_WORK
 from sequencer.vm.evm.upstream import NotLoadedError
@@ -71,8 +71,8 @@ class AccessedAccount(NamedTuple):
     """An account before and after a transaction that read or changed it."""
 
     address: bytes
-    before: Account
-    after: Account
+    before: EvmAccount
+    after: EvmAccount
     slots: Mapping[int, tuple[int, int]]
     """The old and the new value of each storage slot that was accessed."""
 

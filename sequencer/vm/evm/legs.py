@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 
 from sequencer.protocol.ethereum import admission
@@ -20,6 +21,9 @@ from sequencer.vm.evm.vm import ChainFinder, EvmVM
 from sequencer.vm.interface import BlockContext, LegFailure
 
 UNTAKEN = "UNTAKEN_MESSAGE", "no later leg took its message"
+MAX_CUSTOM_ERROR_BYTES = 4 + 16 * 32
+"""How much of a custom error a failure keeps. An aborted wrapper has no receipt that could hold more."""
+_CUSTOM_ERROR = f"{REVERTED}: custom error 0x"
 
 
 def run_legs(
@@ -171,5 +175,11 @@ def describe_output(output: bytes) -> str:
     """Explain the output of a transaction that reverted."""
     description = describe_revert(output)
     if description == REVERTED and output:
-        return f"{description}: custom error 0x{output[:132].hex()}"
+        return _CUSTOM_ERROR + output[:MAX_CUSTOM_ERROR_BYTES].hex()
     return description
+
+
+def read_custom_error(description: str) -> bytes:
+    """Return the custom error in a result of `describe_output`, or no bytes if it has none."""
+    match = re.fullmatch(f"{_CUSTOM_ERROR}((?:[0-9a-f]{{2}})+)", description)
+    return bytes.fromhex(match[1]) if match else b""

@@ -30,7 +30,7 @@ class ReplayedChain(NamedTuple):
     inputs: BlockInputs
 
 
-class Leg(NamedTuple):
+class ReplayedLeg(NamedTuple):
     """A transaction of a block, other than a system transaction."""
 
     chain: ReplayedChain
@@ -43,7 +43,7 @@ class _Deposit(NamedTuple):
     wei: int
 
 
-class Replay:
+class HeightReplay:
     """A height that is being replayed on some chains. The legs of its bundles on other chains do not run."""
 
     def __init__(self, chains: Sequence[ReplayedChain]) -> None:
@@ -57,9 +57,9 @@ class Replay:
         self._apply_deposits()
 
     @property
-    def next_leg(self) -> Leg | None:
+    def next_leg(self) -> ReplayedLeg | None:
         """The transaction that `run_next` applies, or None at the end."""
-        if self._actions and isinstance(self._actions[0], Leg):
+        if self._actions and isinstance(self._actions[0], ReplayedLeg):
             return self._actions[0]
         return None
 
@@ -71,7 +71,7 @@ class Replay:
             LocalError: The tracer's options are invalid, or the trace exceeds its limit.
         """
         leg = self._actions.popleft()
-        assert isinstance(leg, Leg)
+        assert isinstance(leg, ReplayedLeg)
         (vm, _, _, inputs), included = leg
         transaction = decode_transaction(included.raw, included.sender)
         execution = None
@@ -102,7 +102,7 @@ class Replay:
             for vm, savepoint in savepoints.items():
                 vm.journal.revert(savepoint)
 
-    def _execute(self, leg: Leg, transaction: Transaction, tracer: Tracer | None) -> Sliced[Execution]:
+    def _execute(self, leg: ReplayedLeg, transaction: Transaction, tracer: Tracer | None) -> Sliced[Execution]:
         vm, environment, _, inputs = leg.chain
         if transaction.hash in inputs.advanced:
             vm.pay_advance(transaction)
@@ -126,8 +126,8 @@ class Replay:
         self._charges.clear()
 
 
-def _list_actions(chain: ReplayedChain) -> Iterator[Leg | _Deposit]:
+def _list_actions(chain: ReplayedChain) -> Iterator[ReplayedLeg | _Deposit]:
     for index in range(len(chain.transactions) + 1):
         yield from (_Deposit(chain, *deposit) for deposit in chain.inputs.deposits.get(index, ()))
         if index < len(chain.transactions) and SystemTransaction.parse(chain.transactions[index].raw) is None:
-            yield Leg(chain, chain.transactions[index])
+            yield ReplayedLeg(chain, chain.transactions[index])

@@ -203,7 +203,7 @@ class EvmVM(JournalVM):
             (self.settings.coinbase, 0, gas * max(0, price - self.base_fee)),
         ):
             nonce, balance, code_hash = layout.read_account(self.state, address)
-            account = layout.Account(nonce + nonces, balance + wei, code_hash)
+            account = layout.EvmAccount(nonce + nonces, balance + wei, code_hash)
             self.journal.set(layout.make_account_key(address), account.to_bytes())
 
     def pay_advance(self, transaction: Transaction) -> None:

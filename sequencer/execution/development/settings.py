@@ -13,7 +13,7 @@ from sequencer.protocol.primitives import StateValue
 SETTINGS_KEY = "development/settings"
 
 
-class Clock(NamedTuple):
+class DevelopmentClock(NamedTuple):
     """A clock that showed `value_ms` at the sequencer's time `set_ms`. The default shows the sequencer's time."""
 
     value_ms: U64 = 0
@@ -24,7 +24,7 @@ class Clock(NamedTuple):
 class Settings(NamedTuple):
     """The clock and mining mode that test controls have set. A network without controls has the defaults."""
 
-    clock: Clock = Clock()
+    clock: DevelopmentClock = DevelopmentClock()
     is_automatic: bool = True
     """Whether endpoints mine Ethereum transactions at once."""
     interval_ms: U64 = 0

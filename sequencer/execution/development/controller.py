@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
-from sequencer.execution.atomicity.development.parts import add_part, take_parts
-from sequencer.execution.atomicity.development.settings import SETTINGS_KEY, Clock, read_settings
-from sequencer.execution.atomicity.development.undo_log import UndoLog
+from sequencer.execution.development.parts import add_part, take_parts
+from sequencer.execution.development.settings import SETTINGS_KEY, DevelopmentClock, read_settings
+from sequencer.execution.development.undo_log import UndoLog
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import DecodeError
@@ -52,21 +52,21 @@ class Controller:
 
     def __init__(
         self,
-        genesis: Genesis,
+        amended_genesis: Genesis,
         runner: EvmBlocks,
         parent_states: Mapping[RollupId, StateTree],
         items: Iterable[CheckedItem],
     ) -> None:
         """Begin a block. If one of its items is a control that excludes transactions, make `runner` refuse them."""
-        self._genesis = genesis
+        self._amended_genesis = amended_genesis
         self._runner = runner
         self._block = runner.block
         self._system = runner.system
         self._vms = runner.vms
         self._parents = parent_states
         self._settings = read_settings(self._system.get)
-        if self._block.height == 1 and genesis.pinned_time_ms is not None:
-            self._set_clock(genesis.pinned_time_ms)
+        if self._block.height == 1 and amended_genesis.pinned_time_ms is not None:
+            self._set_clock(amended_genesis.pinned_time_ms)
             self._system.set(SETTINGS_KEY, self._settings.to_bytes())
         self._log = UndoLog(self._system)
         self._control: Control | None = None
@@ -93,7 +93,7 @@ class Controller:
             control: Control = decode(take_parts(self._system), Control, "control")
         except DecodeError:
             return BAD_CONTROL
-        is_valid = controls.check_control_rules(control, self._genesis.item_rules) is None
+        is_valid = controls.check_control_rules(control, self._amended_genesis.item_rules) is None
         return self._admit_control(control) if is_valid else BAD_CONTROL
 
     def _admit_control(self, control: Control) -> str | None:
@@ -105,7 +105,7 @@ class Controller:
                 return BUSY
             case controls.RevertToSnapshot() if not self._log.has_snapshot(control.id):
                 return NO_SNAPSHOT
-            case controls.Reset() if self._genesis.predecessor is not None:
+            case controls.Reset() if self._amended_genesis.predecessor is not None:
                 return NO_SNAPSHOT
             case controls.MineItems(items):
                 self.unmined = items
@@ -164,7 +164,7 @@ class Controller:
         groups = {vm.rollup.call_group for vm in changed} - {0}
         if not groups:
             return changed
-        members = [self._vms[rollup.id] for rollup in self._genesis.rollups if rollup.call_group in groups]
+        members = [self._vms[rollup.id] for rollup in self._amended_genesis.rollups if rollup.call_group in groups]
         return members + [vm for vm in changed if not vm.rollup.call_group]
 
     def _seal(self, vms: Iterable[EvmVM], interval: int = 0) -> None:
@@ -214,7 +214,7 @@ class Controller:
         return 1_000 * max((layout.read_head(vm.state).timestamp for vm in self._vms.values()), default=0)
 
     def _set_clock(self, value_ms: int, is_stopped: bool = False) -> None:
-        self._settings = self._settings._replace(clock=Clock(value_ms, self._block.time_ms, is_stopped))
+        self._settings = self._settings._replace(clock=DevelopmentClock(value_ms, self._block.time_ms, is_stopped))
 
     def _revert(self, snapshot_id: int) -> None:
         clock, changes = self._log.pop(snapshot_id)
@@ -226,11 +226,11 @@ class Controller:
     def _reset(self) -> None:
         self._log.pop()
         for rollup, vm in self._vms.items():
-            initial = seal_genesis(build_tree(vm.rollup.state), vm.rollup, self._genesis)
+            initial = seal_genesis(build_tree(vm.rollup.state), vm.rollup, self._amended_genesis)
             self._write(rollup, dict(iterate_changes(self._parents[rollup], initial)))
         settings = self._settings
         self._settings = settings._replace(revert_count=settings.revert_count + 1, reset_count=settings.reset_count + 1)
-        is_real_time = settings.timestamp_interval is None and not self._genesis.pins
+        is_real_time = settings.timestamp_interval is None and not self._amended_genesis.pins
         self._set_clock(self._block.time_ms if is_real_time else self._read_head_time())
 
     def _edit_chain(self, edit: controls.EditChain) -> None:
@@ -258,7 +258,7 @@ class Controller:
             return
         states = ((rollup, vm.journal.base, self._parents[rollup]) for rollup, vm in sorted(self._vms.created.items()))
         self._log.record((rollup, *write) for rollup, new, old in states for write in iterate_changes(new, old))
-        if self._log.size > self._genesis.state_quotas[SYSTEM_NAMESPACE] // 2:
+        if self._log.size > self._amended_genesis.state_quotas[SYSTEM_NAMESPACE] // 2:
             self._log.pop()
 
 

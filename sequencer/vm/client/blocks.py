@@ -1,14 +1,14 @@
-"""The rule that divides a geth rollup's items into blocks (A38).
+"""The rule that divides a rollup's items into blocks (A38).
 
-An *item* waits until the *open* block takes it. That block is *sealed* once its second has ended and its items are
+An *item* waits until the *open* block takes it. That block is *sealed* once its timestamp has passed and its items are
 decided. A sealed block stays in the state until the log certifies its hash, so that a slow executor can still
 build it. The keys are:
 
-    geth/cursor          a `Cursor`
-    geth/block/<n>       a `Block`, from the first uncertified one to the open one
-    geth/item/<i>        an `Item`, numbered from 1 in log order
-    geth/item/<i>/<k>    the k-th 1,024 bytes of its bundle, once it has committed
-    geth/undecided/<id>  the number of an undecided item
+    client/cursor          a `Cursor`
+    client/block/<n>       a `Block`, from the first uncertified one to the open one
+    client/item/<i>        an `Item`, numbered from 1 in log order
+    client/item/<i>/<k>    the k-th 1,024 bytes of its bundle, once it has committed
+    client/undecided/<id>  the number of an undecided item
 """
 
 from __future__ import annotations
@@ -18,19 +18,20 @@ from itertools import count, takewhile
 
 from msgspec import structs
 
+from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.codec import U32, U64, WireStruct, decode, encode
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.ethereum.state import State, read_bytes
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import MAX_VALUE_BYTES, Digest, Height
+from sequencer.protocol.readable_state import State, read_bytes
 from sequencer.protocol.state.journal import Journal
 
-_CURSOR_KEY = "geth/cursor"
+_CURSOR_KEY = "client/cursor"
 
 
 class Cursor(WireStruct, frozen=True):
-    """The counters that record a geth rollup's progress through its items and blocks."""
+    """The counters that record a rollup's progress through its items and blocks."""
 
     last_item: U64 = 0
     last_taken: U64 = 0
@@ -52,14 +53,14 @@ class Block(WireStruct, frozen=True):
     last_item: U64
     gas: U64 = 0
     """The declared gas of its items."""
-    extra_data: bytes = b""
+    position: bytes = b""
     """The height and index of its last item."""
     sealed_height: Height = 0
     """Zero while it is open."""
 
 
 class Item(WireStruct, frozen=True):
-    """A wrapper that is queued for a geth block. A wrapper that aborts as soon as it is ordered is never queued."""
+    """A bundle that is queued for a block. A bundle that aborts as soon as it is ordered is never queued."""
 
     id: Digest
     height: Height
@@ -68,15 +69,20 @@ class Item(WireStruct, frozen=True):
     status: Status = Status.PENDING
 
 
+def get_block_capacity(rollup: Rollup) -> int:
+    """Return the gas that the items of one block may declare."""
+    return 2 * rollup.gas_per_second
+
+
 def read_cursor(state: State) -> Cursor:
-    """Return the cursor of a geth rollup's state."""
+    """Return the cursor of a rollup's state."""
     data = read_bytes(state, _CURSOR_KEY)
     return decode(data, Cursor, "cursor") if data else Cursor()
 
 
 def read_block(state: State, number: int) -> Block | None:
     """Return a block, or None if it is certified or not yet open."""
-    data = read_bytes(state, f"geth/block/{number}")
+    data = read_bytes(state, f"client/block/{number}")
     return decode(data, Block, "block") if data else None
 
 
@@ -93,12 +99,25 @@ def read_bundle(state: State, number: int) -> Bundle:
 
 
 def _read_item(state: State, number: int) -> Item | None:
-    data = read_bytes(state, f"geth/item/{number}")
+    data = read_bytes(state, f"client/item/{number}")
     return decode(data, Item, "item") if data else None
 
 
 def _list_chunk_keys(state: State, number: int) -> list[str]:
-    return list(takewhile(state.get, (f"geth/item/{number}/{index}" for index in count())))
+    return list(takewhile(state.get, (f"client/item/{number}/{index}" for index in count())))
+
+
+def find_last_commit(state: State) -> int:
+    """Return the number of the last committed item that still waits for a block, or 0 if there is none."""
+    cursor = read_cursor(state)
+    last = 0
+    for number in range(cursor.last_taken + 1, cursor.last_item + 1):
+        item = _read_item(state, number)
+        if item is None or item.status is Status.PENDING:
+            break
+        if item.status is Status.COMMIT:
+            last = number
+    return last
 
 
 def is_at_rest(state: State) -> bool:
@@ -108,49 +127,49 @@ def is_at_rest(state: State) -> bool:
 
 
 def add_item(state: Journal, item: Item) -> None:
-    """Append an undecided wrapper to the items that wait for a block."""
+    """Append an undecided bundle to the items that wait for a block."""
     cursor = read_cursor(state)
     number = cursor.last_item + 1
-    state.set(f"geth/item/{number}", encode(item))
-    state.set(f"geth/undecided/{item.id.hex()}", number)
+    state.set(f"client/item/{number}", encode(item))
+    state.set(f"client/undecided/{item.id.hex()}", number)
     state.set(_CURSOR_KEY, encode(structs.replace(cursor, last_item=number)))
 
 
 def decide_item(state: Journal, bundle: Bundle, status: Status) -> None:
     """Record a bundle's outcome. One that aborts at its position is not an item, and is ignored."""
-    number = state.get_amount(key := f"geth/undecided/{bundle.id.hex()}")
+    number = state.get_amount(key := f"client/undecided/{bundle.id.hex()}")
     if (item := _read_item(state, number)) is None:
         return
     state.set(key, None)
-    state.set(f"geth/item/{number}", encode(structs.replace(item, status=status)))
+    state.set(f"client/item/{number}", encode(structs.replace(item, status=status)))
     data = encode(bundle) if status is Status.COMMIT else b""
     for index, start in enumerate(range(0, len(data), MAX_VALUE_BYTES)):
-        state.set(f"geth/item/{number}/{index}", data[start : start + MAX_VALUE_BYTES])
+        state.set(f"client/item/{number}/{index}", data[start : start + MAX_VALUE_BYTES])
 
 
-def advance(state: Journal, height: Height, second: int, gas_limit: int) -> None:
-    """Seal, open and fill blocks at the end of a height."""
+def advance(state: Journal, height: Height, now: int, gas_limit: int) -> None:
+    """Seal, open and fill blocks at the end of a height, whose time is `now` in the unit of the blocks' timestamps."""
     cursor = before = read_cursor(state)
     block = read_block(state, cursor.sealed + 1)
-    has_ended = block is not None and second > block.timestamp
+    has_ended = block is not None and now > block.timestamp
     if block and has_ended and all(item.status is not Status.PENDING for _, item in list_items(state, block)):
         cursor = structs.replace(cursor, sealed=cursor.sealed + 1)
-        state.set(f"geth/block/{cursor.sealed}", encode(structs.replace(block, sealed_height=height)))
+        state.set(f"client/block/{cursor.sealed}", encode(structs.replace(block, sealed_height=height)))
         block = None
     for number in range(cursor.last_taken + 1, cursor.last_item + 1):
         item = _read_item(state, number)
         assert item is not None
         if item.status is Status.ABORT:
-            state.set(f"geth/item/{number}", None)
+            state.set(f"client/item/{number}", None)
         else:
-            if block is None and second > cursor.timestamp:
-                block = Block(second, number, number)
-                cursor = structs.replace(cursor, timestamp=second)
-            if block is None or second > block.timestamp or block.gas + item.gas > gas_limit:
+            if block is None and now > cursor.timestamp:
+                block = Block(now, number, number)
+                cursor = structs.replace(cursor, timestamp=now)
+            if block is None or now > block.timestamp or block.gas + item.gas > gas_limit:
                 break
             position = item.height.to_bytes(8) + item.index.to_bytes(4)
-            block = structs.replace(block, last_item=number, gas=block.gas + item.gas, extra_data=position)
-            state.set(f"geth/block/{cursor.sealed + 1}", encode(block))
+            block = structs.replace(block, last_item=number, gas=block.gas + item.gas, position=position)
+            state.set(f"client/block/{cursor.sealed + 1}", encode(block))
         cursor = structs.replace(cursor, last_taken=number)
     if cursor != before:
         state.set(_CURSOR_KEY, encode(cursor))
@@ -165,7 +184,7 @@ def certify(state: Journal, height: Height, block_hash: Digest) -> None:
         if block.sealed_height > height:
             break
         for item_number in range(block.first_item, block.last_item + 1):
-            for key in (f"geth/item/{item_number}", *_list_chunk_keys(state, item_number)):
+            for key in (f"client/item/{item_number}", *_list_chunk_keys(state, item_number)):
                 state.set(key, None)
-        state.set(f"geth/block/{number}", None)
+        state.set(f"client/block/{number}", None)
         state.set(_CURSOR_KEY, encode(structs.replace(cursor, certified=number, certified_hash=block_hash)))

@@ -14,9 +14,9 @@ from functools import cached_property
 
 from msgspec import structs
 
-from sequencer.execution.atomicity.system import capacity, seats
-from sequencer.execution.atomicity.system.stake_operations import parse_encoded
+from sequencer.execution.directory import capacity, seats
 from sequencer.execution.staking import ledger
+from sequencer.execution.staking.operations import parse_encoded
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.directory import (
     DIRECTORY_KEY,
@@ -199,23 +199,23 @@ def _read_entry(read: ReadState, genesis: Genesis, rollup: RollupId, epoch: Epoc
 
 
 def record_directory(
-    system: Journal, genesis: Genesis, closing: BlockHeader, due: set[RollupId]
+    system: Journal, amended_genesis: Genesis, closing: BlockHeader, due: set[RollupId]
 ) -> tuple[Genesis, list[RollupId]]:
     """Record the next epoch's directory. Return the genesis with that directory, and the rollups that start.
 
     Only the rollups in `due` are visited, and it loses those that cannot change until one of their keys is written.
     """
     if not system.get(_CHANGED_KEY):
-        return genesis, []
+        return amended_genesis, []
     changed = {}
     started = []
     for rollup in sorted(due):
-        entry, _ = _read_entry(system.get, genesis, rollup, closing.epoch + 1)
+        entry, _ = _read_entry(system.get, amended_genesis, rollup, closing.epoch + 1)
         seats.complete_transfers(system, entry.rollup, closing)
-        entry, has_started = _read_entry(system.get, genesis, rollup, closing.epoch + 1)
+        entry, has_started = _read_entry(system.get, amended_genesis, rollup, closing.epoch + 1)
         # mutant: rollup_starts_with_vacant_seat
         is_staffed = all(executor.public_key != NO_KEY for executor in entry.rollup.executors)
-        if has_started and entry != find_entry(genesis, rollup):
+        if has_started and entry != find_entry(amended_genesis, rollup):
             changed[rollup] = entry
         elif not has_started and is_staffed:
             system.set(make_start_key(rollup), closing.height + 1)
@@ -223,11 +223,11 @@ def record_directory(
             started.append(rollup)
         if not seats.has_due_transfer(system.get, entry.rollup, closing):
             due.remove(rollup)
-    if changed or not genesis.directory_digest:
-        directory = {entry.rollup.id: entry for entry in list_entries(genesis)} | changed
-        genesis = amend_genesis(genesis, [directory[rollup] for rollup in sorted(directory)])
-        system.set(DIRECTORY_KEY, genesis.directory_digest)
-    return genesis, started
+    if changed or not amended_genesis.directory_digest:
+        directory = {entry.rollup.id: entry for entry in list_entries(amended_genesis)} | changed
+        amended_genesis = amend_genesis(amended_genesis, [directory[rollup] for rollup in sorted(directory)])
+        system.set(DIRECTORY_KEY, amended_genesis.directory_digest)
+    return amended_genesis, started
 
 
 def read_amended_genesis(read: ReadState, genesis: Genesis) -> Genesis:

@@ -40,7 +40,7 @@ def reserve(system: Journal, genesis: Genesis, request: RollupRequest) -> None:
 
 
 def recount(system: Journal, requests: Collection[RollupRequest]) -> None:
-    """Set the totals to what these rollups reserve together, whatever the registration rules allow."""
+    """Record the capacity of validators that these rollups reserve together, whatever the registration rules allow."""
     for key in (_PLACES_KEY, BUDGETS_KEY, _QUOTAS_KEY):
         system.set(key, None)
     for request in requests:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import msgpack
 
-from sequencer.execution.atomicity.development.settings import Clock
+from sequencer.execution.development.settings import DevelopmentClock
 from sequencer.protocol.codec import U64, decode, encode
 from sequencer.protocol.ethereum.state import read_bytes
 from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY
@@ -32,7 +32,7 @@ class Snapshot(NamedTuple):
     """A point to which `evm_revert` can return: a position in the undo log, and the clock at that moment."""
 
     position: U64
-    clock: Clock
+    clock: DevelopmentClock
     """Its `value_ms` is what it showed at that point."""
     previous_id: U64
     """The id of the snapshot that was the newest before this one, or 0."""
@@ -58,7 +58,7 @@ class UndoLog:
     def has_snapshot(self, snapshot_id: int) -> bool:
         return self._system.get(_make_snapshot_key(snapshot_id)) is not None
 
-    def add_snapshot(self, snapshot_id: int, clock: Clock) -> None:
+    def add_snapshot(self, snapshot_id: int, clock: DevelopmentClock) -> None:
         self._write(_make_snapshot_key(snapshot_id), encode(Snapshot(self._length, clock, self.newest_id)))
         self.newest_id = snapshot_id
         self._save()
@@ -71,9 +71,9 @@ class UndoLog:
             self._length += 1
         self._save()
 
-    def pop(self, snapshot_id: int = 0) -> tuple[Clock, list[Change]]:
+    def pop(self, snapshot_id: int = 0) -> tuple[DevelopmentClock, list[Change]]:
         """Remove a snapshot and all later ones, by default all. Return its clock and the changes, newest first."""
-        snapshot = Snapshot(self._length, Clock(), 0)
+        snapshot = Snapshot(self._length, DevelopmentClock(), 0)
         chunks = []
         while self.newest_id >= max(snapshot_id, 1):
             key = _make_snapshot_key(self.newest_id)

@@ -1,37 +1,32 @@
-"""The `VM` of a geth rollup (A38).
+"""The `VM` of a rollup that an execution client runs (A38).
 
-Its state follows from the log alone, so replay and snapshots need no geth. Beside the keys of `blocks`, it has the
+Its state follows from the log alone, so replay and snapshots need no client. Beside the keys of `blocks`, it has the
 *history*, a running hash of the ids of all committed items. An item's block and the history before it determine its
-verdict, which the VM can only look up among those that geth has given.
+verdict, which the VM can only look up among those that the client has given.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from hashlib import sha256
 from typing import TypeAlias
 
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.state import State, read_bytes
 from sequencer.protocol.items.attestation import RootAttestation
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height
+from sequencer.protocol.readable_state import State, read_bytes
 from sequencer.protocol.state.state_tree import StateTree
-from sequencer.vm.geth import blocks
+from sequencer.vm.client import blocks
 from sequencer.vm.interface import BlockContext, LegFailure, Outputs, VMFactory
 from sequencer.vm.journal_vm import JournalVM
 
-_HISTORY_KEY = "geth/history"
+_HISTORY_KEY = "client/history"
 
 VerdictCache: TypeAlias = dict[Digest, dict[bytes, LegFailure | None]]
 """Verdicts by bundle id and history, where None is a YES. They affect votes and disputes, but never the state."""
-
-
-def get_block_gas_limit(rollup: Rollup) -> int:
-    """Return the gas limit of a geth rollup's blocks. Items fill at most half, so that the base fee never rises."""
-    return 4 * rollup.gas_per_second
 
 
 def read_history(state: State) -> bytes:
@@ -41,15 +36,15 @@ def read_history(state: State) -> bytes:
 
 def extend_history(history: bytes, item_id: Digest) -> bytes:
     """Return the running hash of the committed items' ids, extended by one more id."""
-    return keccak(history + item_id)
+    return sha256(history + item_id).digest()
 
 
-def make_geth_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
+def make_client_factory(rollup: Rollup, genesis: Genesis) -> VMFactory:
     """Return the factory of a rollup's VMs, which share a new cache."""
-    return partial(GethVM, rollup, {})
+    return partial(ClientVM, rollup, {})
 
 
-class GethVM(JournalVM):
+class ClientVM(JournalVM):
     """Keeps the rollup's items until their blocks are certified. A bundle's first leg here stands for all its legs."""
 
     def __init__(self, rollup: Rollup, verdicts: VerdictCache, state: StateTree) -> None:
@@ -90,4 +85,5 @@ class GethVM(JournalVM):
         blocks.certify(self.journal, roots.height, roots.receipt_root)
 
     def end_block(self, block: BlockContext) -> None:
-        blocks.advance(self.journal, block.height, block.time_ms // 1_000, get_block_gas_limit(self._rollup) // 2)
+        timestamp = block.time_ms // self._rollup.supports.block_clock_ms
+        blocks.advance(self.journal, block.height, timestamp, blocks.get_block_capacity(self._rollup))
