@@ -37,7 +37,7 @@ pub fn execute(request: Request, yielder: &Yielder<Vec<u8>, Suspension>) -> Resu
 }
 
 fn run<'a>(request: Request, host: &'a Host<'a>) -> Result<Response, Box<dyn Error>> {
-    let fork: SpecId = request.fork.parse().map_err(|_| "unknown fork")?;
+    let fork = SpecId::OSAKA;
     let mut context = Context::new(WrapDatabaseRef(State(host)), fork);
     context.cfg.chain_id = request.block.chain_id;
     // The caller's admission rules cover these four checks, and `eth_call` must skip them.

@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Deserialize)]
 pub struct Request {
-    /// revm's name of the fork, such as "Osaka".
-    pub fork: String,
     pub block: Block,
     pub transaction: Transaction,
     pub crossing_rules: CrossingRules,

@@ -195,6 +195,19 @@ class BlockOverrides(StrictStruct, frozen=True, rename="camel"):
     random: Quantity | None = None
     base_fee: Quantity64 | None = None
 
+    def get_fee_recipient(self) -> bytes | None:
+        """Return the fee recipient under either of its names."""
+        return self.fee_recipient or self.coinbase
+
+    def get_randomness(self) -> bytes | None:
+        """Return the 32 bytes of randomness under either of their names."""
+        randomness = self.random if self.prev_randao is None else self.prev_randao
+        return None if randomness is None else randomness.to_bytes(32)
+
+    def get_base_fee(self) -> int | None:
+        """Return the base fee in wei under either of its names."""
+        return self.base_fee if self.base_fee_per_gas is None else self.base_fee_per_gas
+
 
 class SimulatedBlockCalls(StrictStruct, frozen=True, rename="camel"):
     """One block of `eth_simulateV1`."""
@@ -295,7 +308,7 @@ class AddressParams(StrictStruct, frozen=True):
     address: Address
 
 
-class AccountParams(StrictStruct, frozen=True):
+class EthAccountParams(StrictStruct, frozen=True):
     """Selects an account in the state after a block."""
 
     address: Address
@@ -317,7 +330,7 @@ class StorageValuesParams(StrictStruct, frozen=True):
     block: BlockId | None = None
 
 
-class BlockParams(StrictStruct, frozen=True):
+class EthBlockParams(StrictStruct, frozen=True):
     """A block, and whether to return whole transactions instead of their hashes."""
 
     block: BlockId
@@ -340,7 +353,7 @@ class CallParams(StrictStruct, frozen=True):
     block_overrides: BlockOverrides | None = None
 
 
-class SimulateParams(StrictStruct, frozen=True):
+class EthSimulateParams(StrictStruct, frozen=True):
     """Blocks to simulate after a block."""
 
     request: SimulationRequest
@@ -373,7 +386,7 @@ class FilterParams(StrictStruct, frozen=True):
     id: Quantity
 
 
-class SubscribeParams(StrictStruct, frozen=True):
+class EthSubscribeParams(StrictStruct, frozen=True):
     """The kind of notification, and for `logs` the filter."""
 
     kind: str
@@ -400,12 +413,23 @@ class LegOutcome(TypedDict):
     revertData: NotRequired[Hex]
 
 
+class AttemptedCall(TypedDict):
+    """The call of a transaction that is in no block."""
+
+    sender: Hex
+    to: Hex | None
+    value: QuantityText
+    input: Hex
+
+
 class LegReport(LegOutcome):
     """A leg of a submitted bundle. Its results are None unless it is included in a block."""
 
     chainId: QuantityText
     hash: Hex32
     blockNumber: QuantityText | None
+    call: NotRequired[AttemptedCall]
+    """Present in an aborted wrapper, whose transactions no other method returns."""
 
 
 class BundleReport(TypedDict):
@@ -471,6 +495,8 @@ class LegCall(StrictStruct, frozen=True):
     """The key and the payload of each message that it can take."""
     is_admitted: bool = False
     """Whether the caller has checked the sender and the base fee. The sender then skips to the nonce of the call."""
+    is_delayed: bool = False
+    """If this is set in the last leg, all legs run one second after the time of the next block."""
 
 
 MAX_SIMULATED_BUNDLES = 16

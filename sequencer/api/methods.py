@@ -22,9 +22,9 @@ from sequencer.api.results.rollups import DirectoryResponse, GenesisResponse, Ro
 from sequencer.api.results.state import (
     AccountResponse,
     BalancesResponse,
+    ClientBlocksResponse,
     DevAccount,
     EntriesResponse,
-    GethBlocksResponse,
     ProofResponse,
     RollupStateResponse,
     RootsResponse,
@@ -190,7 +190,7 @@ class RollupStateParams(StrictStruct, frozen=True):
     """The paths of the requested tree nodes. Each has one byte per child index, starting at the root."""
 
 
-class GethBlocksParams(StrictStruct, frozen=True):
+class ClientBlocksParams(StrictStruct, frozen=True):
     """Selects an inclusive range of an execution client's blocks."""
 
     first: U64
@@ -234,6 +234,13 @@ class EpochParams(StrictStruct, frozen=True):
     """Selects an epoch, by default the current one."""
 
     epoch: U64 | None = None
+
+
+class GenesisParams(StrictStruct, frozen=True):
+    """Selects a genesis by an epoch that ran under it, or by its hash. The default is the current one."""
+
+    epoch: U64 | None = None
+    genesis_hash: Hex32 | None = None
 
 
 class EpochChangesParams(StrictStruct, frozen=True):
@@ -361,7 +368,7 @@ GET_STATE = Method("seq_getState", StateParams, StateResponse, _STATE_ERRORS)
 """Returns the value of a state key without a proof, by default at the latest height."""
 GET_ROLLUP_STATE = Method("seq_getRollupState", RollupStateParams, RollupStateResponse, (ErrorCode.NOT_FOUND,))
 """Returns the whole state of the rollup that the node executes, in parts, so that another executor can recover."""
-GET_GETH_BLOCKS = Method("seq_getGethBlocks", GethBlocksParams, GethBlocksResponse, (ErrorCode.NOT_FOUND,))
+GET_CLIENT_BLOCKS = Method("seq_getClientBlocks", ClientBlocksParams, ClientBlocksResponse, (ErrorCode.NOT_FOUND,))
 """Returns blocks of the node's execution client from the newest to the oldest, so that another executor can recover."""
 GET_ACCOUNT = Method("seq_getAccount", AccountParams, AccountResponse)
 """Returns a payer's fee balance and sequence numbers."""
@@ -409,8 +416,8 @@ ROLLUPS = Method("seq_rollups", NoParams, list[RollupInfo], is_open_during_alarm
 """Returns the rollups that have started."""
 GET_DIRECTORY = Method("seq_getDirectory", NoParams, DirectoryResponse, is_open_during_alarm=True)
 """Returns all rollups with the seats of their executors, including those that have yet to start."""
-GENESIS = Method("seq_genesis", NoParams, GenesisResponse, is_open_during_alarm=True)
-"""Returns the canonical bytes of the genesis."""
+GENESIS = Method("seq_genesis", GenesisParams, GenesisResponse, (ErrorCode.NOT_FOUND,), is_open_during_alarm=True)
+"""Returns the canonical bytes of the current genesis or of an earlier one, with the proof of an upgrade."""
 GET_EVIDENCE = Method("seq_getEvidence", EvidenceParams, list[EvidenceInfo], is_open_during_alarm=True)
 """Returns a page of the node's evidence of misbehaviour, oldest first. An empty list marks the end."""
 SUBSCRIBE = Method("seq_subscribe", SubscribeParams, type(None), (ErrorCode.UNSUPPORTED,), is_open_during_alarm=True)

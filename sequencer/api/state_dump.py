@@ -18,7 +18,7 @@ import msgspec
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import (
-    Account,
+    EvmAccount,
     State,
     read_account,
     read_code,
@@ -41,7 +41,7 @@ class _Fields(msgspec.Struct):
 class DumpedAccount(NamedTuple):
     """An account with its code and storage."""
 
-    account: Account
+    account: EvmAccount
     code: bytes
     storage: Mapping[int, int]
     has_balance: bool = True
@@ -49,9 +49,9 @@ class DumpedAccount(NamedTuple):
     has_code: bool = True
     """Whether the file states the code, which may be empty."""
 
-    def merge(self, old: Account) -> Account:
+    def merge(self, old: EvmAccount) -> EvmAccount:
         """Return an existing account with the fields that the file states. As on anvil, no nonce decreases."""
-        return Account(
+        return EvmAccount(
             nonce=max(self.account.nonce, old.nonce),
             balance=self.account.balance if self.has_balance else old.balance,
             code_hash=self.account.code_hash if self.has_code else old.code_hash,
@@ -116,7 +116,7 @@ def _parse_account(fields: _Fields) -> DumpedAccount:
     balance = 0 if fields.balance is msgspec.UNSET else _parse_quantity("balance", fields.balance)
     if nonce > MAX_NONCE + 1:
         raise ValueError(f"nonce: expected at most {MAX_NONCE + 1}")
-    account = Account(nonce, balance, keccak(code))
+    account = EvmAccount(nonce, balance, keccak(code))
     slots = (fields.storage or {}).items()
     storage = {_parse_word("storage", slot): _parse_word(f"storage.{slot}", value) for slot, value in slots}
     return DumpedAccount(

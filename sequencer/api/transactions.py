@@ -146,7 +146,7 @@ class LegObject(StrictStruct, frozen=True):
     conditional: ConditionalOptions | None = None
     """ERC-7796 options, which are translated and appended to `conditions`."""
     entries: Annotated[tuple[ItemHex, ...], Meta(max_length=bundles.MAX_ENTRIES_PER_LEG)] = ()
-    """The opaque entries of a leg on a data rollup."""
+    """The opaque entries of a leg on a data rollup, or its transactions on a client rollup."""
 
 
 class TransactionObject(StrictStruct, frozen=True):

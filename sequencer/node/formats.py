@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from sequencer.node.executor.payloads import check_payloads_format
+from sequencer.node.executor.block_store import check_blocks_format
 from sequencer.node.home.upgrades import has_export
 from sequencer.node.store.node_store import STORE_FORMAT, check_store_format, read_store_format
 
@@ -13,4 +13,4 @@ def check_formats(home: Path) -> None:
     """Raise `LocalError` if this program can neither use a home's data nor upgrade it. Change nothing."""
     if not (has_export(home) and read_store_format(home) < STORE_FORMAT):
         check_store_format(home)
-    check_payloads_format(home)
+    check_blocks_format(home)

@@ -18,7 +18,7 @@ from structlog.typing import FilteringBoundLogger
 from sequencer.api.health import Problem
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.primitives import Height
+from sequencer.protocol.primitives import Height, ValidatorId
 from sequencer.replica.statistics import ReplicaStatistics
 
 CHECK_INTERVAL_SECONDS = 0.5
@@ -51,6 +51,8 @@ class HealthMonitor(Collector):
         checks: Sequence[Callable[[], Iterable[tuple[Problem, str]]]] = (),
         get_warnings: Callable[[], dict[str, str]] = dict,
         get_clock_skew_ms: Callable[[], int | None] = lambda: None,
+        is_in_mesh: Callable[[ValidatorId], bool] = lambda peer: True,
+        get_dial_errors: Callable[[], dict[str, str]] = dict,
     ) -> None:
         """Create the monitor of one node.
 
@@ -59,7 +61,10 @@ class HealthMonitor(Collector):
         Each of the further `checks` returns the problems that it finds, with their descriptions. `get_warnings` returns
         descriptions by code. A warning leaves the node healthy, because every other node has the same one and a load
         balancer would drop them all. `get_clock_skew_ms` returns the system clock minus block time, if it is known.
+        `is_in_mesh` tells whether the connection to a peer can carry votes.
         """
+        self._is_in_mesh = is_in_mesh
+        self._get_dial_errors = get_dial_errors
         self.get_clock_skew_ms = get_clock_skew_ms
         self._get_other_warnings = get_warnings
         self._warned: set[str] = set()
@@ -128,24 +133,34 @@ class HealthMonitor(Collector):
     def get_problems(self) -> dict[str, str]:
         """Return a description of each current problem by its code. The result is empty if the node is healthy."""
         statistics, stored = self._observe()
-        found = (*_check_duties(statistics), *self._check_peers(statistics), *self._check_progress(statistics, stored))
+        progress = dict(self._check_progress(statistics, stored))
+        peers = self._check_peers(statistics, is_stalled=Problem.STALLED in progress)
+        found = (*_check_duties(statistics), *peers, *progress.items())
         found += tuple(problem for check in self._checks for problem in check())
         return {problem.value: description for problem, description in found}
 
-    def _check_peers(self, statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]]:
+    def describe_dial_errors(self) -> str:
+        """Return why each unreachable peer is not connected, or an empty string."""
+        return ". ".join(f"cannot connect to {name}: {reason}" for name, reason in self._get_dial_errors().items())
+
+    def _check_peers(self, statistics: ReplicaStatistics, *, is_stalled: bool) -> Iterator[tuple[Problem, str]]:
         membership = self._get_membership()
         committee = membership.committee
-        members = membership.committee.select_members(statistics.peers)
         if membership.index is not None and statistics.role == "validator":
             own = [membership.index]
+            members = committee.select_members(tuple(filter(self._is_in_mesh, statistics.peers)))
         else:
             own = []
+            members = committee.select_members(statistics.peers)
         if committee.is_quorum([*own, *members]):
             return
-        if not statistics.peers:
-            yield Problem.NO_PEERS, "no other validator is connected" if own else "no validator is connected"
+        errors = self.describe_dial_errors()
+        detail = f"; {errors}" if errors else ""
+        # Nodes that follow only each other cannot tell whether the chain has gone on without them.
+        if not statistics.peers or (is_stalled and not members):
+            yield Problem.NO_PEERS, f"no {'other ' if own else ''}validator is connected{detail}"
         if own:
-            yield (Problem.NO_QUORUM, f"only {len(members) + 1} of {committee.size} validators are reachable")
+            yield Problem.NO_QUORUM, f"only {len(members) + 1} of {committee.size} validators are reachable{detail}"
 
     def _check_progress(self, statistics: ReplicaStatistics, stored: Height) -> Iterator[tuple[Problem, str]]:
         past = self._samples[0]
@@ -188,7 +203,7 @@ def _check_duties(statistics: ReplicaStatistics) -> Iterator[tuple[Problem, str]
         yield Problem.WRONG_KEY, statistics.key_mismatch
     if statistics.executor is not None and statistics.executor.is_frozen:
         yield Problem.FROZEN, "a certified result contradicts this executor's own, so it no longer attests"
-    elif statistics.executor is not None and statistics.executor.geth_error is not None:
-        yield Problem.GETH_UNAVAILABLE, f"the execution client is not ready: {statistics.executor.geth_error}"
+    elif statistics.executor is not None and statistics.executor.client_error is not None:
+        yield Problem.CLIENT_UNAVAILABLE, f"the execution client is not ready: {statistics.executor.client_error}"
     if statistics.executor is not None and statistics.executor.watcher_error is not None:
         yield Problem.NOT_WATCHING, statistics.executor.watcher_error

@@ -8,15 +8,17 @@ Use only structlog's synchronous methods, because `ainfo` and its relatives requ
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 from logging.handlers import RotatingFileHandler
 from pathlib import Path
-from typing import NamedTuple
+from typing import NamedTuple, TextIO
 
 import structlog
-from structlog.processors import JSONRenderer, TimeStamper, add_log_level
-from structlog.typing import FilteringBoundLogger
+from structlog.processors import JSONRenderer, add_log_level
+from structlog.typing import EventDict, FilteringBoundLogger
 
 from sequencer.node.store.disk import wrap_os_errors
 from sequencer.protocol.chain.batch import Batch
@@ -64,24 +66,32 @@ class _BestEffortHandler(RotatingFileHandler):
 
 
 @contextmanager
-def open_log(path: Path, level: str = "info", max_bytes: int = MAX_LOG_BYTES) -> Iterator[FilteringBoundLogger]:
+def open_log(
+    path: Path, level: str = "info", max_bytes: int = MAX_LOG_BYTES, *, console: TextIO | None = None
+) -> Iterator[FilteringBoundLogger]:
     """Yield a logger that appends events at `level` or above to `path`, and rotates it to `path.1` at `max_bytes`.
 
-    Warnings and errors also go to standard error, where a service manager collects them.
+    Warnings and errors also go to `console` or else to standard error, where a service manager collects them.
     """
     with wrap_os_errors("open", path):
         handler = _BestEffortHandler(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
     output = logging.Logger(path.name)
     output.addHandler(handler)
-    console = logging.StreamHandler()
-    console.setLevel(logging.WARNING)
-    output.addHandler(console)
-    processors = (add_log_level, TimeStamper(fmt="iso"), JSONRenderer())
+    console_handler = logging.StreamHandler(console)
+    console_handler.setLevel(logging.WARNING)
+    output.addHandler(console_handler)
+    processors = (add_log_level, _add_timestamp, JSONRenderer())
     try:
         yield structlog.wrap_logger(output, processors, structlog.make_filtering_bound_logger(level)).bind()
     finally:
         with suppress(OSError):
             handler.close()
+
+
+def _add_timestamp(logger: object, level: str, event: EventDict) -> EventDict:
+    """Add the time as structlog would, but from `time.time`, which follows a devnet's skewed or virtual clock."""
+    event["timestamp"] = datetime.fromtimestamp(time.time(), UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    return event
 
 
 class WireSignature(NamedTuple):

@@ -75,7 +75,7 @@ class NodeCollector(Collector):
         if (archive := self.store.archive) is not None:
             description = "Height from which the archive has every state."
             yield GaugeMetricFamily("sequencer_archive_first_height", description, archive.heights.start)
-        if self.replica.engine.genesis.l1 is not None:
+        if self.replica.engine.amended_genesis.l1 is not None:
             yield from self._collect_bridge()
         description = "Lowest block height that a connected follower has requested."
         yield _make_gauge("follower_lowest_requested_height", description, "peer", self.followers.lowest_requested)
@@ -90,7 +90,9 @@ class NodeCollector(Collector):
             yield GaugeMetricFamily(f"sequencer_l1_{name}", description, value)
 
     def _collect_rollups(self) -> Iterator[Metric]:
-        statuses = describe_rollups(self.replica.engine.genesis, self.replica.engine, self.replica.engine.height)
+        statuses = describe_rollups(
+            self.replica.engine.amended_genesis, self.replica.engine, self.replica.engine.height
+        )
         rollups = {status.name: status for status in statuses}
         resolved = {name: status.resolved_height for name, status in rollups.items()}
         suspended = {name: status.is_suspended for name, status in rollups.items()}
@@ -109,7 +111,7 @@ class NodeCollector(Collector):
         sizes, quotas = ({name: getattr(used, field) for name, used in usage.items()} for field in ("size", "quota"))
         yield _make_gauge("state_bytes", "Size of the state that counts towards the quota.", "namespace", sizes)
         yield _make_gauge("state_quota_bytes", "Size at which the state stops growing.", "namespace", quotas)
-        evm_rollups = [rollup for rollup in self.replica.engine.genesis.rollups if rollup.is_embedded_evm]
+        evm_rollups = [rollup for rollup in self.replica.engine.amended_genesis.rollups if rollup.is_embedded_evm]
         base_fees = {rollup.name: self.replica.engine.get_base_fee(rollup.id) for rollup in evm_rollups}
         yield _make_gauge("base_fee_wei", "Base fee of the EVM rollup's next block.", "rollup", base_fees)
         description = "Multiple of the lowest fee, for each resource whose price is raised."

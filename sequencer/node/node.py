@@ -6,7 +6,7 @@
                                GroupCommit -> store, then Publisher -> network, RPC subscribers, log
 
 All services share one nursery, so a disk failure or a violated invariant stops the whole node. `process.run_process`
-calls `run_node` for the CLI, and tests call it directly with an in-memory network.
+calls `run_node` for the CLI, and a devnet in virtual time calls it directly.
 
 The replica is the deterministic protocol core. The home is the directory with the node's keys, settings and data.
 """
@@ -18,25 +18,28 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mappi
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, TextIO, TypeAlias
 
 import trio
 from prometheus_client import CollectorRegistry
 from structlog.typing import FilteringBoundLogger
 
+from p2p.address_book import AddressBook
 from p2p.addresses import HostPort
 from p2p.errors import ListenError
-from p2p.network import Network, NetworkConfig
-from p2p.protocols import StreamName
+from p2p.network import Network, NetworkConfig, NetworkEvent
+from p2p.protocols import MAX_REFUSED_CONNECTIONS, StreamName
 from sequencer.execution.security.retention import compute_watcher_retention_ms
 from sequencer.node.bridge.service import BridgeService
-from sequencer.node.executor.geth_runner import check_geth, run_geth
-from sequencer.node.executor.payloads import PAYLOADS_FILE, read_page
+from sequencer.node.executor.block_store import BLOCKS_FILE, read_page
+from sequencer.node.executor.geth.adapter import GethAdapter
+from sequencer.node.executor.runner import check_client, run_client
 from sequencer.node.executor.state_transfer import StateFetcher, StateServer
 from sequencer.node.file_limit import count_reserved_descriptors, fit_rpc_connections
 from sequencer.node.fork.loader import BlockLoader, RemoteUpstream, open_upstreams
 from sequencer.node.formats import check_formats
 from sequencer.node.health import HealthMonitor
+from sequencer.node.home.address_file import read_address_book, save_address_book
 from sequencer.node.home.config_file import ConfigError, override
 from sequencer.node.home.home import Home, check_storage, make_gateway_signer, read_home
 from sequencer.node.home.identity import check_validator_keys, find_executor_identity, make_network_config
@@ -48,18 +51,20 @@ from sequencer.node.home.upgrades import read_predecessors
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
+from sequencer.node.peers.discovery import MAX_DISCOVERED_PEERS
 from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import GossipBatcher
 from sequencer.node.peers.router import MessageRouter
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VoteTransform
+from sequencer.node.queue_metrics import QueueCollector
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.prefetch import prefetch_items
 from sequencer.node.rpc.eth.service import ExecutorRole
 from sequencer.node.rpc.node_backend import NodeBackend
 from sequencer.node.rpc.server import serve_rpc
 from sequencer.node.runtime.clock import Clock
-from sequencer.node.runtime.driver import Core, Driver, run_abandonable
-from sequencer.node.runtime.load import report_load
+from sequencer.node.runtime.driver import DrivenReplica, Driver, run_abandonable
+from sequencer.node.runtime.load import read_busy_seconds, report_load
 from sequencer.node.runtime.publisher import Publisher
 from sequencer.node.runtime.transaction_journal import GATEWAY_JOURNAL_FILE, MempoolJournal, TransactionJournal
 from sequencer.node.seat import SeatChecker
@@ -68,11 +73,14 @@ from sequencer.node.stop_record import StopRecord
 from sequencer.node.store.disk import Disk, Durability, SyncFile
 from sequencer.node.store.node_store import NodeStore
 from sequencer.node.upgrade.preparation import prepare_start, reserve_home
+from sequencer.node.upgrade.successor_server import SuccessorServer
 from sequencer.node.upgrade.watcher import UpgradeWatcher
+from sequencer.protocol.bounds import select_queue_sizes
 from sequencer.protocol.chain.genesis import Genesis, ItemRules, Rollup
 from sequencer.protocol.crypto.signatures import verify_ed25519_batch
 from sequencer.protocol.ethereum.console import ConsoleOutput
-from sequencer.protocol.primitives import Epoch, RollupId
+from sequencer.protocol.host.upgrade_messages import GetSuccessor, UpgradeMessage
+from sequencer.protocol.primitives import Digest, Epoch, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.replica import Replica
 
@@ -111,8 +119,13 @@ class NodeHooks:
     make_network: NetworkFactory = make_libp2p_network
     sync_file: SyncFile | None = None
     """Replaces the sync that the configured durability implies."""
-    get_time_ns: Callable[[], int] = time.time_ns
-    wrap_replica: Callable[[Replica, CollectorRegistry], Core] | None = None
+    read_busy_seconds: Callable[[], float] = read_busy_seconds
+    """Returns the time for which the event loop has worked so far."""
+    has_writer_thread: bool = True
+    """Whether the store has a thread of its own for writes. Otherwise they are jobs for trio's worker threads."""
+    console: TextIO | None = None
+    """Receives warnings and errors in place of standard error."""
+    wrap_replica: Callable[[Replica, CollectorRegistry], DrivenReplica] | None = None
     """Returns the state machine to run in place of the replica. It may register metrics."""
     make_vote_transform: Callable[[Genesis], VoteTransform | None] = lambda genesis: None
     """Returns a function that changes an executor's votes under a genesis before they are gossiped."""
@@ -171,12 +184,12 @@ async def run_node(
 async def _run_until_upgrade(home: Home, hooks: NodeHooks, on_started: Callable[[NodeAddresses], None]) -> None:
     """Run a node under one genesis, and return once its upgrade needs the store and the ports to be closed."""
     check_validator_keys(home)
-    check_geth(home)
+    check_client(home)
     rpc = _fit_file_limit(home, is_validator=home.keys.is_validator)
     store = await trio.to_thread.run_sync(open_store, home, hooks.sync_file)
     async with AsyncExitStack() as stack:
         stack.callback(store.close)
-        log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.config.log.level))
+        log = stack.enter_context(open_log(home.path / EVENT_LOG_FILE, home.config.log.level, console=hooks.console))
         if rpc != home.config.rpc:
             log.warning("rpc_connections_limited", max_connections=rpc.limits.max_connections, remedy="raise ulimit -n")
         recorder = None
@@ -191,10 +204,9 @@ async def _run_until_upgrade(home: Home, hooks: NodeHooks, on_started: Callable[
             upstreams = await stack.enter_async_context(open_upstreams(home))
             upgrades = UpgradeWatcher(home, store, log)
             replica = await _load_replica(home, store, upstreams.values(), upgrades.last_epoch)
-            network_config = make_network_config(home, replica.membership.validators)
-            if store.predecessor is not None and home.genesis.predecessor is not None:
-                previous_hash = home.genesis.predecessor.commitment.genesis_hash
-                network_config = replace(network_config, previous_genesis_hash=previous_hash)
+            book = await trio.to_thread.run_sync(read_address_book, home.path, log)
+            network_config = make_network_config(home, replica.membership.validators, book)
+            network_config = replace(network_config, earlier_genesis_hashes=_list_served_predecessors(home, store))
             network = hooks.make_network(replace(network_config, log_warning=log.warning))
             await _run_services(
                 home,
@@ -204,6 +216,7 @@ async def _run_until_upgrade(home: Home, hooks: NodeHooks, on_started: Callable[
                 upstreams=upstreams,
                 upgrades=upgrades,
                 network=network,
+                book=book,
                 log=log,
                 recorder=recorder,
                 registry=registry,
@@ -213,14 +226,21 @@ async def _run_until_upgrade(home: Home, hooks: NodeHooks, on_started: Callable[
             stops.record_upgrade()
 
 
+def _list_served_predecessors(home: Home, store: NodeStore) -> tuple[Digest, ...]:
+    """Return the hashes of the earlier genesis files whose peers this node can serve, newest first."""
+    hashes = (genesis.hash for genesis in read_predecessors(home.path, home.genesis))
+    return tuple(genesis_hash for genesis_hash in hashes if genesis_hash in store.earlier_chains)
+
+
 def _fit_file_limit(home: Home, *, is_validator: bool) -> RpcConfig:
     """Return the RPC settings with as many connections as the limit on open files allows."""
     rpc = home.config.rpc
     p2p = home.config.p2p
+    chosen_peers = len(p2p.allowed_peer_ids) + len(p2p.peers) + MAX_DISCOVERED_PEERS
     reserved = count_reserved_descriptors(
         hosts=3 if is_validator else 1,
         validators=2 * len(home.genesis.validators),  # The membership includes validators that join or leave.
-        other_peers=p2p.limits.max_peers + len(p2p.allowed_peer_ids) + len(p2p.seeds),
+        other_peers=p2p.limits.max_peers + MAX_REFUSED_CONNECTIONS + chosen_peers,
     )
     connections = fit_rpc_connections(rpc.limits.max_connections, reserved)
     return replace(rpc, limits=replace(rpc.limits, max_connections=connections))
@@ -246,6 +266,7 @@ async def _run_services(
     upstreams: Mapping[RollupId, RemoteUpstream],
     upgrades: UpgradeWatcher,
     network: Network,
+    book: AddressBook,
     log: FilteringBoundLogger,
     recorder: WireRecorder | None,
     registry: CollectorRegistry,
@@ -256,21 +277,21 @@ async def _run_services(
     config = home.config
     identity = find_executor_identity(home)
     followers = FollowerServer(
-        network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids), store.predecessor
+        network, store, replica.get_evidence, frozenset(config.p2p.allowed_peer_ids), store.earlier_chains
     )
 
     def get_rules() -> ItemRules:
-        return replica.engine.genesis.item_rules
+        return replica.engine.amended_genesis.item_rules
 
     def on_block(block: ExecutedBlock) -> None:
-        hooks.on_block(replica.engine.genesis, block)
+        hooks.on_block(replica.engine.amended_genesis, block)
 
     gossip = GossipBatcher(network, get_rules=get_rules)
     verdicts = VerdictGossip(network, hooks.make_vote_transform(home.genesis), get_rules)
-    directory = PeerDirectory(home)
+    directory = PeerDirectory(home, book)
     router = MessageRouter(
         network,
-        lambda: replica.engine.genesis,
+        lambda: replica.engine.amended_genesis,
         directory=directory,
         membership=replica.membership,
         is_item_wanted=replica.wants_gossiped_item,
@@ -293,7 +314,7 @@ async def _run_services(
         get_failures=lambda item_id: replica.engine.get_failures(item_id),
     )
     core = replica if hooks.wrap_replica is None else hooks.wrap_replica(replica, registry)
-    clock = Clock(hooks.get_time_ns, replica.engine.time_ms, genesis.parameters.max_clock_drift_ms)
+    clock = Clock(time.time_ns, replica.engine.time_ms, genesis.parameters.max_clock_drift_ms)
     driver = Driver(
         core=core,
         store=store,
@@ -304,6 +325,7 @@ async def _run_services(
         coalesce=network.coalesce,
         clock=clock,
     )
+    driver.group_commit.has_thread = hooks.has_writer_thread
     driver.fetch_rollup_state = StateFetcher(config.executor, store.states, log).fetch
     loader = BlockLoader(lambda: replica.engine.missing)
     driver.find_execution_wait = loader.find_wait
@@ -324,11 +346,28 @@ async def _run_services(
         ],
         get_warnings=lambda: find_state_warnings(describe_state_usage(replica.engine)),
         get_clock_skew_ms=lambda: clock.skew_ms,
+        is_in_mesh=router.is_in_mesh,
+        get_dial_errors=lambda: network.get_statistics().dial_errors,
     )
     registry.register(health)
     disk = Disk(Durability(config.storage.durability), hooks.sync_file)
     journal = await trio.to_thread.run_sync(MempoolJournal, home.path, disk, driver, replica.list_waiting)
     predecessors = await trio.to_thread.run_sync(read_predecessors, home.path, genesis)
+    proof_server = SuccessorServer(network, store, (genesis.original, *predecessors))
+    proof_fetcher = upgrades.fetcher
+
+    def on_connection_event(event: NetworkEvent) -> None:
+        proof_server.on_connection_event(event)
+        proof_fetcher.on_connection_event(event)
+
+    def on_upgrade_message(peer: str, message: UpgradeMessage) -> None:
+        if isinstance(message, GetSuccessor):
+            proof_server.on_request(peer, message)
+        else:
+            proof_fetcher.on_message(peer, message)
+
+    router.on_connection_event = on_connection_event
+    router.on_upgrade_message = on_upgrade_message
     backend = NodeBackend(
         config.name,
         replica,
@@ -341,12 +380,13 @@ async def _run_services(
         executes=None if identity is None else config.executor.rollup,
         accounts=home.accounts,
         l1_reader=bridge.reader,
-        get_dial_errors=lambda: network.get_statistics().dial_errors,
+        describe_dial_errors=health.describe_dial_errors,
         locate=directory.locate,
         get_peer_name=router.get_name,
         archive=store.archive,
         predecessors=predecessors,
-        read_geth_blocks=partial(read_page, home.path / PAYLOADS_FILE),
+        chains={**store.earlier_chains, genesis.hash: store.chain},
+        read_client_blocks=partial(read_page, home.path / BLOCKS_FILE),
         state_server=None if identity is None else StateServer(genesis.hash, identity, store),
     )
     evm = EvmBackend(
@@ -359,24 +399,35 @@ async def _run_services(
         upstreams=upstreams,
         predecessors=predecessors,
     )
+    queues = QueueCollector()
+    queues.add(
+        lambda: select_queue_sizes(replica.get_bounds(clock.read())),
+        lambda: {"admission_backlog": replica.get_statistics().admission_backlog},
+        lambda: network.get_statistics().queue_sizes,
+        *(component.get_queue_sizes for component in (driver, journal, gossip, verdicts, followers)),
+    )
+    registry.register(queues)
     journal.prefetch = partial(prefetch_items, evm) if upstreams else None
-    async with _run_executor(home, disk, driver, log) as executor, trio.open_nursery() as nursery:
+    async with _run_executor(home, disk, replica, driver, log) as executor, trio.open_nursery() as nursery:
         with _listening_on("p2p.listen"):
             await nursery.start(router.run, driver.event_queue)
         with _listening_on("rpc.listen or rpc.evm_ports" if rpc.evm_ports else "rpc.listen"):
-            serve = partial(serve_rpc, backend, rpc, evm=evm, executor=executor, registry=registry)
+            serve = partial(serve_rpc, backend, rpc, evm=evm, executor=executor, registry=registry, queues=queues)
             rpc_port = await nursery.start(serve)
         for task in (
-            partial(router.route_fallbacks, lambda: replica.is_cut_off, lambda: replica.sync_progress),
+            partial(router.keep_connected, replica),
+            partial(save_address_book, home.path, book, disk, log),
             partial(watch_key_sets, home, driver.event_queue.put_nowait, log),
             gossip.run,
             verdicts.run,
             partial(followers.run, publisher),
             driver.run,
             journal.run,
-            partial(report_load, driver.event_queue.put_nowait),
+            partial(report_load, driver.event_queue.put_nowait, hooks.read_busy_seconds),
             partial(_log_disputes, replica, publisher),
             health.run,
+            proof_server.run,
+            partial(proof_fetcher.run, network),
             partial(bridge.run, driver.event_queue.put_nowait),
             partial(_maintain_store, store, replica, log),
         ):
@@ -402,7 +453,7 @@ async def _run_services(
 
 @asynccontextmanager
 async def _run_executor(
-    home: Home, disk: Disk, driver: Driver, log: FilteringBoundLogger
+    home: Home, disk: Disk, replica: Replica, driver: Driver, log: FilteringBoundLogger
 ) -> AsyncIterator[ExecutorRole | None]:
     """Run the execution client, if the node has one, and yield what an executor's Ethereum endpoint needs."""
     if home.keys.executor is None:
@@ -412,11 +463,11 @@ async def _run_executor(
     role = ExecutorRole(home.config.executor.rollup, make_gateway_signer(home.keys), open_journal)
     driver.is_gateway = not home.keys.is_validator and home.genesis.get_rollup_by_name(role.rollup).is_ethereum
     log.info("gateway_account", payer="0x" + role.gateway_signer.public_key.hex())
-    if (rollup := check_geth(home)) is None:
+    if (rollup := check_client(home)) is None:
         yield role
         return
-    async with run_geth(home, rollup, driver, log) as client:
-        yield replace(role, client=client.geth)
+    async with run_client(home, rollup, driver, lambda: replica.engine.amended_genesis.item_rules, log) as adapter:
+        yield replace(role, geth=adapter) if isinstance(adapter, GethAdapter) else role
 
 
 async def _log_disputes(replica: Replica, publisher: Publisher) -> None:
@@ -424,7 +475,7 @@ async def _log_disputes(replica: Replica, publisher: Publisher) -> None:
     logged = 0
     while True:
         for dispute in replica.engine.disputes[logged:]:
-            publisher.on_alarm(dispute.describe(replica.engine.genesis))
+            publisher.on_alarm(dispute.describe(replica.engine.amended_genesis))
             logged += 1
         await publisher.wait_for_update(publisher.update_count)
 
@@ -437,7 +488,7 @@ async def _maintain_store(store: NodeStore, replica: Replica, log: FilteringBoun
             reported |= damage
         await trio.sleep(MAINTENANCE_SECONDS)
         engine = replica.engine
-        retention_ms = compute_watcher_retention_ms(engine.genesis, engine.get_system_value, engine.time_ms)
+        retention_ms = compute_watcher_retention_ms(engine.amended_genesis, engine.get_system_value, engine.time_ms)
         await trio.to_thread.run_sync(store.maintain, retention_ms)
 
 

@@ -18,10 +18,10 @@ A state seldom reaches its quota exactly, because the write that would exceed it
 
 def describe_state_usage(engine: ExecutionEngine) -> dict[str, StateUsage]:
     """Return the size and quota of the system state and of each embedded rollup, by name."""
-    names = {rollup.id: rollup.name for rollup in engine.genesis.rollups}
+    names = {rollup.id: rollup.name for rollup in engine.amended_genesis.rollups}
     return {
         names.get(namespace, SYSTEM_NAME): StateUsage(engine.get_state_bytes(namespace), quota)
-        for namespace, quota in engine.genesis.state_quotas.items()
+        for namespace, quota in engine.amended_genesis.state_quotas.items()
     }
 
 

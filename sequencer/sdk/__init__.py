@@ -54,6 +54,7 @@ from sequencer.protocol.items.bundle import (
     OutputReference,
     TimeWindow,
 )
+from sequencer.protocol.items.client_legs import make_binding
 from sequencer.protocol.items.fees import compute_fee
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Status
@@ -202,6 +203,7 @@ __all__ = [
     "find_standard_operations",
     "make_account_nonce_key",
     "make_balance_key",
+    "make_binding",
     "make_executor_key",
     "make_registration",
     "make_reserve_key",

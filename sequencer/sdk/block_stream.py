@@ -12,9 +12,9 @@ from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.sdk.epoch_sync import sync_epochs
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.sdk.genesis_check import check_genesis
 from sequencer.sdk.routing import Router
 from sequencer.sdk.transport import Backoff, Connection, Endpoint
+from sequencer.sdk.upgrades import UpgradeFollower
 
 MAX_STALL_SECONDS = 30.0
 
@@ -36,7 +36,7 @@ class _Lag:
 
 
 async def follow_blocks(
-    router: Router, verifier: FinalityVerifier, failover_seconds: float
+    router: Router, upgrades: UpgradeFollower, verifier: FinalityVerifier, failover_seconds: float
 ) -> AsyncGenerator[FinalBlock, None]:
     """Yield every block from the verifier's next height exactly once. `Client.follow_final` lists the errors."""
     backoff = Backoff()
@@ -44,6 +44,7 @@ async def follow_blocks(
     faulty: set[Endpoint] = set()  # The nodes that cannot serve the next height.
     for endpoint in cycle(await router.rank()):
         verifier.reset()
+        genesis_hash = verifier.light.genesis.hash
         target = f"{BLOCKS_PATH}?from={verifier.next_height}&namespace={verifier.namespace}"
         try:
             async with await endpoint.connect(target, stall_seconds) as connection:
@@ -63,10 +64,14 @@ async def follow_blocks(
         except UnreachableError:
             pass
         except (ResponseError, VerificationError, DecodeError) as error:
-            if isinstance(error, ResponseError) and error.is_retryable:
+            if not isinstance(error, ResponseError) and verifier.light.genesis.hash == genesis_hash:
+                await upgrades.update()
+            if verifier.light.genesis.hash != genesis_hash:
+                faulty.clear()  # The block may be valid under the new genesis.
+            elif isinstance(error, ResponseError) and error.is_retryable:
                 faulty.clear()  # This node is only busy.
             elif endpoint in faulty:  # Every other node has had its turn since this one first failed.
-                await check_genesis(verifier.light.genesis, router.endpoints)
+                await upgrades.check()
                 raise
             else:
                 faulty.add(endpoint)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import atexit
 import inspect
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial, wraps
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
@@ -68,7 +68,8 @@ class BlockingProxy(Generic[_ClientT]):
         _refuse_trio_task()
         self._is_closed = True
         atexit.unregister(self.close)
-        self._stack.close()
+        with suppress(RuntimeError):  # The event loop has already ended if it belonged to a devnet in virtual time.
+            self._stack.close()
 
     def run(
         self, function: Callable[Concatenate[_ClientT, _P], Awaitable[_T]], /, *args: _P.args, **kwargs: _P.kwargs

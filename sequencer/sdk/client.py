@@ -11,6 +11,7 @@ from __future__ import annotations
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
@@ -20,6 +21,8 @@ from msgspec import structs
 from sequencer.api import methods
 from sequencer.api.claims import ClaimsParams
 from sequencer.api.encoding import from_json, to_json
+from sequencer.api.errors import ErrorCode
+from sequencer.api.genesis_condition import SUBMITTING_METHODS, add_genesis_condition
 from sequencer.api.results.blocks import BlocksResponse
 from sequencer.api.results.bridge import BridgeStatusResponse
 from sequencer.api.results.rollups import DirectoryResponse
@@ -51,6 +54,7 @@ from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.accusation import Offence, make_consensus_offence
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY, Bundle
+from sequencer.protocol.items.client_legs import is_plain
 from sequencer.protocol.items.inbox import ANCHORED_HEIGHT_KEY, BRIDGE_FROZEN_KEY
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.light import (
@@ -96,11 +100,12 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
-from sequencer.sdk.genesis_check import check_genesis, detect_upgrade
 from sequencer.sdk.proof_requests import check_matches_request
-from sequencer.sdk.routing import SUBMITTING_METHODS, Router
+from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
+from sequencer.sdk.routing import Router
 from sequencer.sdk.submission import POLL_SECONDS, Submission, follow_plaintext, make_timeout
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller
+from sequencer.sdk.upgrades import UpgradeFollower, fetch_starting_genesis
 
 DEFAULT_FAILOVER_SECONDS = 3.0
 MAX_FETCHED_CLAIMS = 65_536
@@ -121,7 +126,8 @@ class Client(RpcCaller):
     """A client for one or more nodes of a network. It sends each call to a node that can answer it.
 
     The client stays with one node until that node is dead, paused, cut off or behind the others. It reads the state of
-    an external rollup from one of its executors, and asks a second node before it believes a rejection.
+    an external rollup from one of its executors, and asks a second node before it believes a rejection. It verifies
+    planned upgrades, and continues under their genesis.
 
     Any call raises `UnreachableError` if no node answers, and `ResponseError` if a node returns an error. A result
     whose type starts with `Verified` is proven against the genesis, so its method can also raise `TrustExpiredError`,
@@ -143,6 +149,7 @@ class Client(RpcCaller):
         genesis: Genesis | None = None,
         *,
         trust: TrustedEpoch | None = None,
+        pin_genesis: bool = False,
         max_age_seconds: float = DEFAULT_MAX_AGE_SECONDS,
         failover_seconds: float = DEFAULT_FAILOVER_SECONDS,
         max_response_bytes: int = MAX_RESPONSE_BYTES,
@@ -153,6 +160,7 @@ class Client(RpcCaller):
             urls: The RPC URLs, in order of preference.
             genesis: The trust root for proofs. If it is omitted, call `fetch_genesis` before verifying anything.
             trust: A recent starting point, which is needed once the genesis is older than the trusting period (E9).
+            pin_genesis: Raise `OutdatedGenesisError` instead of following a planned upgrade (U6).
             max_age_seconds: How old a proof of the current state may be.
             failover_seconds: How long to wait for finality on one node before trying the next.
             max_response_bytes: A node that sends a larger response is treated as unreachable.
@@ -162,14 +170,19 @@ class Client(RpcCaller):
         self.endpoints = self.router.endpoints
         self.max_age_seconds = max_age_seconds
         self._trust = trust
-        self._light = None if genesis is None else LightClient(genesis, verify_ed25519, trust)
+        self._pin_genesis = pin_genesis
+        self._upgrades: UpgradeFollower | None = None
+        if genesis is not None:
+            self._start_from(genesis, is_expiring=True)
         self._nonce_key_locks: WeakValueDictionary[tuple[Address, int], anyio.Lock] = WeakValueDictionary()
         self._open_sequences: set[tuple[Address, int, int]] = set()
         """The payer, nonce key and sequence number of each call of `transact_with` that awaits its receipt."""
         self._committees: VerifiedCommittees | None = None
         self._is_genesis_verified = genesis is not None
-        self._is_genesis_compared = genesis is None
-        self._comparison_lock = anyio.Lock()
+
+    def _start_from(self, genesis: Genesis, *, is_expiring: bool) -> None:
+        light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
+        self._upgrades = UpgradeFollower(light, self.endpoints, pin_genesis=self._pin_genesis)
 
     async def aclose(self) -> None:
         """Close all connections."""
@@ -182,52 +195,55 @@ class Client(RpcCaller):
 
     @property
     def genesis(self) -> Genesis:
-        """The genesis with the rollups that `sync_rollups` has verified. Raises `LocalError` if it is not set."""
+        """The newest verified genesis, with the rollups of `sync_rollups`. Raises `LocalError` if it is not set."""
         return self.light.genesis
 
     @property
     def light(self) -> LightClient:
         """The light client, which knows the committees. Raises `LocalError` if there is no genesis."""
-        if self._light is None:
+        return self.upgrades.light
+
+    @property
+    def upgrades(self) -> UpgradeFollower:
+        """The part of the client that follows upgrades. Raises `LocalError` if there is no genesis."""
+        if self._upgrades is None:
             raise LocalError("the client has no genesis; pass one to Client() or await fetch_genesis(genesis_hash)")
-        return self._light
+        return self._upgrades
 
     async def fetch_genesis(self, genesis_hash: Digest | None = None) -> Genesis:
         """Download the genesis, add the rollups that have registered since, and use it from now on.
 
-        Without `genesis_hash` and `trust`, the client trusts the node's history, and the trusting period does not
-        apply.
+        `genesis_hash` and `trust` may be from before planned upgrades. Without either, the client trusts the node's
+        history, and the trusting period does not apply.
 
         Raises:
-            VerificationError: The genesis does not hash to `genesis_hash`.
+            VerificationError: The node has no genesis with the hash `genesis_hash`.
             ProtocolVersionError: The network needs another release of this package.
         """
-        response = await self.request(methods.GENESIS, methods.NoParams())
-        genesis = Genesis.from_bytes(response.genesis)
-        if genesis_hash is not None and genesis.hash != genesis_hash:
-            raise VerificationError(
-                f"genesis: has genesis hash {genesis.hash.hex()}, not {genesis_hash.hex()}; "
-                "if the network has been upgraded, get the new hash from its operators",
-                check="genesis.hash",
-            )
-        is_expiring = genesis_hash is not None or self._trust is not None
-        self._light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
+        response = await self.request(methods.GENESIS, methods.GenesisParams())
+        current = Genesis.from_bytes(response.genesis)
+        genesis = await fetch_starting_genesis(self, current, genesis_hash, self._trust)
+        self._is_genesis_verified = genesis_hash is not None or self._trust is not None
+        self._start_from(genesis, is_expiring=self._is_genesis_verified)
         self._committees = None
-        self._is_genesis_verified = is_expiring
-        return await self.sync_rollups() if response.is_amended else genesis
+        if genesis.hash == current.hash:
+            self.upgrades.confirm()
+        else:
+            await self.upgrades.check()
+        return await self.sync_rollups() if response.is_amended else self.genesis
 
     async def check_genesis(self) -> None:
-        """Raise `OutdatedGenesisError` if the network has been upgraded. It runs once, before the first submission."""
-        if not self._is_genesis_compared:
-            async with self._comparison_lock:
-                if not self._is_genesis_compared:
-                    await check_genesis(self.genesis, self.endpoints)
-                    self._is_genesis_compared = True
+        """Ask the nodes for their genesis, and follow any planned upgrades or raise `OutdatedGenesisError`."""
+        if self._upgrades is not None:
+            await self._upgrades.update()
+            await self._upgrades.check()
 
-    async def sync_rollups(self) -> Genesis:
-        """Verify which rollups have started since the genesis, and return `genesis`, which lists them from now on."""
-        async with detect_upgrade(self.genesis, self.endpoints):
-            await sync_directory(self.light, self)
+    async def sync_rollups(self, max_age_seconds: float | None = None) -> Genesis:
+        """Verify which rollups have started since the genesis, and return `genesis`, which lists them from now on.
+
+        Pass `max_age_seconds` to require a recent proof, if you rely on the executors' keys.
+        """
+        await self.upgrades.verify(partial(sync_directory, self.light, self, max_age_seconds))
         return self.genesis
 
     async def prove_listing(self, name: str) -> tuple[RollupId, Listing]:
@@ -243,32 +259,51 @@ class Client(RpcCaller):
         return await self.request(methods.GET_DIRECTORY, methods.NoParams())
 
     async def sync_epochs(self) -> TrustedEpoch | None:
-        """Verify all committee changes that the node knows, and return the newest, or None if there is none.
+        """Verify all upgrades and committee changes, and return the newest change, or None if there is none.
 
         Pass the result as `trust` to a later client, so that it can start from there.
         """
-        async with detect_upgrade(self.genesis, self.endpoints):
-            await sync_epochs(self.light, self)
+        await self.upgrades.update()
+        await self.upgrades.verify(partial(sync_epochs, self.light, self))
         newest = self.light.archive.get(self.light.archive.end - 1)
         if newest is None:
             return None
         return TrustedEpoch(newest.epoch, newest.commitment.digest)
 
     async def verify(self, verify: FileVerifier[_Verified], data: bytes) -> _Verified:
-        """Verify a file with the light client, after fetching any committee changes that it needs."""
-        async with detect_upgrade(self.genesis, self.endpoints):
-            return await verify_with_sync(
-                self.light, self, lambda: verify_trusted(verify, data, self.light, get_time_ms())
-            )
+        """Verify a file with the light client, after fetching any committee changes and upgrades that it needs."""
+
+        def verify_now() -> _Verified:
+            return verify_trusted(verify, data, self.light, get_time_ms())
+
+        return await self.upgrades.verify(lambda: verify_with_sync(self.light, self, verify_now))
 
     async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
         """Call a JSON-RPC method on a node that can answer it, and return its result.
 
         Pass `rollup` if every node answers the call, but only the executors of that external rollup answer it fully.
         """
-        if method.startswith(SUBMITTING_METHODS):
-            await self.check_genesis()
-        return await self.router.call(method, parameters, path, rollup=rollup)
+        is_submission = method.startswith(SUBMITTING_METHODS)
+        send = self._submit if is_submission and self._upgrades is not None else self.router.call
+        attempt = partial(send, method, parameters, path, rollup=rollup)
+        return await retry_during_restart(self.router, attempt, is_submission=is_submission)
+
+    async def _submit(self, method: str, parameters: Params, path: str, *, rollup: str | None) -> Any:
+        """Submit to a node that has the client's genesis, after following any upgrade that a refusal reveals."""
+        await self.upgrades.check()
+        while True:
+            known = self.genesis.hash
+            try:
+                return await self.router.call(method, parameters, add_genesis_condition(path, known), rollup=rollup)
+            except ResponseError as error:
+                # A node that has stopped at the halt is unavailable, and its error hides the refusals of the others.
+                if error.code in (ErrorCode.OTHER_GENESIS, ErrorCode.UNAVAILABLE):
+                    self.upgrades.on_refusal()
+                if error.code != ErrorCode.OTHER_GENESIS:
+                    raise
+                await self.upgrades.check()
+                if self.genesis.hash == known:
+                    raise
 
     def switch_endpoint(self) -> None:
         """Use the next suitable node from now on."""
@@ -284,7 +319,7 @@ class Client(RpcCaller):
         A block time far ahead of this machine's clock is verified, because bundles stay valid until after it.
         """
         account = await self.request(methods.GET_ACCOUNT, methods.AccountParams(to_address(address, "address")))
-        if self._light is not None and account.time_ms > get_time_ms() + MAX_UNVERIFIED_LEAD_MS:
+        if self._upgrades is not None and account.time_ms > get_time_ms() + MAX_UNVERIFIED_LEAD_MS:
             proven = await self.get_state_proof("fee_balance", address=account.address)
             return structs.replace(account, time_ms=proven.time_ms)
         return account
@@ -404,7 +439,7 @@ class Client(RpcCaller):
         proof = (await self.request(methods.GET_PROOF, request)).proof
         known_names = {SYSTEM_NAME, *(rollup.name for rollup in self.genesis.rollups)}
         if isinstance(request, methods.VerdictProofParams):
-            await sync_directory(self.light, self, self.max_age_seconds)
+            await self.sync_rollups(self.max_age_seconds)
         elif getattr(request, "rollup", SYSTEM_NAME) not in known_names:
             await self.sync_rollups()
         proven = await self.verify(verify, proof)
@@ -424,7 +459,7 @@ class Client(RpcCaller):
         response = await self.request(methods.GET_EVIDENCE, methods.EvidenceParams(start))
         page = response[: methods.MAX_EVIDENCE_PER_QUERY]
         if any(evidence.executors for evidence in page):
-            await sync_directory(self.light, self, self.max_age_seconds)
+            await self.sync_rollups(self.max_age_seconds)
         found: list[EvidenceSummary | VerifiedCertificate] = []
         for evidence in page:
             if evidence.executors:
@@ -563,6 +598,7 @@ class Client(RpcCaller):
         max_price: int | None = None,
         encrypt: bool = False,
         escape: bool = False,
+        plain: bool = False,
         seconds: float = DEFAULT_WAIT_SECONDS,
     ) -> VerifiedReceipt:
         """Build, sign and send a bundle, and return its verified receipt, whose status is COMMIT or ABORT.
@@ -580,7 +616,8 @@ class Client(RpcCaller):
             max_price: The highest multiple of the lowest fees to pay. The default accepts the current prices.
             encrypt: Hide the bundle from all nodes until its position is final.
             escape: Commit a bundle on one secured rollup without its executors. It is void if it cannot run (W3).
-            seconds: How long to wait for the outcome.
+            plain: Send independent transactions to a client rollup. The bundle commits even if they fail (A58).
+            seconds: How long to wait for the outcome, and before that for nodes that are restarting.
 
         Raises:
             LocalError: The client has no genesis, or a signer is missing.
@@ -597,7 +634,7 @@ class Client(RpcCaller):
 
         async def sign(account: AccountResponse) -> SignedBundle | EncryptedItem:
             sequence = account.pending_sequences[nonce_key]
-            within = 0 if escape else None
+            within = 0 if escape or plain else None
             bundle = builder.build(
                 payer,
                 sequence,
@@ -607,6 +644,8 @@ class Client(RpcCaller):
                 decide_within=within,
                 no_wait=no_wait,
             )
+            if plain != is_plain(bundle):
+                raise LocalError("plain: needs one leg of the payer on a client rollup, and takes the place of escape")
             if max_price is None:
                 bundle = with_suggested_price(bundle, self.genesis, account.prices)
             else:
@@ -630,12 +669,14 @@ class Client(RpcCaller):
         if not 0 <= nonce_key <= MAX_NONCE_KEY:
             raise LocalError(f"nonce_key: must be in 0..{MAX_NONCE_KEY}, not {nonce_key}")
         async with self._nonce_key_locks.setdefault((payer, nonce_key), anyio.Lock()):
-            account = await self.get_account(payer)
-            sequences = list(account.pending_sequences)
-            # The node does not know the transactions that concurrent calls have given to another node.
-            while (payer, nonce_key, sequences[nonce_key]) in self._open_sequences:
-                sequences[nonce_key] += 1
-            item = await sign(structs.replace(account, pending_sequences=tuple(sequences)))
+            with tolerate_restarts(seconds):
+                account = await self.get_account(payer)
+                await self.upgrades.check()
+                sequences = list(account.pending_sequences)
+                # The node does not know the transactions that concurrent calls have given to another node.
+                while (payer, nonce_key, sequences[nonce_key]) in self._open_sequences:
+                    sequences[nonce_key] += 1
+                item = await sign(structs.replace(account, pending_sequences=tuple(sequences)))
             if isinstance(item, EncryptedItem):
                 item.check_funds(account)
             submission = Submission(self, item, seconds)
@@ -659,14 +700,15 @@ class Client(RpcCaller):
             raise LocalError(f"encrypt: a remote node must not choose the keys; {remedy}", check="encrypt.genesis")
         if self._committees is not None and self._committees.is_current(self.light, get_time_ms()):
             return self._committees
+        self._committees = await retry_during_restart(self.router, self._fetch_committees)
+        return self._committees
+
+    async def _fetch_committees(self) -> VerifiedCommittees:
         *others, last = await self.router.rank()
         for endpoint in others:
             with suppress(VerificationError, DecodeError, UnreachableError, ResponseError):
-                self._committees = await fetch_committees(self.light, endpoint, self.max_age_seconds)
-                return self._committees
-        async with detect_upgrade(self.genesis, self.endpoints):
-            self._committees = await fetch_committees(self.light, last, self.max_age_seconds)
-        return self._committees
+                return await self.upgrades.verify(partial(fetch_committees, self.light, endpoint, self.max_age_seconds))
+        return await self.upgrades.verify(partial(fetch_committees, self.light, last, self.max_age_seconds))
 
     async def encrypt(self, signed: SignedBundle, payer: Account) -> EncryptedItem:
         """Encrypt a signed bundle without sending it. Raises like `get_committees` and `encrypt_item`."""
@@ -710,8 +752,9 @@ class Client(RpcCaller):
         check_payer_option(encrypt, payer)
         item: SignedBundle | EncryptedItem = signed
         if payer is not None:
-            item = await self.encrypt(signed, payer)
-            item.check_funds(await self.get_account(payer.address))
+            with tolerate_restarts(seconds):
+                item = await self.encrypt(signed, payer)
+                item.check_funds(await self.get_account(payer.address))
         submission = Submission(self, item, seconds)
         await submission.start()
         return await submission.finish()
@@ -735,6 +778,7 @@ class Client(RpcCaller):
             while True:
                 with anyio.move_on_after(self.failover_seconds):
                     return await self._poll_receipt(bundle_id)
+                await self.upgrades.finish_update()
                 self.switch_endpoint()
         raise make_timeout(bundle_id, seconds)
 
@@ -816,7 +860,7 @@ class Client(RpcCaller):
             VerificationError, DecodeError: The reachable nodes sent invalid data.
         """
         verifier = FinalityVerifier(self.light, max(start, 1), namespace or SYSTEM_NAMESPACE)
-        return follow_blocks(self.router, verifier, self.failover_seconds)
+        return follow_blocks(self.router, self.upgrades, verifier, self.failover_seconds)
 
     def follow_data(self, rollup: str, start: Height) -> AsyncGenerator[FinalBlock, None]:
         """Like `follow_final`, with a data rollup's committed entries in each block's `publications` (A23).

@@ -32,7 +32,7 @@ async def sync_epochs(light: LightClient, node: RpcCaller, epoch: Epoch = U64_MA
     while light.is_behind(epoch):
         first = light.next_epoch
         trust = light.trust
-        for info in await _fetch_page(node, first):
+        for info in await fetch_epoch_changes(node, first):
             light.apply(decode(info.bytes, EpochChange, "epoch_change"), get_time_ms())
         if light.trust is not None:
             raise VerificationError(f"trust: the node has no proof that epoch {first} has ended", check="trust.missing")
@@ -40,7 +40,7 @@ async def sync_epochs(light: LightClient, node: RpcCaller, epoch: Epoch = U64_MA
             return
 
 
-async def _fetch_page(node: RpcCaller, first: Epoch) -> list[EpochChangeInfo]:
+async def fetch_epoch_changes(node: RpcCaller, first: Epoch) -> list[EpochChangeInfo]:
     """Fetch one page of proofs of epoch changes, and retry if the node's rate limit refuses the request."""
     params = methods.EpochChangesParams(first)
     backoff = Backoff()

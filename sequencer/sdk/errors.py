@@ -34,7 +34,7 @@ class ResponseError(ClientError):
     @property
     def is_retryable(self) -> bool:
         """Whether the same request may succeed later or on another node."""
-        return self.code in (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED)
+        return self.code in (ErrorCode.UNAVAILABLE, ErrorCode.LIMIT_EXCEEDED, ErrorCode.OTHER_GENESIS)
 
     @property
     def retry_after_ms(self) -> int:
@@ -63,7 +63,10 @@ class RejectedError(ResponseError):
 
 
 class OutdatedGenesisError(LocalError):
-    """The nodes report, without proof, that they follow another genesis of the client's network (U3)."""
+    """The nodes have a genesis that the client cannot follow, so it submits nothing more (U6).
+
+    That genesis is a recovery, has another protocol version or lacks a proof, or the client's own is pinned.
+    """
 
 
 class NotFinalError(ClientError):

@@ -163,7 +163,7 @@ class FinalityVerifier:
                 check="certificate.digest",
             )
         try:
-            certificate.verify(self._genesis.hash, self.light.get_committee(commitment.epoch), self.light.verifier)
+            certificate.verify(commitment.genesis_hash, self.light.get_committee(commitment.epoch), self.light.verifier)
         except PeerError as error:
             raise VerificationError(f"certificate: {error}", check=error.check) from None
 
@@ -173,7 +173,7 @@ class FinalityVerifier:
             raise VerificationError(
                 f"block height is {commitment.height}, expected {self.next_height}", check="chain.height"
             )
-        if commitment.genesis_hash != self._genesis.hash:
+        if commitment.genesis_hash != self.light.get_genesis(commitment.epoch).hash:
             raise VerificationError(describe_foreign_commitment(commitment), check="chain.genesis_hash")
         if (commitment.epoch, commitment.validators_hash) != (committee.epoch, committee.digest):
             raise VerificationError(f"block {commitment.height} has another committee", check="chain.committee")

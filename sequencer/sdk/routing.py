@@ -18,14 +18,13 @@ import anyio
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
+from sequencer.api.genesis_condition import SUBMITTING_METHODS
 from sequencer.api.health import is_ready
 from sequencer.api.results.status import StatusResponse
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT_SECONDS, Endpoint, Params, RpcCaller
 
-SUBMITTING_METHODS = ("seq_send", "eth_send")
-"""The prefixes of their names."""
 REJECTIONS_TO_BELIEVE = 2
 """How many nodes must reject a transaction before it counts as rejected, provided that as many respond."""
 SURVEY_INTERVAL_SECONDS = 1.0
@@ -48,6 +47,7 @@ _ERRORS_OF_ONE_NODE = (
     ErrorCode.NOT_EXECUTED,
     ErrorCode.NOT_FOUND,
     ErrorCode.METHOD_NOT_FOUND,
+    ErrorCode.OTHER_GENESIS,
 )
 """The errors that another node may not have."""
 
@@ -100,6 +100,11 @@ class Router(RpcCaller):
         """Close all connections."""
         for endpoint in self.endpoints:
             await endpoint.aclose()
+
+    @property
+    def has_reached_a_node(self) -> bool:
+        """Whether any node has ever responded."""
+        return any(endpoint.has_responded for endpoint in self.endpoints)
 
     def list_nodes(self, rollup: str | None = None) -> list[Endpoint]:
         """Return all nodes, the most suitable first, according to the latest survey."""
@@ -232,6 +237,10 @@ class Router(RpcCaller):
         if not responses:
             return next(iter(errors.values()))
         for response in responses:
+            if response.code == ErrorCode.OTHER_GENESIS:
+                # This refusal says that nothing was submitted, which must then hold for every node.
+                return next(filter(may_have_been_processed, errors.values()), response)
+        for response in responses:
             if response.code != ErrorCode.NOT_EXECUTED:
                 return response
         route = self._get_route(rollup)
@@ -353,6 +362,13 @@ async def _is_responding(endpoint: Endpoint) -> bool:
             await endpoint.call(methods.STATUS.name, {})
         return True
     return False
+
+
+def may_have_been_processed(error: ResponseError | UnreachableError) -> bool:
+    """Return whether a node may have taken a transaction although its submission has failed with this error."""
+    if isinstance(error, UnreachableError):
+        return error.check != "connect"
+    return error.code in (ErrorCode.UNAVAILABLE, ErrorCode.INTERNAL_ERROR)
 
 
 def _is_rejection(method: str, error: ResponseError) -> bool:

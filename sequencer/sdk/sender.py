@@ -13,6 +13,7 @@ from statistics import median_high
 import anyio
 
 from sequencer.api import methods
+from sequencer.api.genesis_condition import add_genesis_condition
 from sequencer.api.stream import MAX_PIPELINED_REQUESTS, SUBMIT_PATH, SubmitResponse
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.items.item import ClientItem
@@ -66,7 +67,7 @@ async def open_sender(
 
 async def _find_start_height(client: Client) -> Height:
     """Return the median of the nodes' next heights. A height that is too high would hide every outcome."""
-    await client.check_genesis()
+    await client.upgrades.check()
     heights: list[Height] = []
     errors: list[str] = []
 
@@ -253,8 +254,10 @@ class Sender:
         endpoint = self._client.endpoints[node.index]
         backoff = Backoff()
         while True:
+            # An upgraded node refuses the connection until the block stream has led the client to its genesis.
+            target = add_genesis_condition(SUBMIT_PATH, self._client.genesis.hash)
             try:
-                connection = await endpoint.connect(SUBMIT_PATH, self._client.failover_seconds)
+                connection = await endpoint.connect(target, self._client.failover_seconds)
                 async with connection, anyio.create_task_group() as tasks:
                     node.is_reachable = True
                     self._connections[node] = tasks.cancel_scope

@@ -8,10 +8,12 @@ from typing import Protocol
 import anyio
 
 from sequencer.api import methods
+from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
+from sequencer.api.genesis_condition import add_genesis_condition
 from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.api.transactions import RawTransaction
-from sequencer.protocol.errors import DecodeError, VerificationError
+from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import (
@@ -33,6 +35,7 @@ from sequencer.sdk.errors import (
 )
 from sequencer.sdk.routing import REJECTIONS_TO_BELIEVE, Router
 from sequencer.sdk.transport import Backoff, Endpoint
+from sequencer.sdk.upgrades import UpgradeFollower
 
 POLL_SECONDS = 0.05
 LOSS_EVIDENCE_BLOCKS = 2
@@ -53,7 +56,8 @@ class FailoverClient(Protocol):
     @property
     def light(self) -> LightClient: ...
 
-    async def check_genesis(self) -> None: ...
+    @property
+    def upgrades(self) -> UpgradeFollower: ...
 
     async def verify_receipt(self, proof: bytes, bundle_id: Digest) -> VerifiedReceipt: ...
 
@@ -98,6 +102,8 @@ class Submission:
         self._backoff = Backoff()
         self._has_given_up: dict[Endpoint, bool] = {}
         """True for a node that has dropped the transaction or was never reached, and False if it may have it."""
+        self._outage: UnreachableError | ResponseError | None = None
+        """The error of the last attempt, if no node has accepted a connection or the node had another genesis."""
         self._may_be_pruned = False
         """Whether a node reports the sequence number as used, but lacks blocks that could contain the transaction."""
 
@@ -105,10 +111,12 @@ class Submission:
         """Hand the transaction to its first node, or raise `RejectedError`."""
         self._client.light.check_trust(get_time_ms())  # Otherwise the outcome could not be verified.
         with anyio.CancelScope(deadline=self._deadline):
-            await self._client.check_genesis()
+            await self._client.upgrades.check()
             self._endpoint = self._first = (await self._router.rank())[0]
             await self.submit()
         if not self.is_exposed:
+            if self._outage is not None:
+                raise self._outage
             message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
             raise RejectedError(ErrorCode.LIMIT_EXCEEDED, message, {"reason": DEADLINE})
 
@@ -119,13 +127,26 @@ class Submission:
             if isinstance(self._item, EncryptedItem):
                 return await follow_plaintext(self._client, receipt, self._item, self._deadline)
         except OutdatedGenesisError as error:
-            raise NotFinalError(self._signed.id, f"may have executed, but cannot be verified ({error})") from error
+            raise self._make_unverifiable_error(error) from error
         return receipt
+
+    def _make_unverifiable_error(self, cause: LocalError) -> NotFinalError:
+        return NotFinalError(self._signed.id, f"may have executed, but cannot be verified ({cause})")
+
+    async def _check_genesis(self) -> None:
+        """Raise instead of sending again if the nodes have restarted with a genesis that the client cannot follow."""
+        try:
+            await self._client.upgrades.check()
+        except LocalError as error:
+            if self.is_exposed:
+                raise self._make_unverifiable_error(error) from error
+            raise
 
     async def _wait(self) -> VerifiedReceipt:
         with anyio.CancelScope(deadline=self._deadline):
             await anyio.lowlevel.checkpoint()
             while (receipt := await self.wait_unless_lost()) is None:
+                await self._check_genesis()
                 await self.submit()
             if self._endpoint is not self._first:
                 self._router.use(self._endpoint)
@@ -159,19 +180,26 @@ class Submission:
             raise [*rejections.values()][-1]
         self._endpoint = other
 
+    async def _send(self) -> None:
+        """Offer the transaction to the current node, which takes it only if it has the client's genesis."""
+        parameters = methods.SendParams(RawTransaction(self._signed.item_bytes))
+        path = add_genesis_condition("", self._client.light.genesis.hash)
+        result = await self._endpoint.call(methods.SEND_TRANSACTION.name, parameters, path)
+        from_json(result, methods.SEND_TRANSACTION.result)  # A malformed result is a failure of the node.
+
     async def submit(self) -> None:
         """Send the transaction until a node has it or may have it."""
-        parameters = methods.SendParams(RawTransaction(self._signed.item_bytes))
         unreachable: set[Endpoint] = set()
         rejections: dict[Endpoint, RejectedError] = {}
         failover_at = anyio.current_time() + self._client.failover_seconds
         while True:
             hint_ms = 0
+            self._outage = None
             was_exposed = self.is_exposed
             self.is_exposed = True  # If the call is cancelled, the node may have the transaction.
             try:
                 with anyio.move_on_after(self._client.failover_seconds):
-                    await self._endpoint.request(methods.SEND_TRANSACTION, parameters)
+                    await self._send()
                 self._has_given_up[self._endpoint] = False
                 return
             except RejectedError as error:
@@ -193,7 +221,9 @@ class Submission:
                 self._has_given_up.setdefault(self._endpoint, error.check == "connect")
                 unreachable.add(self._endpoint)
                 if not self.is_exposed and len(unreachable) == len(self._router.endpoints):
-                    raise
+                    if not self._router.has_reached_a_node:
+                        raise
+                    self._outage = error  # All nodes restart at once in an upgrade.
                 self._fail_over()
             except DecodeError:
                 self._fail_over()
@@ -202,12 +232,17 @@ class Submission:
                 if not (error.is_retryable or has_failed or was_exposed):
                     raise
                 hint_ms = error.retry_after_ms
-                is_discarded = error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
+                has_other_genesis = error.code == ErrorCode.OTHER_GENESIS
+                if has_other_genesis:
+                    self._outage = error
+                    self._client.upgrades.on_refusal()
+                is_discarded = has_other_genesis or error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
                 self.is_exposed = was_exposed or not is_discarded
-                if has_failed or anyio.current_time() >= failover_at:
+                if has_failed or has_other_genesis or anyio.current_time() >= failover_at:
                     failover_at = anyio.current_time() + self._client.failover_seconds
                     self._fail_over()
             await anyio.sleep(self._backoff.next_delay(hint_ms))
+            await self._check_genesis()
 
     async def wait_unless_lost(self) -> VerifiedReceipt | None:
         """Return the verified receipt, or None on evidence of loss.
@@ -226,6 +261,7 @@ class Submission:
                 if self._endpoint is holder:
                     self._fail_over()
                     return None
+            await self._client.upgrades.finish_update()
             is_overdue = True
             self._fail_over()
 

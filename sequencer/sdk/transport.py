@@ -242,6 +242,7 @@ class Endpoint(RpcCaller):
         self._tls = _load_tls_context(certificate_file, certificate_directory) if self._is_tls else _NO_TLS
         self._make_token = make_token
         self._timeouts = httpx.Timeout(timeout_seconds, connect=CONNECT_TIMEOUT_SECONDS).as_dict()
+        self.has_responded = False
         self._is_closed = False
         # The client of httpx would add half to the CPU time of a call, and would log secret URLs.
         self._pool = httpcore.AsyncConnectionPool(self._tls, max_connections=MAX_CONNECTIONS, keepalive_expiry=5.0)
@@ -287,13 +288,15 @@ class Endpoint(RpcCaller):
         if self._is_closed:  # Another task may close the endpoint at any time.
             raise UnreachableError(f"{self.url}: the endpoint has been closed", check="connect")
         try:
-            return await self._post(encode_json(request).encode(), path)
+            response = await self._post(encode_json(request).encode(), path)
         except (httpcore.ConnectError, httpcore.ConnectTimeout, httpx.InvalidURL) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
         except httpcore.TimeoutException as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="timeout") from None
         except (*_HTTP_ERRORS, ValueError, RecursionError) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}") from None
+        self.has_responded = True
+        return response
 
     def _make_url(self, target: str = "") -> httpx.URL:
         query = self._query.replace("?", "&", 1) if "?" in target else self._query

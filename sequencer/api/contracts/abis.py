@@ -17,7 +17,7 @@ MAX_ARTIFACT_BYTES = 16 << 20
 _SELECTOR_BYTES = {"function": 4, "error": 4, "event": 32}
 
 
-class Signature(NamedTuple):
+class AbiMember(NamedTuple):
     """A function, event or error, with its parameters in the JSON format of an ABI."""
 
     kind: str
@@ -28,18 +28,18 @@ class Signature(NamedTuple):
     outputs: Sequence[Mapping[str, Any]]
 
 
-def list_project_signatures() -> list[Signature]:
+def list_project_signatures() -> list[AbiMember]:
     """Return the signatures that the project in the working directory has compiled so far."""
     return [signature for path in PROJECT_DIRECTORIES for signature in read_signatures(path)]
 
 
 @cache
-def list_included_signatures() -> Sequence[Signature]:
+def list_included_signatures() -> Sequence[AbiMember]:
     """Return the signatures of the contracts that come with this package."""
     return [signature for name in list_contracts() for signature in parse_abi(load_contract(name).abi)]
 
 
-def read_signatures(path: Path) -> list[Signature]:
+def read_signatures(path: Path) -> list[AbiMember]:
     """Return the signatures in an ABI file, an artifact, or a directory of those. Other files are ignored."""
     if path.is_dir():
         files = (file for file in sorted(path.rglob("*.json")) if file.is_file() and file.parent.name != "build-info")
@@ -52,14 +52,14 @@ def read_signatures(path: Path) -> list[Signature]:
         return []
 
 
-def parse_abi(abi: Iterable[Mapping[str, Any]]) -> Iterator[Signature]:
+def parse_abi(abi: Iterable[Mapping[str, Any]]) -> Iterator[AbiMember]:
     """Yield the functions, events and errors of an ABI."""
     for entry in abi:
         if (kind := entry["type"]) in _SELECTOR_BYTES:
             digest = keccak(f"{entry['name']}{format_tuple(entry['inputs'])}".encode())
             outputs = entry.get("outputs", [])
             format_tuple(outputs)  # Malformed outputs must fail here, where the caller can skip their file.
-            yield Signature(kind, digest[: _SELECTOR_BYTES[kind]], entry["name"], entry["inputs"], outputs)
+            yield AbiMember(kind, digest[: _SELECTOR_BYTES[kind]], entry["name"], entry["inputs"], outputs)
 
 
 def format_tuple(parameters: Sequence[Mapping[str, Any]]) -> str:

@@ -51,7 +51,7 @@ class RollupStateResponse(Struct, frozen=True):
     """If no path was requested, the encoded latest block of an EVM rollup's state."""
 
 
-class GethBlocksResponse(Struct, frozen=True):
+class ClientBlocksResponse(Struct, frozen=True):
     """Encoded blocks of an execution client, in descending order (A37)."""
 
     blocks: tuple[Hex, ...]

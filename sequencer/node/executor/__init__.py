@@ -1,6 +1,7 @@
-"""Run an external rollup on an *execution client*, an Ethereum node in another process (specs/execution-clients.md).
+"""Run an external rollup on an *execution client*, a program that holds its state (specs/execution-clients.md).
 
-`geth` has the JSON-RPC methods of that client, and `execution_client` performs the replica's calls with them.
-`payloads` keeps the sealed blocks, from which a client is rebuilt. `geth_runner` assembles these parts, and starts
-geth if the operator runs none.
+An *adapter* lets one kind of client report its head, try a block and commit a block. `execution_client` performs the
+replica's calls with any adapter. `block_store` keeps the final blocks, from which a client is rebuilt, and
+`block_transfer` downloads them from other executors. `client_process` runs a client whose operator runs none. The
+adapters are `geth` and `remote`, and `runner` assembles these parts.
 """

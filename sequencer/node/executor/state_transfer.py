@@ -13,7 +13,7 @@ from structlog.typing import FilteringBoundLogger
 from sequencer.api.methods import GET_ROLLUP_STATE, RollupStateParams
 from sequencer.api.results.state import RollupStateResponse
 from sequencer.execution.engine.snapshot import ExternalSnapshot
-from sequencer.node.home.config import ExecutionConfig
+from sequencer.node.home.config import ExecutorSettings
 from sequencer.node.store.node_store import NodeStore
 from sequencer.node.store.snapshots import RETAINED_SNAPSHOTS
 from sequencer.node.store.states import StateStore
@@ -122,7 +122,7 @@ class StateServer:
 class StateFetcher:
     """Downloads the rollup's state from the executors in `executor.peers`."""
 
-    def __init__(self, config: ExecutionConfig, storage: StateStore, log: FilteringBoundLogger) -> None:
+    def __init__(self, config: ExecutorSettings, storage: StateStore, log: FilteringBoundLogger) -> None:
         self._config = config
         self._storage = storage
         self._log = log

@@ -19,8 +19,8 @@ from sequencer.node.fork.answers import AnswerCache
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.pin import Pin
-from sequencer.protocol.ethereum.state import BLOCK_HASHES, Account, list_code_entries
-from sequencer.sdk.bridge.l1 import Failure, L1Client, classify_failure
+from sequencer.protocol.ethereum.state import BLOCK_HASHES, EvmAccount, list_code_entries
+from sequencer.sdk.bridge.l1 import L1Client, L1FailureKind, classify_failure
 from sequencer.sdk.errors import ResponseError
 
 ATTEMPTS = 8
@@ -118,7 +118,7 @@ class Provider:
             try:
                 value = await self._client.query_once(result, method, *parameters, {"blockHash": pin.hash})
             except SequencerError as error:
-                if classify_failure(error) is not Failure.REFUSED:
+                if classify_failure(error) is not L1FailureKind.REFUSED:
                     raise
             else:
                 self._refused_hashes = 0
@@ -169,7 +169,7 @@ class Provider:
             async with self._limiter:
                 return _Answer(await self._client.query(result, method, *parameters))
         except SequencerError as error:
-            if isinstance(error, ResponseError) and classify_failure(error) is Failure.REVERTED:
+            if isinstance(error, ResponseError) and classify_failure(error) is L1FailureKind.REVERTED:
                 output = re.fullmatch(r"0x((?:[0-9a-fA-F]{2})*)", str(error.data.get("data")))
                 return _Answer(revert=(error.message.split(": ", 2)[-1], bytes.fromhex(output[1] if output else "")))
             raise self._explain(error, is_forwarded=True) from None
@@ -197,7 +197,7 @@ class Provider:
     def _explain(self, error: SequencerError, is_forwarded: bool = False) -> ProviderError:
         problem = self._origin.sub("the provider", str(error))
         code = ErrorCode.SERVER_ERROR
-        if classify_failure(error) is Failure.RATE_LIMIT:
+        if classify_failure(error) is L1FailureKind.RATE_LIMIT:
             remedy = "wait for its rate limit, or pass a provider with a higher one to --fork"
         elif _PRUNED.search(problem):
             remedy = "pass an archive node to --fork, or choose a later --fork-block"
@@ -239,7 +239,7 @@ class Provider:
             return {key: await self._fetch_hash(pin, pin.number - (pin.number - int(name)) % BLOCK_HASHES)}
         fields = (Quantity64, "eth_getTransactionCount"), (Quantity, "eth_getBalance"), (Data, "eth_getCode")
         nonce, balance, code = await self.query_states(pin, [(*field, address) for field in fields])
-        account = Account(nonce, balance, keccak(code))
+        account = EvmAccount(nonce, balance, keccak(code))
         return {key: account.to_bytes(), **dict(list_code_entries(account.code_hash, code))}
 
     async def _fetch_hash(self, pin: Pin, number: int) -> bytes:

@@ -17,7 +17,7 @@ from sequencer.protocol.ethereum.authorization import DELEGATION_BYTES, DELEGATI
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import (
-    Account,
+    EvmAccount,
     list_account_entries,
     list_code_entries,
     make_account_key,
@@ -65,7 +65,7 @@ def parse_genesis_accounts(data: bytes, is_forked: bool = False) -> dict[bytes, 
     return accounts
 
 
-def _find_problem(account: Account, code: bytes, storage: Mapping[int, int]) -> str | None:
+def _find_problem(account: EvmAccount, code: bytes, storage: Mapping[int, int]) -> str | None:
     if code.startswith(b"\xef") and not (code.startswith(DELEGATION_PREFIX) and len(code) == DELEGATION_BYTES):
         return "code: only an EIP-7702 delegation may start with 0xef"
     if any(storage.values()) and not account.to_bytes():

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from p2p.addresses import HostPort
+from p2p.addresses import HostPort, format_peer_address
 from sequencer.api.keys import write_key
 from sequencer.node.genesis.network import NetworkSpec
-from sequencer.node.home.config import ExecutionConfig, NodeConfig, P2pConfig
+from sequencer.node.home.config import ExecutorSettings, NodeConfig, P2pConfig
 from sequencer.node.home.home import (
     GENESIS_FILE,
     HomeError,
@@ -16,23 +16,26 @@ from sequencer.node.home.home import (
     write_home,
 )
 from sequencer.node.home.member import ExecutorMember
+from sequencer.protocol.chain.genesis import Genesis
 
 PEERS_FILE = "peers.txt"
 ACCOUNTS_DIRECTORY = "accounts"
 
 
-def make_member_configs(addresses: Mapping[str, HostPort], executors: Sequence[ExecutorMember]) -> list[NodeConfig]:
+def make_member_configs(
+    genesis: Genesis, addresses: Mapping[str, HostPort], executors: Sequence[ExecutorMember]
+) -> list[NodeConfig]:
     """Return the settings of the validators with these addresses, followed by those of the executors."""
     allowed = tuple(executor.hosts[0] for executor in executors)
+    public = _format_addresses(genesis, addresses)
     configs = []
     for name, address in addresses.items():
-        peers = {peer: other for peer, other in addresses.items() if peer != name}
+        peers = tuple(other for peer, other in public.items() if peer != name)
         p2p = P2pConfig(choose_listen_address(address), address, allowed_peer_ids=allowed, peers=peers)
         configs.append(NodeConfig(name, p2p))
-    public = get_public_addresses(configs)
     for executor in executors:
-        p2p = P2pConfig(HostPort.parse(executor.address), peers=public)
-        configs.append(NodeConfig(executor.name, p2p, executor=ExecutionConfig(executor.rollup)))
+        p2p = P2pConfig(HostPort.parse(executor.address), peers=tuple(public.values()))
+        configs.append(NodeConfig(executor.name, p2p, executor=ExecutorSettings(executor.rollup)))
     return configs
 
 
@@ -47,10 +50,17 @@ def choose_listen_address(advertised: HostPort) -> HostPort:
     return HostPort("0.0.0.0" if advertised.ip and advertised.ip.version == 4 else "::", advertised.port)
 
 
-def get_public_addresses(configs: Sequence[NodeConfig]) -> dict[str, HostPort]:
-    """Return the addresses at which full nodes and executors reach the validators among `configs`."""
+def get_public_addresses(genesis: Genesis, configs: Sequence[NodeConfig]) -> tuple[str, ...]:
+    """Return the entries of `p2p.peers` for the genesis validators among `configs`."""
+    addresses = {config.name: config.p2p.advertise for config in configs if config.p2p.advertise}
+    return tuple(_format_addresses(genesis, addresses).values())
+
+
+def _format_addresses(genesis: Genesis, first_ports: Mapping[str, HostPort]) -> dict[str, str]:
     return {
-        config.name: get_validator_hosts(config.p2p.advertise)["open"] for config in configs if config.p2p.advertise
+        founder.name: format_peer_address(founder.open, get_validator_hosts(first_ports[founder.name])["open"])
+        for founder in genesis.validators
+        if founder.name in first_ports
     }
 
 
@@ -97,6 +107,6 @@ def write_network(
 
 def write_public_files(directory: Path, network: NetworkSpec, configs: Sequence[NodeConfig]) -> None:
     """Write what a new node needs: the genesis and the validators' addresses."""
-    peers = get_public_addresses(configs)
-    (directory / PEERS_FILE).write_text("".join(f"{name}={address}\n" for name, address in peers.items()))
+    peers = get_public_addresses(network.genesis, configs)
+    (directory / PEERS_FILE).write_text("".join(f"{address}\n" for address in peers))
     (directory / GENESIS_FILE).write_bytes(network.genesis.to_bytes())

@@ -42,7 +42,7 @@ TOTAL_GAS_PER_SECOND = 10_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class NetworkConfig:
+class GenesisOptions:
     """The options from which a new network's genesis is made, apart from its validators and executors."""
 
     name: str
@@ -75,7 +75,7 @@ class NetworkSpec:
 
 
 def create_network(
-    config: NetworkConfig,
+    config: GenesisOptions,
     names: Sequence[str],
     executor_configs: Sequence[ExecutorConfig] | None = None,
     seed: int | None = None,
@@ -102,7 +102,7 @@ def create_network(
     return NetworkSpec(genesis, keys, accounts, executors, owners)
 
 
-def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Sequence[DevAccount] = ()) -> Genesis:
+def make_genesis(config: GenesisOptions, members: Sequence[Member], accounts: Sequence[DevAccount] = ()) -> Genesis:
     """Assemble a genesis from public keys. Raise `LocalError` if it is invalid."""
     kinds = {rollup.name: rollup.supports for rollup in config.rollups}
     check_executor_rollups(members, kinds)
@@ -137,7 +137,7 @@ def make_genesis(config: NetworkConfig, members: Sequence[Member], accounts: Seq
 
 
 def _make_rollups(
-    network: NetworkConfig, accounts: Sequence[DevAccount], members: Sequence[Member]
+    network: GenesisOptions, accounts: Sequence[DevAccount], members: Sequence[Member]
 ) -> Iterator[Rollup]:
     files = group_state_files(network.state_files, [config.name for config in network.rollups])
     for number, config in enumerate(network.rollups, 1):

@@ -6,9 +6,9 @@ import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from sequencer.execution.atomicity.system.capacity import BUDGETS_KEY
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.continuation.genesis import continue_genesis, count_liquid_units, verify_continuation
+from sequencer.execution.directory.capacity import BUDGETS_KEY
 from sequencer.execution.staking.genesis import map_genesis_stakes
 from sequencer.execution.staking.ledger import STAKED_KEY, read_amount, read_stake
 from sequencer.node.genesis.network import NetworkSpec

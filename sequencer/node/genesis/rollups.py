@@ -65,7 +65,7 @@ _OPTIONS = {
         MIN_GAS_PER_SECOND,
         MAX_GAS_PER_SECOND,
         "has_gas_rate",
-        "the gas rate of an external Ethereum rollup or a secured one",
+        "the gas rate of an external Ethereum, client or secured rollup",
     ),
 }
 SYNTAX = f"NAME[:VM][:security={'|'.join(Security)}]" + "".join(f"[:{name}=N]" for name in _OPTIONS)
@@ -97,7 +97,7 @@ class RollupConfig(HasKind):
     call_group: int = 0
     """The call group of an embedded EVM rollup, or 0 for none."""
     gas_per_second: int = 0
-    """The gas that an external Ethereum rollup or a secured one admits per second."""
+    """The gas that an external Ethereum, client or secured rollup admits per second."""
     security: Security = Security.ATTESTED
 
     @property

@@ -8,12 +8,13 @@ derives parsing, validation and the generated file from these definitions. A sec
 from __future__ import annotations
 
 import re
+import shlex
 from dataclasses import dataclass, field
 from typing import Annotated, Literal, TypeAlias
 
 from msgspec import Meta
 
-from p2p.addresses import HostPort, is_peer_id
+from p2p.addresses import HostPort, is_peer_id, parse_peer_address
 from p2p.limits import PeerLimits
 from sequencer.api.l1_urls import split_urls
 from sequencer.node.http.config import RpcConfig
@@ -32,7 +33,7 @@ DurabilityName: TypeAlias = Literal["fsync", "os"]
 
 BEHAVIOURS = ("false-attestations", "forged-transfers")
 """Byzantine behaviours that a devnet executor can be given."""
-MAX_SEEDS = 128
+MAX_LISTED_PEERS = 128
 FORK_CACHE_NAME = "forks"
 ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
 
@@ -45,24 +46,18 @@ class P2pConfig:
     """The local address to bind. A validator binds PORT for votes, PORT+1 for data and PORT+2 for public peers.
     "0.0.0.0:PORT" selects all IPv4 interfaces, and "[::]:PORT" all IPv4 and IPv6 interfaces. Port 0 picks free ports.
     """
-    advertise: HostPort | None = field(default=None, metadata={"role": "validator"})
-    """The address at which others reach this validator. The node never binds it. It appears in `seq_validators`, and
-    `sequencer stake set-keys` registers it on the chain.
+    advertise: HostPort | None = None
+    """The address at which others reach `listen`. The node signs it, and its peers pass it on to the whole network.
+    Without it, only the nodes that list this one can dial it.
     """
     gossip: bool = True
     """Whether the node publishes and receives transactions by gossip."""
     allowed_peer_ids: tuple[str, ...] = ()
     """Peers, typically executors, that are exempt from the connection limits and are served first."""
-    peers: dict[str, HostPort] = field(default_factory=dict)
-    """The genesis validators to dial, as NAME = "HOST:PORT". Host names are resolved at each dial. A validator lists
-    the first port of the others, and also accepts connections from those that it does not list. A full node or executor
-    lists the public port (the first port + 2) of the validators that it follows. Validators that join later register
-    their addresses on the chain.
-    """
-    seeds: dict[str, HostPort] = field(default_factory=dict)
-    """Further nodes to follow, as PEER_ID = "HOST:PORT" of their public host. A new node needs one if the genesis
-    validators have all left, and an archive node here supplies the blocks that they have pruned. An entry for a
-    validator overrides the address that it has registered.
+    peers: tuple[str, ...] = ()
+    """The public hosts through which the node finds the network, as "/dns/HOST/tcp/PORT/p2p/PEER_ID", or with ip4 or
+    ip6. A validator's public port is its first port + 2. The node also tries the addresses that these peers advertise.
+    It stays connected to a listed node that is not a validator, such as an archive node with old blocks.
     """
     limits: PeerLimits = field(default_factory=PeerLimits)
     """Limits on peers that are neither validators nor allowed peers. An IPv6 /64 counts as one address."""
@@ -71,25 +66,25 @@ class P2pConfig:
         for peer_id in self.allowed_peer_ids:
             if not is_peer_id(peer_id):
                 raise ValueError(f"allowed_peer_ids: expected a libp2p peer id (12D3Koo... or Qm...), got {peer_id!r}")
-        if len(self.seeds) > MAX_SEEDS:
-            raise ValueError(f"seeds: expected at most {MAX_SEEDS} entries")
-        for peer_id, address in self.seeds.items():
-            if not is_peer_id(peer_id):
-                raise ValueError(f"seeds: expected a libp2p peer id (12D3Koo... or Qm...), got {peer_id!r}")
+        if len(self.peers) > MAX_LISTED_PEERS:
+            raise ValueError(f"peers: expected at most {MAX_LISTED_PEERS} entries")
+        for address in self.peers:
             try:
-                address.check(1, is_dialed=True)
+                parse_peer_address(address)
             except ValueError as error:
-                raise ValueError(f"seeds.{peer_id}: {error}") from None
+                raise ValueError(f"peers: {error}") from None
 
 
 @dataclass(frozen=True, slots=True)
 class SyncConfig:
-    """The `[sync]` table, which names an epoch that the node trusts when it catches up (E13)."""
+    """The `[sync]` table, which says whom the node believes when it catches up (E13, U7)."""
 
     trust: str = ""
     """A recent "EPOCH:0xDIGEST", from `sequencer proof sync`. A new node needs it in order to sync once the
     genesis is older than the trusting period of two weeks, and so does a node that was offline for that long.
     """
+    pin_genesis: bool = False
+    """Whether the node upgrades only by a plan in its home. Otherwise it follows every upgrade that peers prove."""
 
     def __post_init__(self) -> None:
         try:
@@ -142,7 +137,7 @@ class ValidatorConfig:
 
 
 @dataclass(frozen=True, slots=True)
-class ExecutionConfig:
+class ExecutorSettings:
     """The `[executor]` table (A9)."""
 
     rollup: str = ""
@@ -153,18 +148,28 @@ class ExecutionConfig:
     """Whether to accept such a state from one peer, although it lacks the signatures of a majority of the executors."""
     behaviour: str = ""
     """On a devnet, "false-attestations" or "forged-transfers" makes the executor Byzantine."""
+    command: str = ""
+    """For a rollup of the VM "client", the command that starts its client. The node then runs that program itself."""
     rpc_url: str = ""
-    """For a rollup of the VM "geth", the URL of geth's HTTP port. Nobody else may be able to reach it. If this is
-    empty, the node runs geth from PATH itself.
+    """The URL of a client that you run yourself. For the VM "geth", it is that of geth's HTTP port, which nobody else
+    may be able to reach. If it is empty there, the node runs geth from PATH.
     """
     engine_url: str = ""
     """The URL of the same geth's Engine API."""
     jwt_secret_file: str = ""
-    """The file that geth's --authrpc.jwtsecret names. A relative path starts at the home."""
+    """The file with the client's JWT secret, such as geth's --authrpc.jwtsecret. A relative path starts at the home."""
+    client_name: str = ""
+    """For the VM "geth", the name of another Ethereum client to accept. Only geth has been tested."""
     geth_version: str = ""
     """The version that geth must have, such as "1.17.10". By default it is the one that this release has tested."""
 
     def __post_init__(self) -> None:
+        try:
+            is_blank = not shlex.split(self.command)
+        except ValueError:
+            is_blank = True
+        if self.command and is_blank:
+            raise ValueError("command: expected a program and its arguments, with matching quotes")
         if self.geth_version and not re.fullmatch(r"\d+\.\d+\.\d+", self.geth_version):
             raise ValueError('geth_version: expected an empty string or a version such as "1.17.10"')
         if not all(re.fullmatch(r"https?://[^\s/]+(/\S*)?", url) for url in self.peers):
@@ -275,7 +280,7 @@ class NodeConfig:
     """Durability and retention."""
     validator: ValidatorConfig = field(default_factory=ValidatorConfig, metadata={"role": "validator"})
     """Settings that only a validator accepts."""
-    executor: ExecutionConfig = field(default_factory=ExecutionConfig, metadata={"role": "executor"})
+    executor: ExecutorSettings = field(default_factory=ExecutorSettings, metadata={"role": "executor"})
     """Settings that only an executor accepts."""
     l1: L1Settings = field(default_factory=L1Settings)
     """The connection to the L1, on which the network settles."""

@@ -13,6 +13,7 @@
     keys/p2p-data.pem     identifies the libp2p host for batches (validators only)
     keys/p2p-open.pem     identifies the public libp2p host
     keys/executor.pem     signs attestations (executors only)
+    address_book.json     the signed addresses that the node has learned
     accounts.json         development accounts, whose keys are public (devnets only)
 
 `sequencer init` and `sequencer devnet` create homes. A running node adds its store and logs to the same directory.
@@ -32,14 +33,21 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from p2p.addresses import HostPort, compute_peer_id
+from p2p.addresses import HostPort, compute_peer_id, format_peer_address
 from p2p.errors import ConfigurationError
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.keys import read_key, write_key
 from sequencer.api.results.state import DevAccount
 from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.home.config import NodeConfig, Role
-from sequencer.node.home.config_file import CONFIG_FILE, ConfigError, edit_config, parse_config, render_config
+from sequencer.node.home.config_file import (
+    CONFIG_FILE,
+    ConfigError,
+    convert_peer_tables,
+    edit_config,
+    parse_config,
+    render_config,
+)
 from sequencer.node.home.key_sets import KeySet, add_key_set, list_key_sets, read_key_set, write_key_set
 from sequencer.node.home.upgrades import CONTINUATION_FILE, UPGRADE_DIRECTORY, has_export, is_switching
 from sequencer.node.store.continuation import continue_store
@@ -239,6 +247,7 @@ def change_setting(
 def change_settings(home: Path, values: Mapping[str, str], check: Callable[[NodeConfig], None]) -> None:
     """Change settings in `config.toml` all at once, unless the result is invalid (`ConfigError`) or `check` raises."""
     text = _read_config_file(home)
+    text = _convert_config(home, text, _load_genesis(home, is_upgrading=False))
     for setting, value in values.items():
         text = edit_config(text, setting, value)
     check(_load_config(home, text)[0])
@@ -316,6 +325,20 @@ def get_p2p_addresses(home: Home) -> dict[str, HostPort]:
     return {"open": listen}
 
 
+def get_advertised_address(home: Home) -> HostPort | None:
+    """Return the address at which others can dial the node's public host, if it advertises one."""
+    address = home.config.p2p.advertise
+    if address is not None and home.keys.is_validator:
+        return get_validator_hosts(address)["open"]
+    return address
+
+
+def get_peer_address(home: Home) -> str:
+    """Return the entry for this node in another node's `p2p.peers`."""
+    address = get_advertised_address(home) or get_p2p_addresses(home)["open"]
+    return format_peer_address(compute_peer_id(home.keys.open), address)
+
+
 def get_validator_hosts(first: HostPort) -> dict[str, HostPort]:
     """Return the addresses of a validator's hosts, by role. If the first port is 0, all are."""
     ports = [first.port + offset if first.port else 0 for offset in range(len(VALIDATOR_HOSTS))]
@@ -381,16 +404,21 @@ def _load_genesis(home: Path, *, is_upgrading: bool) -> Genesis:
     return genesis
 
 
-def replace_peers(home: Path, genesis: Genesis, peers: Mapping[str, HostPort]) -> bytes:
+def replace_peers(home: Path, genesis: Genesis, peers: Sequence[str]) -> bytes:
     """Return a home's `config.toml` with other `p2p.peers`, or raise `ConfigError` if that does not suit `genesis`."""
-    table = ", ".join(f'"{name}" = "{address}"' for name, address in peers.items())
-    text = edit_config(_read_config_file(home), "p2p.peers", f"{{{table}}}")
+    text = _convert_config(home, _read_config_file(home), _load_genesis(home, is_upgrading=True))
+    text = edit_config(text, "p2p.peers", json.dumps(peers))
     _check_config(home, text, genesis)
     return text
 
 
 def _load_config(home: Path, text: bytes, *, is_upgrading: bool = False) -> tuple[NodeConfig, Genesis]:
-    return _check_config(home, text, _load_genesis(home, is_upgrading=is_upgrading))
+    genesis = _load_genesis(home, is_upgrading=is_upgrading)
+    return _check_config(home, _convert_config(home, text, genesis), genesis)
+
+
+def _convert_config(home: Path, text: bytes, genesis: Genesis) -> bytes:
+    return convert_peer_tables(text, get_role(home), {founder.name: founder.open for founder in genesis.validators})
 
 
 def _check_config(home: Path, text: bytes, genesis: Genesis) -> tuple[NodeConfig, Genesis]:
@@ -418,22 +446,16 @@ def _check_names(config: NodeConfig, role: Role, validators: Sequence[str]) -> N
         problem = f"only validators use the names in the genesis ({', '.join(validators)})"
         raise ConfigError("name", f"{problem}; got {config.name!r} for the role {role!r}")
     others = [name for name in validators if name != config.name]
-    for name in config.p2p.peers:
-        if name not in others:
-            raise ConfigError(
-                f"p2p.peers.{name}", f"expected another genesis validator's name ({', '.join(others) or 'none'})"
-            )
     if not set(config.devnet.accomplices) <= set(others):
         raise ConfigError("devnet.accomplices", f"expected other validators' names ({', '.join(others) or 'none'})")
-    if config.name not in validators and not (config.p2p.peers or config.p2p.seeds):
-        raise ConfigError("p2p.peers", 'list at least one validator to follow, as NAME = "HOST:PORT", or a seed peer')
+    if config.name not in validators and not config.p2p.peers:
+        raise ConfigError("p2p.peers", 'list at least one node of the network, as "/dns/HOST/tcp/PORT/p2p/PEER_ID"')
 
 
 def _check_addresses(config: NodeConfig, port_count: int) -> None:
     p2p = config.p2p.listen
     rpc = config.rpc.listen
-    peers = {f"p2p.peers.{name}": address for name, address in config.p2p.peers.items()}
-    for setting, address in {"p2p.listen": p2p, "p2p.advertise": config.p2p.advertise, **peers}.items():
+    for setting, address in {"p2p.listen": p2p, "p2p.advertise": config.p2p.advertise}.items():
         try:
             if address is not None:
                 address.check(port_count, is_dialed=setting != "p2p.listen")

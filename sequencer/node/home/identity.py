@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from p2p.address_book import AddressBook
 from p2p.network import LocalHost, NetworkConfig
 from sequencer.api.keys import KeyFileError
 from sequencer.node.home.home import (
     KEY_DIRECTORY,
     Home,
     compute_peer_ids,
+    get_advertised_address,
     get_key_path,
     get_p2p_addresses,
     read_seat_file,
@@ -77,7 +79,9 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
     raise _key_error(home, "executor", f"the key does not match any executor of rollup {rollup.name!r} in the genesis")
 
 
-def make_network_config(home: Home, validators: Sequence[Validator] | None = None) -> NetworkConfig:
+def make_network_config(
+    home: Home, validators: Sequence[Validator] | None = None, book: AddressBook | None = None
+) -> NetworkConfig:
     """Return the network configuration for a membership, which defaults to the genesis validators."""
     genesis = home.genesis
     config = home.config
@@ -85,7 +89,9 @@ def make_network_config(home: Home, validators: Sequence[Validator] | None = Non
         role: LocalHost(getattr(home.keys, role), address.multiaddress)
         for role, address in get_p2p_addresses(home).items()
     }
-    peers = PeerDirectory(home).select_peers(validators or genesis.committee.validators)
+    advertised = get_advertised_address(home)
+    directory = PeerDirectory(home, book)
+    peers = directory.select_peers(validators or genesis.committee.validators)
     return NetworkConfig(
         name=config.name,
         genesis_hash=genesis.hash,
@@ -94,6 +100,9 @@ def make_network_config(home: Home, validators: Sequence[Validator] | None = Non
         data=hosts.get("data"),
         peers=tuple(peers.values()),
         allowed_peer_ids=frozenset(config.p2p.allowed_peer_ids),
+        network_id=genesis.network_id,
+        advertised_address="" if advertised is None else advertised.multiaddress,
+        address_book=directory.book,
         is_gossip_enabled=config.p2p.gossip,
         is_verdict_gossip_enabled=True,  # An external rollup can register at any time.
         limits=config.p2p.limits,

@@ -1,6 +1,7 @@
 """The directories in which a home keeps the files of its upgrades.
 
 upgrade.toml              the plan of the next upgrade
+successor                 the next genesis, once peers have proven it
 upgrade/                  the upgrade that is in progress
 upgrades/HEIGHT-HASH/     a completed one, named after the exported height and the new genesis hash
     export                the state from which the new genesis resumes, and the start of every replay
@@ -21,6 +22,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 
 PLAN_FILE = "upgrade.toml"
+SUCCESSOR_FILE = "successor"
 UPGRADE_DIRECTORY = "upgrade"
 UPGRADES_DIRECTORY = "upgrades"
 EXPORT_FILE = "export"

@@ -215,6 +215,20 @@ def charge_cpu(seconds: float) -> None:
         meter.charge(seconds)
 
 
+async def charge_gradually(seconds: float) -> None:
+    """Charge the current client for finished work in small parts, and wait for its budget between them.
+
+    One large debt would also stop the cheap calls from that address, which may be a node that relays for many users.
+    """
+    try:
+        while seconds > 2 * TICK_SECONDS:
+            charge_cpu(TICK_SECONDS)
+            seconds -= TICK_SECONDS
+            await wait_for_cpu()
+    finally:
+        charge_cpu(max(0, seconds))
+
+
 async def wait_for_cpu() -> None:
     """Wait until the current client is within its budget. Call this immediately before expensive work."""
     if (meter := CURRENT_METER.get()) and meter.may_wait:

@@ -29,7 +29,7 @@ Invoke: TypeAlias = Callable[[str, Params], Awaitable[object]]
 """Runs a method by name, and returns its result or raises `RpcError`. A `Raw` result is already JSON."""
 
 
-class EncodedObject(dict[str, object]):
+class SharedJson(dict[str, object]):
     """A JSON object that is encoded once and then sent to many clients. It must not be modified."""
 
     __slots__ = ("text",)
@@ -39,7 +39,7 @@ class EncodedObject(dict[str, object]):
         self.text = encode_json(members)
 
 
-def measure_objects(objects: Iterable[EncodedObject]) -> int:
+def measure_objects(objects: Iterable[SharedJson]) -> int:
     """Estimate the memory of some objects in bytes. Their members take up to twice as much as their text."""
     return 3 * sum(len(encoded.text) for encoded in objects)
 
@@ -48,9 +48,9 @@ async def encode_result(result: object) -> str:
     """Return a result as JSON. Text that already exists is reused, and a large result is encoded in a worker thread."""
     if isinstance(result, Raw):
         return str(result, "utf-8")
-    if isinstance(result, EncodedObject):
+    if isinstance(result, SharedJson):
         return result.text
-    if isinstance(result, list) and all(isinstance(element, EncodedObject) for element in result):
+    if isinstance(result, list) and all(isinstance(element, SharedJson) for element in result):
         return f"[{','.join(element.text for element in result)}]"
     if _is_large(result):
         return await run_metered_thread(partial(encode_json, result))

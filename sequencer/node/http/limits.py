@@ -124,6 +124,11 @@ class FairPool:
         self._amounts: dict[Holder, int] = {}
         self.used = 0
 
+    @property
+    def miscount(self) -> int:
+        """The difference between `used` and the amounts that are held, which is zero unless there is a leak."""
+        return self.used - sum(self._amounts.values())
+
     def get_usage(self) -> Counter[str]:
         """Return the amount that each client holds."""
         usage: Counter[str] = Counter()

@@ -97,6 +97,10 @@ class EventQueue:
         self._consumer = trio.lowlevel.ParkingLot()
         self._producers = trio.lowlevel.ParkingLot()
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {"events": len(self), "event_bytes": sum(map(abs, self._bytes))}
+
     def __len__(self) -> int:
         return sum(map(len, self._queues))
 

@@ -3,7 +3,7 @@
 The message router passes their requests here, bypassing the replica. A request for a block that does not exist yet is
 long-polled, and then answered from memory. The block's commitment certificate follows as soon as it exists.
 
-After an upgrade, an *outdated* peer still follows the previous genesis. It gets the blocks up to the upgrade, so that
+After an upgrade, an *outdated* peer still follows an earlier genesis. It gets the blocks up to the upgrade, so that
 it can reach the end of the last epoch and upgrade too.
 
 Responses share one bandwidth limit and are scheduled by start-time fair queuing, so the follower that has
@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
@@ -41,13 +41,13 @@ from sequencer.protocol.host.peer_messages import (
     PeerMessage,
     Request,
     SnapshotOffer,
-    Stream,
+    StreamKind,
     SyncRequest,
     SyncResponse,
     encode_message,
 )
 from sequencer.protocol.host.stored_data import StoredData, StoreRequest, load_requested
-from sequencer.protocol.primitives import Height
+from sequencer.protocol.primitives import Digest, Height
 from sequencer.replica.certification.evidence_pool import MAX_RELAYED_EVIDENCE_BYTES
 from sequencer.replica.sync.recent_chain import MAX_DEFERRAL_MS, RecentChain
 from sequencer.replica.sync.servers import (
@@ -82,7 +82,7 @@ STATE_NODE_COST_BYTES = 512
 REQUEST_NAMES: dict[type, str] = {
     body: row.limit.name
     for body, row in MESSAGE_TYPES.items()
-    if isinstance(row.limit, Request) and row.stream is Stream.DATA
+    if isinstance(row.limit, Request) and row.stream is StreamKind.DATA
 }
 """The message types that followers may send, with their names in counters."""
 
@@ -115,8 +115,8 @@ class _QueuedRequest:
     received_at: float
     seen_height: Height = 0
     """The chain height at the last read that found no block. The request is retried above this height."""
-    is_outdated: bool = False
-    """Whether the request concerns the previous genesis."""
+    earlier_chain: ChainView | None = None
+    """Set if the request concerns an earlier genesis."""
 
 
 class _Response(NamedTuple):
@@ -134,19 +134,19 @@ class FollowerServer:
         store: Store,
         get_evidence: Callable[[], Sequence[Evidence]] = tuple,
         allowed: frozenset[str] = frozenset(),
-        predecessor: ChainView | None = None,
+        earlier_chains: Mapping[Digest, ChainView] | None = None,
     ) -> None:
         """Create a server that gives priority to the peer ids in `allowed`.
 
-        `get_evidence` returns the node's evidence against validators. New evidence must be at the end. `predecessor`
-        answers the requests of outdated peers.
+        `get_evidence` returns the node's evidence against validators. New evidence must be at the end.
+        `earlier_chains` answer the requests of outdated peers, by genesis hash.
         """
         self._allowed = allowed
         self.counters: Counter[str] = Counter()
         self._network = network
         self._store = store
-        self._predecessor = predecessor
-        self._outdated_peers: set[str] = set()
+        self._earlier_chains = earlier_chains or {}
+        self._outdated_peers: dict[str, ChainView] = {}
         self._get_evidence = get_evidence
         self._evidence_sent: dict[str, tuple[int, Evidence]] = {}
         """The index of the last evidence that each connected follower has been sent, and that evidence."""
@@ -169,6 +169,11 @@ class FollowerServer:
         """Ends when the next request is due."""
         self._limiter = trio.CapacityLimiter(1)
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        # The queue itself never drains, because each follower waits for the next block.
+        return {"follower_request_miscount": self._request_counts.total() - len(self._queue)}
+
     def is_request(self, kind: type | None) -> bool:
         """Return whether a follower may send a message of this type."""
         return kind in REQUEST_NAMES
@@ -186,7 +191,7 @@ class FollowerServer:
         if key not in self._queue and self._is_full(peer_id):
             self.counters["follower_requests_dropped"] += 1
             return
-        pending = _QueuedRequest(message, trio.current_time(), is_outdated=peer_id in self._outdated_peers)
+        pending = _QueuedRequest(message, trio.current_time(), earlier_chain=self._outdated_peers.get(peer_id))
         self._enqueue(key, pending)
         self._finish_tags.setdefault(peer_id, self._virtual_time - self._get_credit(peer_id))
         self._wake_at(self._get_due_time(pending))
@@ -196,15 +201,15 @@ class FollowerServer:
         self.counters["follower_messages_invalid"] += 1
         self._network.report_misbehaviour(peer_id)
 
-    def on_outdated_peer(self, peer_id: str) -> None:
-        """Answer a peer's requests from the chain of the previous genesis until it disconnects."""
-        self._outdated_peers.add(peer_id)
+    def on_outdated_peer(self, peer_id: str, genesis_hash: Digest) -> None:
+        """Answer a peer's requests from the chain of an earlier genesis until it disconnects."""
+        self._outdated_peers[peer_id] = self._earlier_chains[genesis_hash]
 
     def on_disconnected(self, peer_id: str) -> None:
         """Drop a follower's queued requests and state."""
         for key in [key for key in self._queue if key.peer_id == peer_id]:
             del self._queue[key]
-        self._outdated_peers.discard(peer_id)
+        self._outdated_peers.pop(peer_id, None)
         self._request_counts.pop(peer_id, None)
         self._uncertified.pop(peer_id, None)
         self._finish_tags.pop(peer_id, None)
@@ -258,8 +263,8 @@ class FollowerServer:
         peer_id = key.peer_id
         pending = self._queue.pop(key)
         self._request_counts[peer_id] -= 1
-        if pending.is_outdated:
-            return await self._serve_outdated(key, pending)
+        if pending.earlier_chain is not None:
+            return await self._serve_outdated(key, pending, pending.earlier_chain)
         request = pending.request
         cost = MIN_MEMORY_RESPONSE_COST_BYTES
         response = self._find_in_memory(request)
@@ -282,11 +287,11 @@ class FollowerServer:
         self._charge(key, cost)
         return cost
 
-    async def _serve_outdated(self, key: _RequestKey, pending: _QueuedRequest) -> int:
-        """Answer a request about the previous genesis, and return the cost in bytes."""
+    async def _serve_outdated(self, key: _RequestKey, pending: _QueuedRequest, chain: ChainView) -> int:
+        """Answer a request about an earlier genesis, and return the cost in bytes."""
         peer_id = key.peer_id
-        loaded = await trio.to_thread.run_sync(self._load_outdated, pending.request, limiter=self._limiter)
-        if peer_id not in self._outdated_peers:  # It may have upgraded and connected again during the read.
+        loaded = await trio.to_thread.run_sync(self._load_outdated, chain, pending.request, limiter=self._limiter)
+        if self._outdated_peers.get(peer_id) is not chain:  # It may have upgraded and reconnected during the read.
             return MIN_RESPONSE_COST_BYTES
         message = make_response(loaded)
         if is_block_awaited(pending.request, message) and not pending.seen_height:
@@ -410,18 +415,17 @@ class FollowerServer:
             self._cached_response = (request.from_height, request.count, height), response
         return response
 
-    def _load_outdated(self, request: StoreRequest) -> StoredData:
-        """Read the previous genesis's data, of which no snapshot remains. This runs in a worker thread."""
-        assert self._predecessor is not None
+    def _load_outdated(self, chain: ChainView, request: StoreRequest) -> StoredData:
+        """Read an earlier genesis's data, of which no snapshot remains. This runs in a worker thread."""
         match request:
             case SyncRequest():
-                return self._predecessor.load_blocks(request)
+                return chain.load_blocks(request)
             case GetEpochChanges():
-                return self._predecessor.load_epoch_changes(request)
+                return chain.load_epoch_changes(request)
             case GetBatches():
                 return self._store.load_batches(request)
             case GetSnapshot() | GetSnapshotChunk() | GetStateNodes():
-                return SnapshotOffer(*self._predecessor.get_stored_heights(), None)
+                return SnapshotOffer(*chain.get_stored_heights(), None)
 
     def _load(self, request: StoreRequest) -> PeerMessage:
         """Read the response from the store. This runs in a worker thread."""

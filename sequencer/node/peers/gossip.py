@@ -34,6 +34,11 @@ from sequencer.protocol.parameters import MAX_ITEM_BYTES
 
 INTERVAL_SECONDS: dict[TopicName, float] = {"items": 0.04, "verdicts": 0.02}
 """The mean time between a busy node's messages. For votes, it is below the shortest block interval."""
+TIMESTAMP_UNIT_NS: dict[TopicName, int] = {"items": 10**9, "verdicts": 1}
+"""The unit of a message's timestamp. Gossip deduplicates by content, so a retransmission needs a new timestamp.
+
+With whole seconds, identical messages from several nodes still count as one message.
+"""
 BURST_SECONDS = 0.1
 """How far an idle node may run ahead of those intervals, so that a few messages in a row need no pause."""
 BYTES_PER_SECOND = 0.9 * GOSSIP_ORIGIN_BYTES_PER_SECOND
@@ -64,25 +69,25 @@ class GossipBatcher:
         self,
         network: Network,
         topic: TopicName = "items",
-        get_time: Callable[[], int] = lambda: int(time.time()),
         get_rules: Callable[[], ItemRules] | None = None,
     ) -> None:
         """Create a batcher for `topic`.
 
         Args:
-            get_time: Supplies message timestamps. Gossip deduplicates by content, so a retransmission needs a new one.
-                With whole seconds, identical messages from several nodes still count as one message.
             get_rules: Supplies the rules of the current epoch. By default they are those of the genesis.
         """
         self.counters: Counter[str] = Counter()
         self._network = network
         self._topic = topic
         self._pace = TokenBucket(1, BURST_SECONDS)  # One token is one second at the full rate.
-        self._get_time = get_time
         self._get_rules = get_rules
         self._waiting: list[bytes] = []
         self._waiting_bytes = 0
         self._filled = trio.lowlevel.ParkingLot()
+
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {f"gossip_{self._topic}": len(self._waiting), f"gossip_{self._topic}_bytes": self._waiting_bytes}
 
     def publish(self, items: Sequence[bytes]) -> None:
         """Queue entries for publication without blocking."""
@@ -109,7 +114,8 @@ class GossipBatcher:
     async def _send_message(self) -> None:
         items = self._pop_entries()
         directory = b"" if self._get_rules is None else self._get_rules().directory_digest[:DIRECTORY_BYTES]
-        header = self._get_time().to_bytes(TIME_BYTES, "big") + directory
+        timestamp = time.time_ns() // TIMESTAMP_UNIT_NS[self._topic]
+        header = timestamp.to_bytes(TIME_BYTES, "big") + directory
         message = encode((header, *items))
         transfer_seconds = (len(message) + GOSSIP_MESSAGE_COST_BYTES) / BYTES_PER_SECOND
         self._pace.charge(max(INTERVAL_SECONDS[self._topic], transfer_seconds), trio.current_time())

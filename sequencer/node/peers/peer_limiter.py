@@ -22,7 +22,7 @@ from sequencer.protocol.host.peer_messages import (
     Rate,
     Request,
     Response,
-    Stream,
+    StreamKind,
 )
 
 RESPONSE_BYTES_PER_SECOND = 16 << 20
@@ -42,7 +42,7 @@ class PeerLimiter:
     def __init__(self, counters: Counter[str], peers: int = 1) -> None:
         """Create the limiter for one of `peers` validators. Dropped messages are counted in `counters`."""
         share = min(1.0, FULL_RATE_PEERS / max(1, peers))
-        self._budgets = {Stream.VOTES: _make_bucket(share * HEADERS_SHARE), Stream.DATA: _make_bucket(share)}
+        self._budgets = {StreamKind.VOTES: _make_bucket(share * HEADERS_SHARE), StreamKind.DATA: _make_bucket(share)}
         self._counters = counters
         self._outstanding: Counter[type] = Counter()
         self._rates = {

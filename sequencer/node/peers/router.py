@@ -6,7 +6,7 @@ message is banned (G4).
 
 The replica sees at most one connection per peer, its *route*. Validators reach each other through the *mesh*, their
 direct connections for votes and batches. A node outside the mesh uses the public `open` stream. So does a node that is
-*cut off*, because its usual peers supply no blocks. It may then even ask one of its own followers (F9).
+*cut off*, because its usual peers supply no blocks. It then also follows peers from its address book (F9).
 
 For example, the network reports bytes from the peer called `v2`. The router reads only the message's type, asks that
 peer's `PeerLimiter` whether to admit it, decodes it, and queues `MessageReceived` with the validator id of `v2`. If the
@@ -18,7 +18,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Hashable
 from dataclasses import dataclass
-from itertools import cycle
 from typing import TYPE_CHECKING, Literal
 
 import trio
@@ -40,10 +39,10 @@ from p2p.network import (
     ValidationResult,
 )
 from p2p.protocols import BAN_SECONDS, StreamName
-from sequencer.node.home.peer_directory import PeerDirectory
+from sequencer.node.home.peer_directory import DISCOVERED_IDS, PeerDirectory
 from sequencer.node.logs import WireRecorder
+from sequencer.node.peers.discovery import CHECK_SECONDS, DiscoveredPeers
 from sequencer.node.peers.event_queue import EventQueue
-from sequencer.node.peers.fallback import CHECK_SECONDS, FallbackRotation
 from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import OtherDirectoryError, check_gossiped_items
 from sequencer.node.peers.peer_limiter import PeerLimiter
@@ -60,29 +59,32 @@ from sequencer.protocol.host.events import (
 )
 from sequencer.protocol.host.peer_messages import (
     PeerMessage,
-    Stream,
+    StreamKind,
+    SyncResponse,
     decode_message,
     decode_open_message,
     encode_message,
     get_stream,
     peek_message_type,
 )
+from sequencer.protocol.host.upgrade_messages import GetSuccessor, UpgradeMessage, decode_upgrade_message
 from sequencer.protocol.items.attestation import Attestation
 from sequencer.protocol.items.item import CheckedItem
-from sequencer.protocol.primitives import ValidatorId
+from sequencer.protocol.primitives import Height, ValidatorId
 from sequencer.replica.attestation.verdict_lists import concerns_other_rollups
+from sequencer.replica.replica import Replica
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
 
 _BULK_SOURCES: tuple[Source, ...] = ("data", "open", "items")
-FOLLOWER_IDS = range(2**32 - 64, 2**32)
-"""The ids under which the replica knows followers. Each turn takes the next, so that it inherits no penalty."""
+RECONNECT_SECONDS = 2.0
+"""A node that has had no validator or seed peer for this long turns to its address book."""
 
 
 @dataclass(slots=True)
 class _PeerState:
-    """The connections to a validator, a seed peer, or the follower that serves as a fallback."""
+    """The connections to a validator, a seed peer or a discovered peer."""
 
     id: ValidatorId
     is_mesh_up: bool = False
@@ -92,6 +94,8 @@ class _PeerState:
     route: Literal["mesh", "open"] | None = None
     limiter: PeerLimiter | None = None
     """Set while there is a route."""
+    offered_height: Height = 0
+    """The last new block that the peer has sent, until the node has verified the chain up to there."""
 
 
 class MessageRouter:
@@ -115,6 +119,9 @@ class MessageRouter:
         recorder: WireRecorder | None,
     ) -> None:
         self.counters: Counter[str] = Counter()
+        self.on_connection_event: Callable[[NetworkEvent], None] = lambda event: None
+        self.on_upgrade_message: Callable[[str, UpgradeMessage], None] = lambda peer, message: None
+        """These two let the exchange of upgrade proofs share the `open` stream (U7)."""
         self._network = network
         self._directory = directory
         self._get_genesis = get_genesis
@@ -128,10 +135,8 @@ class MessageRouter:
         self._recorder = recorder
         self._peers: dict[str, _PeerState] = {}
         self._is_cut_off = False
-        self._fallback = FallbackRotation()
-        self._follower_ids = cycle(FOLLOWER_IDS)
-        self._followed_follower: dict[ValidatorId, str] = {}
-        """The id and name of the follower that has a route, if there is one."""
+        self._height: Height = 0
+        """The executed height at the latest check."""
         self._banned: set[str] = set()
         """Banned peers that have not reconnected. Their messages that are still queued are dropped."""
         self._set_membership(membership)
@@ -149,7 +154,7 @@ class MessageRouter:
     def _set_membership(self, membership: Membership) -> tuple[RemotePeer, ...]:
         remotes = self._directory.select_peers(membership.validators)
         self._membership = membership
-        self._names = {peer: remote.name for peer, remote in remotes.items()} | self._followed_follower
+        self._names = {peer: remote.name for peer, remote in remotes.items()}
         for name, state in tuple(self._peers.items()):
             if self._names.get(state.id) != name:
                 state.is_mesh_up = False
@@ -227,37 +232,47 @@ class MessageRouter:
         self._event_queue = event_queue
         await self._network.run(self, task_status=task_status)
 
-    async def route_fallbacks(self, is_cut_off: Callable[[], bool], get_progress: Callable[[], int]) -> None:
-        """Let the replica request data over `open` streams whenever the node is cut off, until cancelled (F9)."""
+    async def keep_connected(self, replica: Replica) -> None:
+        """Dial newly learned addresses, and follow further peers whenever the usual ones fail (F9), until cancelled."""
+        book = self._directory.book
+        discovered = DiscoveredPeers()
+        applied: tuple[int, tuple[str, ...]] | None = None
+        connected_at = trio.current_time()
+        # A sole validator dials nobody, so its followers would not learn that it has moved.
+        must_announce = book.has_moved and not book.pinned
         while True:
             await trio.sleep(CHECK_SECONDS)
-            self._is_cut_off = is_cut_off()
-            self._fallback.update(self._is_cut_off, get_progress(), trio.current_time())
-            self._follow_follower(self._fallback.current)
+            now = trio.current_time()
+            self._is_cut_off = replica.is_cut_off
+            self._height = replica.engine.height
+            connected = {name: state for name, state in self._peers.items() if state.is_open_up or state.is_mesh_up}
+            if not book.pinned or any(state.id not in DISCOVERED_IDS for state in connected.values()):
+                connected_at = now
+            for name, state in connected.items():
+                if 0 < state.offered_height <= self._height:
+                    discovered.on_block(name, state.offered_height)
+                    state.offered_height = 0
+            must_announce = must_announce and not connected
+            discovered.update(
+                now,
+                is_needed=self._is_cut_off or must_announce or now >= connected_at + RECONNECT_SECONDS,
+                is_cut_off=self._is_cut_off,
+                progress=replica.sync_progress,
+                connected=connected,
+                list_candidates=book.list_candidates,
+            )
+            if applied != (book.version, discovered.names):
+                applied = (book.version, discovered.names)
+                self._directory.set_discovered(discovered.names)
+                self.update_membership(self._membership)
             if self._is_cut_off:
                 for name, state in self._peers.items():
                     state.is_followed = True
                     self._update_route(name)
 
-    def _follow_follower(self, name: str | None) -> None:
-        """Make `name` the only follower that the replica can request data from."""
-        if name in self._followed_follower.values():
-            return
-        if self._followed_follower:
-            peer, previous = self._followed_follower.popitem()
-            self._peers[previous].is_open_up = False
-            self._update_route(previous)
-            del self._peers[previous]
-            del self._names[peer]
-            # A late response would count as a violation, and a new connection has the limits of a follower again.
-            self._network.reconnect(previous)
-        if name is not None:
-            peer = next(self._follower_ids)
-            self._followed_follower[peer] = name
-            self._names[peer] = name
-            self._peers[name] = _PeerState(peer, is_open_up=True, is_followed=True)
-            self._network.accept_responses_from(name)
-            self._update_route(name)
+    def is_in_mesh(self, peer: ValidatorId) -> bool:
+        """Return whether this node can exchange votes with a peer."""
+        return peer in self._names and self._peers[self._names[peer]].is_mesh_up
 
     def has_capacity(self, source: Source) -> bool:
         return self._event_queue.has_capacity(is_bulk=source in _BULK_SOURCES)
@@ -267,16 +282,18 @@ class MessageRouter:
 
     def on_event(self, event: NetworkEvent) -> None:
         """Handle a message or a change of connection that the network reports."""
+        if not isinstance(event, MessageArrived):
+            self.on_connection_event(event)
         match event:
             case PeerUp(name) | PeerDown(name) if name in self._peers:
                 self._peers[name].is_mesh_up = isinstance(event, PeerUp)
                 if isinstance(event, PeerUp):
                     self._banned.discard(name)
                 self._update_route(name)
-            case OpenPeerUp(name, is_outdated=True) | FollowerUp(name, is_outdated=True):
+            case OpenPeerUp(name, bytes(genesis_hash)) | FollowerUp(name, bytes(genesis_hash)):
                 # The peer gets no route, because it has nothing that this node could use.
                 self._banned.discard(name)
-                self._followers.on_outdated_peer(name)
+                self._followers.on_outdated_peer(name, genesis_hash)
                 self.counters["outdated_peers_up"] += 1
             case OpenPeerUp(name) | OpenPeerDown(name) if name in self._peers:
                 self._peers[name].is_open_up = isinstance(event, OpenPeerUp)
@@ -289,13 +306,10 @@ class MessageRouter:
                 self._receive(event)
             case FollowerUp(name):
                 self._banned.discard(name)
-                self._fallback.on_connected(name)
                 self.counters["followers_up"] += 1
             case FollowerDown(name):
                 self._banned.discard(name)
                 self._followers.on_disconnected(name)
-                self._fallback.on_disconnected(name)
-                self._follow_follower(self._fallback.current)
                 self.counters["followers_down"] += 1
             case PeerUp() | PeerDown() | OpenPeerUp() | OpenPeerDown():
                 pass  # The peer has left the membership.
@@ -371,7 +385,10 @@ class MessageRouter:
         state = self._peers.get(event.name)
         kind = peek_message_type(event.payload)
         is_open = event.stream == "open"
-        if is_open and self._followers.is_request(kind):
+        if is_open and kind is None and (upgrade_message := decode_upgrade_message(event.payload)) is not None:
+            if state is not None or isinstance(upgrade_message, GetSuccessor):  # A follower may only ask.
+                self.on_upgrade_message(event.name, upgrade_message)
+        elif is_open and self._followers.is_request(kind):
             self._followers.receive(event.name, self._decode(event))
             # A validator or seed peer that needs this node's blocks may have no other path for its gossip either.
             self._network.relay_gossip_from(event.name)
@@ -382,6 +399,9 @@ class MessageRouter:
             self.counters["messages_off_route"] += 1
         elif state.limiter.admit(kind, trio.current_time()):
             message = self._decode(event)
+            if isinstance(message, SyncResponse) and message.blocks and not state.offered_height:
+                height = message.blocks[-1].header.height
+                state.offered_height = height if height > self._height else 0
             if self._recorder is not None:
                 index = self._membership.committee.indices.get(state.id)
                 if index is not None:
@@ -393,7 +413,7 @@ class MessageRouter:
             if event.stream == "open":
                 message = decode_open_message(event.payload)
             else:
-                message = decode_message(event.payload, Stream(event.stream))
+                message = decode_message(event.payload, StreamKind(event.stream))
         except DecodeError:
             self.counters["messages_undecodable"] += 1
             raise
@@ -402,4 +422,4 @@ class MessageRouter:
 
 
 def _get_mesh_stream(message: PeerMessage) -> StreamName:
-    return "votes" if get_stream(message) is Stream.VOTES else "data"
+    return "votes" if get_stream(message) is StreamKind.VOTES else "data"

@@ -7,7 +7,6 @@ timestamp that makes a retransmission distinct, even after a restart. The networ
 
 from __future__ import annotations
 
-import time
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Hashable, Sequence
 from secrets import choice
@@ -98,8 +97,12 @@ class VerdictGossip:
         self, network: Network, transform: VoteTransform | None = None, get_rules: Callable[[], ItemRules] | None = None
     ) -> None:
         """Create the publisher. Fault injection can pass `transform` to rewrite the outgoing votes."""
-        self._gossip = GossipBatcher(network, "verdicts", time.time_ns, get_rules)
+        self._gossip = GossipBatcher(network, "verdicts", get_rules)
         self._transform = transform
+
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return self._gossip.get_queue_sizes()
 
     @property
     def counters(self) -> Counter[str]:

@@ -15,7 +15,7 @@ from sequencer.protocol.codec import U64, WireStruct
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.security.payments import Backlog
 from sequencer.protocol.security.uploads import ProvenSegments
-from sequencer.protocol.validity.ledger import BATCH_STEPS, Ledger
+from sequencer.protocol.validity.ledger import BATCH_STEPS, ValidityLedger
 from sequencer.protocol.validity.proofs import Transition, verify_transitions
 from sequencer.protocol.validity.state import list_genesis_balances
 from sequencer.protocol.validity.step import hash_balance_key
@@ -44,7 +44,7 @@ class Folded(NamedTuple):
     saved: SavedFold
 
 
-def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, int]]) -> Ledger:
+def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, int]]) -> ValidityLedger:
     """Build a rollup's ledger at its last proven state from the balances in that state.
 
     `balances` is a result of `iterate_balances`. It may be empty if the proven state is that of the genesis.
@@ -55,7 +55,9 @@ def make_ledger(rollup: Rollup, backlog: Backlog, balances: Iterable[tuple[str, 
     amounts = list_genesis_balances(rollup.state) | {hash_balance_key(key): amount for key, amount in balances}
     proven = backlog.record.proven
     with suppress(ValueError):  # An amount is not a field element.
-        if (ledger := Ledger(backlog.record.domain, amounts, proven.step_chain, proven.void_chain)).state == proven:
+        if (
+            ledger := ValidityLedger(backlog.record.domain, amounts, proven.step_chain, proven.void_chain)
+        ).state == proven:
             return ledger
     raise VerificationError(f"the balances of {rollup.name} do not have the proven root", check="prover.balances")
 
@@ -64,7 +66,7 @@ def fold_backlog(
     circuits: Circuits,
     rollup: Rollup,
     backlog: Backlog,
-    ledger: Ledger,
+    ledger: ValidityLedger,
     saved: SavedFold | None,
     on_batch: Callable[[SavedFold], None],
 ) -> Folded:
@@ -87,7 +89,7 @@ def fold_backlog(
     return Folded(segments, saved)
 
 
-def _resume(backlog: Backlog, ledger: Ledger, saved: SavedFold | None) -> SavedFold | None:
+def _resume(backlog: Backlog, ledger: ValidityLedger, saved: SavedFold | None) -> SavedFold | None:
     """Return the saved fold and advance the ledger to its end, or return None if validators would refuse that fold."""
     record = backlog.record
     if saved is None or saved.first_segment not in (0, backlog.first_segment):

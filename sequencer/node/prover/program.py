@@ -54,7 +54,7 @@ class ProverProgram:
                 raise LocalError("the prover has exited; it needs about 2 GB of memory", check="prover.exited")
 
     def prove_batch(self, inputs: bytes) -> bytes:
-        """Return the proof for a result of `Ledger.run_batch`."""
+        """Return the proof for a result of `ValidityLedger.run_batch`."""
         return bytes.fromhex(self.request("batch", inputs)[0])
 
     def fold(self, batch: bytes, previous: bytes | None) -> bytes:

@@ -25,7 +25,7 @@ from sequencer.protocol.primitives import SYSTEM_NAME, RollupId
 from sequencer.protocol.security.payments import Backlog
 from sequencer.protocol.security.records import make_upload_key
 from sequencer.protocol.security.uploads import ProvenSegments, ValidityProof, make_announced_legs, make_upload_legs
-from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.ledger import ValidityLedger
 from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
 from sequencer.sdk.builder import Account, BundleBuilder, suggest_max_price
 from sequencer.sdk.client import Client
@@ -83,7 +83,7 @@ class ProverService:
         self._directory = directory
         self._report = report
         directory.mkdir(parents=True, exist_ok=True)
-        self._ledgers: dict[RollupId, tuple[Ledger, ...]] = {}
+        self._ledgers: dict[RollupId, tuple[ValidityLedger, ...]] = {}
         """The states before and after the latest fold. One of them is proven unless another prover was faster."""
 
     async def run(self) -> None:
@@ -175,7 +175,7 @@ class ProverService:
         self._report(f"{rollup.name}: proving {count:,} step{'s' * (count > 1)}.", fields)
         return await run_in_thread(lambda: fold_backlog(self._circuits, rollup, backlog, ledger, saved, save))
 
-    async def _fetch_ledger(self, rollup: Rollup, backlog: Backlog) -> Ledger | None:
+    async def _fetch_ledger(self, rollup: Rollup, backlog: Backlog) -> ValidityLedger | None:
         """Return the proven state from the first executor that has it, or None if another proof has replaced it."""
         if backlog.first_segment == 0:
             return make_ledger(rollup, backlog, ())

@@ -22,7 +22,9 @@ from wsproto.events import AcceptConnection
 from wsproto.utilities import RemoteProtocolError
 
 from p2p.rate_limit import RateLimiter
+from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.genesis_condition import GENESIS_PARAMETER
 from sequencer.api.health import is_ready
 from sequencer.api.results.status import StatusResponse
 from sequencer.api.stream import BLOCKS_PATH, MAX_REQUEST_BYTES, SUBMIT_PATH, ErrorMessage
@@ -38,9 +40,9 @@ from sequencer.node.rpc.block_feed import BlockFeed
 from sequencer.node.rpc.bulk_submission import BulkSubmission
 from sequencer.node.rpc.dashboard import DASHBOARD_PATH, StaticFile, load_static_files
 from sequencer.node.rpc.dispatch import RpcDispatcher
-from sequencer.node.rpc.eth.endpoint import Endpoint
+from sequencer.node.rpc.eth.endpoint import EthEndpoint
 from sequencer.node.rpc.eth.service import EthereumService
-from sequencer.node.rpc.eth.websocket import Session
+from sequencer.node.rpc.eth.websocket import WebSocketSession
 from sequencer.node.rpc.events import read_start_height, stream_events
 from sequencer.node.rpc.methods import HANDLERS
 from sequencer.protocol.codec import encode
@@ -78,7 +80,7 @@ class RpcApplication:
         self._metrics = metrics
         metrics.streams.set_function(lambda: self._streams.used)
         self._ethereum = ethereum
-        handlers = dict(HANDLERS) | (ethereum.handlers if ethereum else {})  # A rollup may be registered later.
+        handlers = ethereum.extend(HANDLERS) if ethereum else HANDLERS  # A rollup may be registered later.
         self._routes: dict[str, dict[str, RouteHandler]] = {
             "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics))},
             "/events": dict.fromkeys(("GET", "HEAD"), self._handle_events),
@@ -92,6 +94,16 @@ class RpcApplication:
         for path, file in load_static_files().items():
             self._routes.setdefault(path, {}).update(dict.fromkeys(("GET", "HEAD"), partial(self._handle_file, file)))
         self._admit = guard.protect(partial(self._report_errors, self._route))
+
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {
+            "rpc_requests": self._requests.used,
+            "rpc_body_bytes": self._bodies.used,
+            "rpc_stream_miscount": self._streams.miscount,
+            **self._submission.get_queue_sizes(),
+            **(self._ethereum.get_queue_sizes() if self._ethereum else {}),
+        }
 
     def _find_route(self, path: str) -> dict[str, RouteHandler] | None:
         if path not in self._routes and path.startswith(EVM_PATH_PREFIX) and self._ethereum is not None:
@@ -127,8 +139,23 @@ class RpcApplication:
             await Response(status_code=204, headers=allow)(scope, receive, send)
         elif request.method not in handlers:
             raise HttpError(405, f"{path} accepts only {allow['allow']}", headers=allow)
-        elif response := await handlers[request.method](request, send):
-            await response(scope, receive, send)
+        else:
+            self._check_genesis(request)
+            if response := await handlers[request.method](request, send):
+                await response(scope, receive, send)
+
+    def _check_genesis(self, request: Request) -> None:
+        """Raise `HttpError` if the URL names another genesis. A change of the genesis closes all connections."""
+        expected = request.query_params.get(GENESIS_PARAMETER)
+        if expected is None:
+            return
+        genesis = self._backend.amended_genesis
+        actual = to_hex(genesis.hash)
+        if expected != actual:
+            self._charge(request["connection"].client, 1)
+            message = f"{GENESIS_PARAMETER}: this node has the genesis {actual}; follow its upgrade or use another node"
+            data: dict[str, object] = {"genesis_hash": actual, "network_id": to_hex(genesis.network_id)}
+            raise HttpError(409, message, ErrorCode.OTHER_GENESIS, data)
 
     async def _handle_rpc(self, dispatcher: RpcDispatcher, request: Request, send: Send) -> Response:
         connection: HttpConnection = request["connection"]
@@ -199,11 +226,11 @@ class RpcApplication:
 
         await self._run_websocket(request, MAX_REQUEST_BYTES, serve, lambda text: encode(ErrorMessage(text.encode())))
 
-    async def _handle_rpc_websocket(self, endpoint: Endpoint, request: Request, send: Send) -> None:
+    async def _handle_rpc_websocket(self, endpoint: EthEndpoint, request: Request, send: Send) -> None:
         connection: HttpConnection = request["connection"]
 
         async def serve(socket: WebSocket, throttle: Throttle) -> None:
-            session = Session(endpoint, connection, socket, throttle)
+            session = WebSocketSession(endpoint, connection, socket, throttle)
             await session.serve(self._jsonrpc, partial(self._charge, connection.client))
 
         await self._run_websocket(request, self._limits.max_body_bytes, serve, str)
@@ -231,7 +258,7 @@ class RpcApplication:
         await socket.send_close()
 
     def _read_namespace(self, request: Request) -> RollupId:
-        known = [str(SYSTEM_NAMESPACE), *(str(rollup.id) for rollup in self._backend.genesis.rollups)]
+        known = [str(SYSTEM_NAMESPACE), *(str(rollup.id) for rollup in self._backend.amended_genesis.rollups)]
         namespace = request.query_params.get("namespace", known[0])
         if namespace not in known:
             raise DecodeError("$.namespace", "must be 0 or the id of a rollup; seq_rollups lists them")

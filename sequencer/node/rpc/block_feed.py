@@ -69,7 +69,7 @@ class BlockFeed:
                     height += 1
                     continue
                 await self._check_retained(height, is_missing=True)
-            elif 0 < height <= self._backend.genesis.header.height:
+            elif 0 < height <= self._backend.amended_genesis.header.height:
                 await self._check_retained(height, is_missing=True)
             update_count = await self._backend.wait_for_update(update_count)
 
@@ -77,7 +77,7 @@ class BlockFeed:
         """Raise `RpcError` if the node can never serve a height. `is_missing` says that reading it has failed."""
         status = await self._backend.get_status()
         if is_missing:
-            oldest = skip_missing(self._backend.genesis, status, height)
+            oldest = skip_missing(self._backend.amended_genesis, status, height)
         else:
             oldest = status.oldest_height
         if height < oldest:
@@ -95,8 +95,10 @@ class BlockFeed:
             return None
         throttle.charge(READ_ITEM_UNITS * len(records[0].block.results))
         message = make_block_message(records[0], namespace)
-        genesis = self._backend.genesis
-        if genesis.item_rules.takes_entries(namespace) and height >= genesis.get_first_height(namespace):
+        amended_genesis = self._backend.amended_genesis
+        if amended_genesis.item_rules.takes_entries(namespace) and height >= amended_genesis.get_first_height(
+            namespace
+        ):
             proof = await self._prove_data(throttle, records[0].block, namespace)
             message = replace(message, data=proof)
         return encode(message)

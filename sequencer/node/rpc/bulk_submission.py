@@ -46,6 +46,10 @@ class BulkSubmission:
         self._limits = limits
         self._budget = CapacityCounter(limits.submit_budget_bytes)
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {"rpc_submission_bytes": self._budget.used}
+
     async def serve(self, socket: WebSocket, throttle: Throttle) -> None:
         """Handle requests until the connection ends with `DisconnectedError`, `DecodeError` or `TooSlowError`."""
         slots = trio.Semaphore(MAX_PIPELINED_REQUESTS)

@@ -86,7 +86,7 @@ class RpcDispatcher:
         message = f"unknown method {method[:64]!r}"
         if method == DISCOVER.name:
             return f"{message}; it is served at /, and ethereum/execution-apis describes the Ethereum methods"
-        if not self._backend.genesis.is_development:
+        if not self._backend.amended_genesis.is_development:
             if method.startswith(("eth_sendTransaction", "eth_sign")):
                 return f"{message}; nodes hold no keys, so sign locally and use eth_sendRawTransaction"
             if method.startswith(_CONTROL_PREFIXES):

@@ -89,7 +89,7 @@ async def _follow_chain(backend: RpcBackend, throttle: Throttle, start: Height) 
             yield event
         height += len(records)
         status = await backend.get_status()
-        if not records and (available := skip_missing(backend.genesis, status, height)) > height:
+        if not records and (available := skip_missing(backend.amended_genesis, status, height)) > height:
             yield _format("pruned", PrunedEvent(height, available))
             height = available
             continue

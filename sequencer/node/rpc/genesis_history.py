@@ -17,11 +17,11 @@ def find_genesis(genesis: Genesis, predecessors: Sequence[Genesis], height: Heig
     return None
 
 
-def skip_missing(genesis: Genesis, status: StatusResponse, height: Height) -> Height:
+def skip_missing(amended_genesis: Genesis, status: StatusResponse, height: Height) -> Height:
     """Return the height from which a node can serve a client that has asked for one that the node lacks.
 
     That is the same height if it may still arrive. A node never fetches a block or a certificate of a predecessor.
     """
     if height < status.oldest_height:
         return status.oldest_height
-    return max(height, genesis.header.height + 1)
+    return max(height, amended_genesis.header.height + 1)

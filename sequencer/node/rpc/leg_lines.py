@@ -44,18 +44,20 @@ UNREACHABLE_HEIGHT = 1 << 52
 """Clients make a bundle's id unique with a window from height 0 to a random height above this, which is not shown."""
 
 
-def describe_legs(trace: BundleTrace, genesis: Genesis, names: Mapping[Address, str]) -> list[tuple[LegLine, ...]]:
+def describe_legs(
+    trace: BundleTrace, amended_genesis: Genesis, names: Mapping[Address, str]
+) -> list[tuple[LegLine, ...]]:
     """Return the lines of each leg. An address that is in `names` is written as its name."""
     if trace.evm_bundle:
         rollups = trace.evm_bundle.rollups
-        legs = _describe_evm_conditions(trace.evm_bundle, genesis)
+        legs = _describe_evm_conditions(trace.evm_bundle, amended_genesis)
     elif trace.bundle:
         rollups = tuple(leg.rollup for leg in trace.bundle.legs)
         legs = [dict(_describe_parts(leg, f"legs[{index}]", names)) for index, leg in enumerate(trace.bundle.legs)]
     else:
         return []
     lines = [list(parts.values()) for parts in legs]
-    for rollup, (path, text) in _describe_failures(trace, genesis).items():
+    for rollup, (path, text) in _describe_failures(trace, amended_genesis).items():
         index = _find_failed_leg(rollups, rollup, path)
         if trace.evm_bundle:
             index = next((leg for leg, parts in enumerate(legs) if path in parts), index)
@@ -76,7 +78,7 @@ def _find_failed_leg(rollups: tuple[RollupId, ...], rollup: RollupId, path: str)
     return rollups.index(rollup) if rollup in rollups else 0
 
 
-def _describe_failures(trace: BundleTrace, genesis: Genesis) -> dict[RollupId, tuple[str, str]]:
+def _describe_failures(trace: BundleTrace, amended_genesis: Genesis) -> dict[RollupId, tuple[str, str]]:
     """Return the path and the description of each rollup's failure."""
     failures = {
         failure.rollup: (failure.path, describe_failure_values(failure.code, failure.expected, failure.actual))
@@ -85,8 +87,9 @@ def _describe_failures(trace: BundleTrace, genesis: Genesis) -> dict[RollupId, t
     for verdict in trace.decision.verdicts if trace.decision else ():
         if verdict.reason and verdict.rollup not in failures:
             code, _, path = verdict.reason.partition("@")
-            if verdict.rollup in genesis.item_rules.executor_sets:
-                source = f"the executors of {genesis.get_rollup(verdict.rollup).name} keep the details for a while"
+            if verdict.rollup in amended_genesis.item_rules.executor_sets:
+                name = amended_genesis.get_rollup(verdict.rollup).name
+                source = f"the executors of {name} keep the details for a while; ask their RPC"
             else:
                 source = "this node no longer has the details"
             failures[verdict.rollup] = (path, f"{describe_code(code)} ({source})")
@@ -176,9 +179,9 @@ def _describe_message(entry: bytes) -> str:
     return f"message {route}, payload {_describe_bytes(message.payload)}"
 
 
-def _describe_evm_conditions(bundle: EvmBundle, genesis: Genesis) -> list[dict[str, LegLine]]:
+def _describe_evm_conditions(bundle: EvmBundle, amended_genesis: Genesis) -> list[dict[str, LegLine]]:
     """Return each leg's lines by path. A condition goes with the first leg on its chain, or else with leg 0."""
-    chain_ids = [genesis.get_rollup(rollup).chain_id for rollup in bundle.rollups]
+    chain_ids = [amended_genesis.get_rollup(rollup).chain_id for rollup in bundle.rollups]
     legs: list[dict[str, LegLine]] = [{} for _ in chain_ids]
     for index, condition in enumerate(bundle.terms.conditions):
         leg = chain_ids.index(condition.chain_id) if condition.chain_id in chain_ids else 0

@@ -15,6 +15,7 @@ from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.connections import ConnectionManager
 from sequencer.node.http.guard import EVM_PATH_PREFIX, RequestGuard
 from sequencer.node.http.metrics import RpcMetrics
+from sequencer.node.queue_metrics import QueueCollector
 from sequencer.node.rpc.application import RpcApplication
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
@@ -32,13 +33,15 @@ async def serve_rpc(
     *,
     evm: EvmBackend | None = None,
     registry: CollectorRegistry | None = None,
+    queues: QueueCollector | None = None,
     executor: ExecutorRole | None = None,
     task_status: TaskStatus[int] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. With `nursery.start`, return the port once the server is listening.
 
     `GET /metrics` exposes `registry`, to which the server adds its own metrics. With `evm`, the server has an
-    Ethereum endpoint for each Ethereum rollup. An `executor` of one also runs its gateway.
+    Ethereum endpoint for each Ethereum rollup. An `executor` of one also runs its gateway. The server reports
+    its queues to `queues`.
 
     Raises:
         ListenError: A port cannot be bound.
@@ -48,6 +51,8 @@ async def serve_rpc(
     guard = RequestGuard(config, is_devnet=evm is not None and backend.get_dev_accounts() is not None)
     ethereum = None if evm is None else EthereumService(backend, evm, config, executor)
     application = RpcApplication(backend, guard, config, metrics, ethereum)
+    if queues is not None:
+        queues.add(application.get_queue_sizes)
     connections = ConnectionManager(application, guard, config.limits, metrics)
     ports = {"/": config.listen.port} | {EVM_PATH_PREFIX + name: port for name, port in config.evm_ports.items()}
     async with AsyncExitStack() as stack:

@@ -48,7 +48,7 @@ MAX_SEARCH_HEIGHTS = 64
 
 
 def read_bundle_trace(
-    reader: BlockReader, genesis: Genesis, bundle_id: Digest, predecessors: Sequence[Genesis] = ()
+    reader: BlockReader, amended_genesis: Genesis, bundle_id: Digest, predecessors: Sequence[Genesis] = ()
 ) -> BundleTrace | None:
     """Return the stored trace of a bundle, or None if it has not been ordered or has been pruned."""
     row = reader.get_transaction(bundle_id)
@@ -60,7 +60,7 @@ def read_bundle_trace(
     if encoded is None:
         item = None
     else:
-        item = _check_item(encoded, _find_rules(genesis, predecessors, row.height))
+        item = _check_item(encoded, _find_rules(amended_genesis, predecessors, row.height))
     bundle = item.bundle if isinstance(item, SignedBundle) else None
     evm_bundle = item if isinstance(item, EvmBundle) else None
     decided = None if row.decided_height is None else reader.get_executed(row.decided_height)
@@ -84,7 +84,7 @@ def read_bundle_trace(
         row.decided_height,
         decision=None if decided is None else _find_decision(decided, bundle_id),
         roots=roots,
-        certificates=() if bundle is None else _find_certificates(reader, genesis, bundle, row),
+        certificates=() if bundle is None else _find_certificates(reader, amended_genesis, bundle, row),
         evm_bundle=evm_bundle,
         plaintext_id=_find_plaintext(ordered, bundle) if ordered and bundle and is_admitted(row) else None,
         is_decrypted=ordered is not None and row.result.index < len(ordered.plaintexts),
@@ -159,17 +159,19 @@ def _read_marker(item: bytes) -> Digest | None:
 
 
 def _find_certificates(
-    reader: BlockReader, genesis: Genesis, bundle: Bundle, row: TransactionRow
+    reader: BlockReader, amended_genesis: Genesis, bundle: Bundle, row: TransactionRow
 ) -> tuple[OrderedCertificate, ...]:
     """Return the verdict certificates of a decided bundle, in log order."""
-    if genesis.item_rules.executor_sets.keys().isdisjoint(bundle.rollups) or row.decided_height is None:
+    if amended_genesis.item_rules.executor_sets.keys().isdisjoint(bundle.rollups) or row.decided_height is None:
         return ()
     heights = range(max(row.height, row.decided_height - MAX_SEARCH_HEIGHTS), row.decided_height + 1)
-    return tuple(found for height in heights for found in _read_certificates(reader, genesis, bundle.id, height))
+    return tuple(
+        found for height in heights for found in _read_certificates(reader, amended_genesis, bundle.id, height)
+    )
 
 
 def _read_certificates(
-    reader: BlockReader, genesis: Genesis, bundle_id: Digest, height: Height
+    reader: BlockReader, amended_genesis: Genesis, bundle_id: Digest, height: Height
 ) -> Iterator[OrderedCertificate]:
     executed = reader.get_executed(height)
     indices = [] if executed is None else _list_certificate_indices(executed)
@@ -180,7 +182,7 @@ def _read_certificates(
     for index in indices:
         if bundle_id not in items[index]:
             continue  # Most lists are on other blocks, and need not be decoded.
-        checked = _check_item(items[index], genesis.item_rules)
+        checked = _check_item(items[index], amended_genesis.item_rules)
         if isinstance(checked, ExecutorCertificate) and (verdict := checked.find_verdict(bundle_id)):
             result = executed.results[index]
             yield OrderedCertificate(height, index, result.item_id, checked, verdict, result)
@@ -199,11 +201,11 @@ def _get_kind(leaf: bytes) -> int:
         return 0
 
 
-def _find_rules(genesis: Genesis, predecessors: Sequence[Genesis], height: Height) -> ItemRules:
+def _find_rules(amended_genesis: Genesis, predecessors: Sequence[Genesis], height: Height) -> ItemRules:
     """Return the rules with the limits that applied at a height, which an upgrade may have tightened since."""
-    old = (find_genesis(genesis, predecessors, height) or genesis).item_rules
+    old = (find_genesis(amended_genesis, predecessors, height) or amended_genesis).item_rules
     return dataclasses.replace(
-        genesis.item_rules,
+        amended_genesis.item_rules,
         genesis_hash=old.genesis_hash,
         min_decide_within=old.min_decide_within,
         max_item_gas=old.max_item_gas,

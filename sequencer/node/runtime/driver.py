@@ -105,7 +105,7 @@ async def run_abandonable(work: Callable[[], _T], limiter: trio.CapacityLimiter 
     return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=limiter)  # type: ignore[call-arg]  # libp2p installs outdated trio stubs.
 
 
-class Core(Protocol):
+class DrivenReplica(Protocol):
     """The part of the `Replica` interface that the driver uses."""
 
     def start(self, now: Instant) -> tuple[Effect, ...]: ...
@@ -154,7 +154,7 @@ class Driver:
 
     def __init__(
         self,
-        core: Core,
+        core: DrivenReplica,
         store: Store,
         sink: EffectSink,
         get_rules: Callable[[], ItemRules],
@@ -163,7 +163,7 @@ class Driver:
         coalesce: Callable[[], AbstractContextManager[None]],
         clock: Clock,
     ) -> None:
-        self.call_geth: Callable[[ExecutionCall], None] | None = None
+        self.call_client: Callable[[ExecutionCall], None] | None = None
         """Queues a call to the execution client. It must be set before `run` if the replica has one."""
         self.fetch_rollup_state: Callable[[StateRequirement], Awaitable[RollupStateFetched]] | None = None
         """Downloads the rollup's state from other executors. It must be set before `run` on an executor."""
@@ -197,6 +197,19 @@ class Driver:
             registry=registry,
             buckets=DURATION_BUCKETS,
         )
+
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {
+            **self.event_queue.get_queue_sizes(),
+            **self.group_commit.get_queue_sizes(),
+            **self._checker.get_queue_sizes(),
+            "submissions": self._pending_submissions,
+            "submission_bytes": self._pending_bytes,
+            "submission_parts": len(self._pending),
+            "submission_results": len(self._results),
+            "snapshots": len(self._snapshots),
+        }
 
     async def run(self) -> None:
         """Feed events to the replica until cancelled. Raises `StoreError` or `InvariantViolation` on a fatal fault."""
@@ -325,8 +338,8 @@ class Driver:
             case PublishExecutorVotes(votes):
                 self._sink.publish_votes(votes)
             case CallExecutionClient(call):  # A client must not finalize a block that this node could still lose.
-                assert self.call_geth is not None
-                self.call_geth(call)
+                assert self.call_client is not None
+                self.call_client(call)
             case RespondToSubmission(request, submissions):
                 self._respond(request, submissions)
             case LoadForPeer():

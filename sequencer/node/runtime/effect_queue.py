@@ -52,6 +52,10 @@ class EffectQueue:
         self._next_group: list[StoreEffect] = []
         self._is_group_due = False
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {"effects": len(self), "effect_bytes": self.payload_bytes, "writes": self.writes_in_progress}
+
     def __len__(self) -> int:
         return len(self._waiting)
 

@@ -59,6 +59,8 @@ class GroupCommit:
 
         Effects that become due together are released within one `coalesce` context, so they share socket writes.
         """
+        self.has_thread = True
+        """If this is cleared before `run`, trio's worker threads write all groups. Virtual time needs that."""
         self.waits = 0
         """The number of times that a full queue paused the replica."""
         self._write_seconds = Histogram(
@@ -73,6 +75,7 @@ class GroupCommit:
         self._effects = EffectQueue()
         self._recent_seconds = deque([SLOW_WRITE_SECONDS] * RECENT_WRITES, RECENT_WRITES)
         self._queue: SimpleQueue[list[StoreEffect]] = SimpleQueue()
+        self._writer_task = trio.lowlevel.ParkingLot()
         self._drained = trio.lowlevel.ParkingLot()
         self._stopped = trio.Event()
         self._failure: BaseException | None = None
@@ -91,9 +94,10 @@ class GroupCommit:
                 self._write_inline(group)
             else:
                 self._queue.put(group)
+                self._writer_task.unpark()
 
     def _may_write_inline(self, group: list[StoreEffect]) -> bool:
-        if self._effects.payload_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set():
+        if self._effects.payload_bytes > MAX_DEFERRED_BYTES or self._stopped.is_set() or not self.has_thread:
             return False
         if any(isinstance(effect, (InstallSnapshot, PersistClaims, StoreStateNodes)) for effect in group):
             return False  # Their duration depends on the size of the state.
@@ -131,6 +135,10 @@ class GroupCommit:
             self.check_running()
             await self._drained.park()
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return self._effects.get_queue_sizes()
+
     def check_running(self) -> None:
         """Raise `StoreError` if a failure or a cancellation has ended the writes."""
         if self._stopped.is_set():
@@ -142,6 +150,17 @@ class GroupCommit:
 
     async def run(self) -> None:
         """Write and release effects until cancelled. Raises `StoreError` if a write fails."""
+        try:
+            await (self._run_thread() if self.has_thread else self._run_worker_jobs())
+        finally:
+            self._stop()
+        assert self._failure is not None
+        if isinstance(self._failure, StoreError):
+            with trio.CancelScope(shield=True):
+                await trio.sleep(FAILURE_GRACE_SECONDS)
+        raise self._failure
+
+    async def _run_thread(self) -> None:
         token = trio.lowlevel.current_trio_token()
         thread = threading.Thread(target=self._write_groups, args=(token,), name="group-commit", daemon=True)
         thread.start()
@@ -152,24 +171,35 @@ class GroupCommit:
             self._queue.put([])
             with trio.CancelScope(shield=True):  # The store must stay open until the last write has ended.
                 await trio.to_thread.run_sync(thread.join)
-        assert self._failure is not None
-        if isinstance(self._failure, StoreError):
-            with trio.CancelScope(shield=True):
-                await trio.sleep(FAILURE_GRACE_SECONDS)
-        raise self._failure
 
     def _write_groups(self, token: trio.lowlevel.TrioToken) -> None:
         """Run the writer thread."""
         try:
             while True:
-                group = self._queue.get()
-                while not self._queue.empty():
-                    group += self._queue.get()
+                group = self._take_groups()
                 if self._stopped.is_set():
                     return
                 token.run_sync_soon(self._on_written, len(group), self._write(group))
         except BaseException as error:  # noqa: BLE001  # `run` raises it.
             token.run_sync_soon(self.fail, error)
+
+    async def _run_worker_jobs(self) -> None:
+        while not self._stopped.is_set():
+            if self._queue.empty():
+                await self._writer_task.park()
+                continue
+            group = self._take_groups()
+            try:
+                self._on_written(len(group), await trio.to_thread.run_sync(self._write, group))
+            except Exception as error:  # noqa: BLE001  # `run` raises it.
+                self.fail(error)
+
+    def _take_groups(self) -> list[StoreEffect]:
+        """Return all queued groups as one, and block if there is none."""
+        group = self._queue.get()
+        while not self._queue.empty():
+            group += self._queue.get()
+        return group
 
     def _on_written(self, count: int, seconds: float) -> None:
         """Release the oldest `count` writes and all effects that waited only for them."""
@@ -198,4 +228,5 @@ class GroupCommit:
 
     def _stop(self) -> None:
         self._stopped.set()
+        self._writer_task.unpark()
         self._drained.unpark_all()

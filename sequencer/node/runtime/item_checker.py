@@ -88,6 +88,14 @@ class ItemChecker:
         self._seconds: dict[int, float] = {}
         """The CPU time spent on each item of the pending submissions, by `id` because clients may send equal bytes."""
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {
+            "item_checks": len(self._batches) + len(self._admissions),
+            "signature_chunks": len(self._chunks),
+            "items_metered": len(self._seconds),
+        }
+
     async def run(self, wake: Callable[[], None]) -> None:
         """Verify large chunks in a worker thread until cancelled. Call `wake` whenever `has_work` may become true."""
         limiter = trio.CapacityLimiter(1)  # Other users of threads must not be able to delay the checks.

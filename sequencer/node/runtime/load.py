@@ -26,7 +26,7 @@ def read_busy_seconds() -> float:
     return time.thread_time() + waiting_ns / 1e9
 
 
-async def report_load(deliver: Callable[[LoadMeasured], None]) -> None:
+async def report_load(deliver: Callable[[LoadMeasured], None], read_busy_seconds: Callable[[], float]) -> None:
     """Deliver the load of the event loop at regular intervals, until cancelled."""
     busy = read_busy_seconds()
     now = time.perf_counter()

@@ -73,6 +73,13 @@ class TransactionJournal:
         self._lock = trio.Lock()
         self._replace(list(self._unsent))  # Records behind a damaged one would be unreadable.
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {
+            "journal_unsent": len(self._unsent),
+            "journal_unwritten": len(self._unwritten),
+        }
+
     async def record(self, items: Collection[bytes]) -> None:
         """Durably append transactions that the pool has admitted, or raise `StoreError`.
 

@@ -89,6 +89,13 @@ class ChainView:
             return None
         return certificate
 
+    def get_first_epoch_certificate(self) -> CommitmentCertificate | None:
+        """Return a certificate of the genesis's first epoch, which proves an upgrade (U6), once there is one."""
+        if (change := self._reader.epoch_changes.get(self._epochs.start)) is not None:
+            return change.certificate
+        certificate = self.get_newest_certificate()
+        return certificate if certificate is not None and certificate.epoch == self._epochs.start else None
+
     def find_finalization(self) -> tuple[Certificate | None, BlockHeader | None]:
         """Return the newest finalization certificate that is stored with its own block, and that block's header."""
         for height in self._reader.get_finalized_heights(max_height=self._last_height):

@@ -40,11 +40,6 @@ class Lineage(WireStruct, frozen=True):
         """The start of the store's genesis."""
         return self.starts[-1]
 
-    @property
-    def predecessor(self) -> GenesisStart | None:
-        """The start of the genesis before the current one, if that is known."""
-        return next((start for start in self.starts if start.genesis_hash == self.predecessor_hash), None)
-
 
 def extend_lineage(lineage: Lineage | None, genesis: Genesis) -> Lineage:
     """Return the lineage after a continuation, which replaces any other continuation of the same export."""

@@ -19,6 +19,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, nullcontext, suppress
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from pathlib import Path
 
 from sequencer.execution.engine.snapshot import ExternalSnapshot, extract_external_state
@@ -228,10 +229,11 @@ class NodeStore:
             opened.callback(self.reader.close)
             self.chain = ChainView(self.reader, None if lineage is None else lineage.current)
             """The data of the store's own genesis. In contrast, `reader` also returns that of its predecessors."""
-            self.predecessor: ChainView | None = None
-            """The data of the genesis before the last upgrade, for peers that have not reached its end yet."""
-            if lineage is not None and lineage.predecessor is not None:
-                self.predecessor = ChainView(self.reader, lineage.predecessor, lineage.current)
+            starts = () if lineage is None else lineage.starts
+            self.earlier_chains = {
+                start.genesis_hash: ChainView(self.reader, start, end) for start, end in pairwise(starts)
+            }
+            """The data of each earlier genesis by its hash, oldest first, for peers that still follow one."""
             if is_validator:
                 self._open_vote_log(opened)
                 self._record_observer_reason()

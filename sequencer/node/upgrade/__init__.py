@@ -1,6 +1,6 @@
 """Take a node's home from one genesis to the next, in place (specs/continuation.md).
 
-The operators agree on a *plan*, which names the last epoch and the changes, and each puts it into their node's home.
+The validators' operators agree on a *plan*, which names the last epoch and the changes, and put it into their homes.
 The end of that epoch is the *halt*. From there the node needs nobody's help:
 
     upgrade.toml            The node stops following the chain at the halt.           `plan_file`, `watcher`
@@ -11,6 +11,9 @@ The end of that epoch is the *halt*. From there the node needs nobody's help:
 
 Each step begins from the files of the one before it, so a node that is killed continues at its next start. If the plan
 names another release, the running node stops after the export, and the new release takes the remaining steps.
+
+Any other node needs no plan. Its upgraded peers prove the next genesis, its *successor* (`successor_server`,
+`successor_fetcher`), which then takes the place of the plan in these steps (`successor`).
 
 After the loss of a quorum there is no halt. The operator then supplies the export and the genesis of a *recovery*, and
 the same switch follows.

@@ -34,7 +34,7 @@ from sequencer.replica.recovery import recover
 from sequencer.replica.sync.rollup_recovery import IncompleteSnapshot
 
 
-class Progress(NamedTuple):
+class NodeProgress(NamedTuple):
     """How far a stopped node has followed the chain."""
 
     certified_height: Height
@@ -43,14 +43,14 @@ class Progress(NamedTuple):
     """The newest epoch whose end the node has verified."""
 
 
-def read_progress(home: Home) -> Progress:
+def read_progress(home: Home) -> NodeProgress:
     """Return a node's progress, or raise `LocalError` if it is running."""
     with closing(open_store(home, read_only=True)) as store:
         reader = store.reader
         changes = store.reader.epoch_changes
         certificate = store.chain.get_newest_certificate()
         change = changes.get(max(changes.end - 1, home.genesis.first_epoch))
-        return Progress(
+        return NodeProgress(
             max(0 if certificate is None else certificate.height, 0 if change is None else change.commitment.height),
             reader.get_block_heights()[1],
             None if change is None else TrustedEpoch(change.epoch, change.commitment.digest),

@@ -30,6 +30,7 @@ from sequencer.node.store.disk import Disk, remove_file, wrap_os_errors
 from sequencer.node.store.node_store import STORE_FORMAT, make_locked_error
 from sequencer.node.upgrade.exports import can_run, check_nothing_is_final, read_own_export
 from sequencer.node.upgrade.plan_file import PlanError, PlanFile, read_plan_bytes
+from sequencer.node.upgrade.successor import read_followed_successor
 from sequencer.node.upgrade.switch import begin_switch, complete_switch
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError, VerificationError
@@ -90,20 +91,28 @@ def find_missing_release(home: Home, plan: PlanFile) -> str | None:
 
 
 def upgrade_if_due(home: Home) -> Home:
-    """Complete an upgrade whose plan and export are both there, and return the home as it is afterwards.
+    """Complete an upgrade whose export is there with its plan or proof, and return the home as it is afterwards.
 
     The caller has reserved the home.
     """
     if is_switching(home.path):
         return _complete(home)
+    successor = read_followed_successor(home)
+    if successor is not None and has_export(home.path) and successor.find_obstacle(home) is None:
+        export = read_own_export(home.path / UPGRADE_DIRECTORY / EXPORT_FILE, home.genesis)
+        if export.commitment == successor.halt:
+            verify_continuation(successor.genesis, export)
+            begin_switch(home, home.genesis, successor.genesis)
+            return _complete(home, export)
     ready = _find_plan_and_export(home)
-    if ready is None:
+    if ready is None or successor is not None:
         return home
     plan, export = ready
     if find_missing_release(home, plan) is not None:
         return home
+    genesis = derive_genesis(plan, export)
     _keep_plan(home, plan)
-    begin_switch(home, home.genesis, derive_genesis(plan, export))
+    begin_switch(home, home.genesis, genesis)
     return _complete(home, export)
 
 
@@ -117,15 +126,18 @@ def prepare_start(home: Home) -> Home:
     if not has_export(home.path):
         return home
     ready = _find_plan_and_export(home)
+    successor = read_followed_successor(home)
     if not can_run(home):
         remedy = (
             f"restore the plan in {PLAN_FILE}, or run the release with protocol version {home.genesis.protocol_version}"
         )
-        if ready is not None:
+        if successor is not None:
+            remedy = successor.find_obstacle(home) or remedy
+        elif ready is not None:
             remedy = find_missing_release(home, ready[0]) or remedy
         raise HomeError(home.path, f"this release can neither run the node nor upgrade it; {remedy}", "wrong_release")
-    if ready is None:
-        discard_export(home.path)  # The node is about to leave the exported state.
+    if ready is None or successor is not None:
+        discard_export(home.path)  # The node may leave the exported state, and exports again at its halt.
     return home
 
 

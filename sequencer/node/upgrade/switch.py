@@ -18,8 +18,8 @@ from pathlib import Path
 from sequencer.api.genesis_file import read_genesis
 from sequencer.execution.continuation.export import VerifiedExport
 from sequencer.execution.engine.snapshot import EngineSnapshot
-from sequencer.node.executor.geth_process import GETH_DIRECTORY
-from sequencer.node.executor.payloads import PAYLOADS_FILE, PayloadStore
+from sequencer.node.executor.block_store import BLOCKS_FILE, RollupBlockStore
+from sequencer.node.executor.runner import get_client_directory
 from sequencer.node.home.config_file import CONFIG_FILE
 from sequencer.node.home.home import Home, HomeError, write_genesis
 from sequencer.node.home.identity import find_executor_identity
@@ -32,22 +32,24 @@ from sequencer.node.home.upgrades import (
     UPGRADE_DIRECTORY,
     VOTES_FILE,
     get_upgrade_directory,
+    has_export,
 )
 from sequencer.node.store.continuation import continue_store
 from sequencer.node.store.disk import Disk, Durability, remove_file, wrap_os_errors
 from sequencer.node.store.reversal import read_vote_log_file, reverse_continuation
 from sequencer.node.upgrade.exports import read_export_file, read_own_export
+from sequencer.node.upgrade.successor import read_successor
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
+from sequencer.vm.client.blocks import read_cursor
 from sequencer.vm.discovery import load_node_vms
-from sequencer.vm.geth.blocks import read_cursor
 
 
 def begin_switch(home: Home, predecessor: Genesis, genesis: Genesis, settings: bytes | None = None) -> None:
     """Durably record that a home must switch to another genesis before its node runs again.
 
     Args:
-        home: The home, whose directory `upgrade` holds an export.
+        home: The home, whose directory `upgrade` holds an export unless the genesis is a proven successor.
         predecessor: The genesis under which that export was made.
         genesis: Its continuation, or the predecessor itself in order to undo an upgrade.
         settings: The new `config.toml`, if it changes.
@@ -63,6 +65,8 @@ def begin_switch(home: Home, predecessor: Genesis, genesis: Genesis, settings: b
     if home.keys.is_validator and not is_undo and get_upgrade_directory(home.path, genesis).exists():
         problem = f"this validator has left the genesis 0x{genesis.hash.hex()} and forgotten its votes there"
         raise HomeError(home.path, f"{problem}; use another plan, or move it to a new home and keys", "genesis_left")
+    with wrap_os_errors("create", staging):
+        staging.mkdir(exist_ok=True)
     if home.genesis.hash == predecessor.hash:
         disk.replace(staging / PREDECESSOR_FILE, predecessor.to_bytes())
         disk.replace(staging / VOTES_FILE, read_vote_log_file(home.path))
@@ -86,8 +90,10 @@ def complete_switch(home: Home, export: VerifiedExport | None = None) -> None:
     disk = _make_disk(home)
     genesis = read_genesis(staging / CONTINUATION_FILE)
     predecessor = read_genesis(staging / PREDECESSOR_FILE, as_predecessor=True)
-    export = export or read_own_export(staging / EXPORT_FILE, predecessor)
-    if genesis.hash == predecessor.hash:
+    successor = read_successor(home.path, predecessor)
+    if export is None and (successor is None or has_export(home.path)):
+        export = read_own_export(staging / EXPORT_FILE, predecessor)
+    if export is not None and genesis.hash == predecessor.hash:
         votes = (staging / VOTES_FILE).read_bytes()
         header = read_export_file(staging / EXPORT_FILE)[0].header
         reverse_continuation(home.path, disk, export, header=header, votes=votes, options=make_store_options(home))
@@ -95,7 +101,13 @@ def complete_switch(home: Home, export: VerifiedExport | None = None) -> None:
         _abandon(staging, disk)
         return
 
-    snapshot = _choose_snapshot(home, export)
+    if export is None:  # The node has missed the last blocks, and will get a later state from its peers.
+        assert successor is not None
+        snapshot = None
+        epoch_changes = successor.list_epoch_changes()
+    else:
+        snapshot = _choose_snapshot(home, export)
+        epoch_changes = export.epoch_changes
     try:
         continue_store(
             home.path,
@@ -104,14 +116,14 @@ def complete_switch(home: Home, export: VerifiedExport | None = None) -> None:
             snapshot,
             is_validator=home.keys.is_validator,
             options=make_store_options(home),
-            epoch_changes=export.epoch_changes,
+            epoch_changes=epoch_changes,
         )
     except LocalError as error:
         if error.check in ("upgrade.finalized", "archive.behind"):  # These refusals precede the first write.
             _abandon(staging, disk)
         raise
-    if not genesis.is_upgrade and snapshot is export.snapshot:
-        _roll_back_geth(home, snapshot, disk)
+    if export is not None and not genesis.is_upgrade and snapshot is export.snapshot:
+        _roll_back_client(home, snapshot, disk)
     write_genesis(home.path, genesis, disk)
     _finish(home, genesis, disk)
 
@@ -162,19 +174,20 @@ def _choose_snapshot(home: Home, export: VerifiedExport) -> EngineSnapshot | Non
     return read_own_export(earlier, export.genesis).snapshot
 
 
-def _roll_back_geth(home: Home, snapshot: EngineSnapshot, disk: Disk) -> None:
-    """Delete the blocks that a geth rollup has sealed above the export. Geth then imports the others again (A37)."""
-    if not (home.path / PAYLOADS_FILE).exists():
+def _roll_back_client(home: Home, snapshot: EngineSnapshot, disk: Disk) -> None:
+    """Delete the blocks that were sealed above the export. The execution client then replays the others (A37)."""
+    if not (home.path / BLOCKS_FILE).exists():
         return
     for external in snapshot.external_states:
         if external.state is None:
             continue
         last_number = read_cursor(external.state).sealed
-        with closing(PayloadStore(home.path / PAYLOADS_FILE, b"")) as payloads:
-            if payloads.last_number <= last_number:
+        with closing(RollupBlockStore(home.path / BLOCKS_FILE, b"")) as blocks:
+            unfinished = blocks.get_unfinished()
+            if (blocks.last_number if unfinished is None else unfinished.number) <= last_number:
                 continue
-            # The later payloads go last, because they are what makes a repeated call delete geth's data.
-            if (home.path / GETH_DIRECTORY).exists():
-                shutil.rmtree(home.path / GETH_DIRECTORY)
+            # The later blocks go last, because they are what makes a repeated call delete the client's data.
+            if (directory := get_client_directory(home.path)).exists():
+                shutil.rmtree(directory)
             disk.sync_directory(home.path)
-            payloads.delete_above(last_number)
+            blocks.delete_above(last_number)

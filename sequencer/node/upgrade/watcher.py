@@ -4,6 +4,8 @@ For example, the operator adds a plan whose last epoch is 12. The watcher tells 
 closing block of epoch 12. Once that block and the proof of the epoch's end are on disk, the watcher saves the unordered
 transactions and exports the state. `wait_for_restart` then returns, and the node switches to the new genesis. If the
 plan needs another release, the node instead keeps running and reports what the operator must install.
+
+A successor that peers have proven takes the place of the plan, unless the operator has pinned the genesis (U7).
 """
 
 from __future__ import annotations
@@ -21,6 +23,9 @@ from sequencer.node.store.node_store import NodeStore
 from sequencer.node.upgrade.exports import export_at_halt
 from sequencer.node.upgrade.plan_file import PlanError, PlanFile, compute_plan_id, read_plan_bytes
 from sequencer.node.upgrade.preparation import discard_export, find_missing_release, parse_pending_plan
+from sequencer.node.upgrade.successor import Successor
+from sequencer.node.upgrade.successor_fetcher import SuccessorFetcher
+from sequencer.node.upgrade.switch import begin_switch
 from sequencer.protocol.host.events import LastEpochChanged
 from sequencer.protocol.primitives import Epoch, Height
 from sequencer.replica.replica import Replica
@@ -28,6 +33,8 @@ from sequencer.replica.replica import Replica
 POLL_SECONDS = 1.0
 LAST_EPOCH_POLL_SECONDS = 0.1
 """The interval during the last epoch, when it adds to the network's downtime."""
+STRANDED_SECONDS = 5.0
+"""How long a node waits for a peer with its next block, before it gives up the blocks up to a proven upgrade."""
 
 
 class UpgradeWatcher:
@@ -42,18 +49,35 @@ class UpgradeWatcher:
         self._plan: PlanFile | None = None
         self._file_error: str | None = None
         self._halt_error: str | None = None
+        self._stranded_error: str | None = None
         self._missing_release: str | None = None
         self.status: UpgradeStatus | None = None
         """The pending upgrade, for `seq_status`."""
+        self.fetcher = SuccessorFetcher(home, store, log)
+        self._successor: Successor | None = None
+        """The proven successor, if the node follows it."""
+        self._progress = (0, trio.current_time())
+        """The replica's height, and since when it has had it."""
         self._read_plan()
+        self._adopt_successor()
 
     @property
     def last_epoch(self) -> Epoch | None:
-        """The epoch after which the node stops, or None without a plan."""
+        """The epoch after which the node stops, or None if it knows of no upgrade."""
+        if self.fetcher.successor is not None:
+            return self.fetcher.successor.halt.epoch
         return None if self._plan is None else self._plan.last_epoch
 
     def find_problems(self) -> Iterator[tuple[Problem, str]]:
         """Yield the health problems that concern the upgrade."""
+        if (successor := self.fetcher.successor) is not None:
+            remedy = self._halt_error or self._missing_release or self._stranded_error or "this node is following it"
+            if self._successor is None:
+                remedy = "schedule its plan, or set sync.pin_genesis to false and restart the node"
+            yield Problem.OUTDATED, f"the network has upgraded to the genesis 0x{successor.hash.hex()}; {remedy}"
+            return
+        if self.fetcher.problem is not None:
+            yield Problem.OUTDATED, self.fetcher.problem
         if error := self._file_error or self._halt_error:
             yield Problem.UPGRADE_BLOCKED, error
         if self._missing_release is not None:
@@ -78,28 +102,58 @@ class UpgradeWatcher:
             get_stored_height: Returns the height of the newest block on disk.
             save_transactions: Durably saves the accepted transactions that no block has ordered.
         """
+        last_epoch = replica.config.last_epoch
         while True:
-            is_last_epoch = replica.committee.epoch == self.last_epoch
-            await trio.sleep(LAST_EPOCH_POLL_SECONDS if is_last_epoch else POLL_SECONDS)
-            previous_epoch = self.last_epoch
+            is_near = replica.committee.epoch == last_epoch or self.fetcher.has_notice
+            await trio.sleep(LAST_EPOCH_POLL_SECONDS if is_near else POLL_SECONDS)
             self._read_plan()
-            if self.last_epoch != previous_epoch:
+            self._adopt_successor()
+            if self.last_epoch != last_epoch:
+                last_epoch = self.last_epoch
                 # The export permits the switch, so it must be gone before the validator can vote again.
                 await trio.to_thread.run_sync(discard_export, self._home.path)
-                deliver(LastEpochChanged(self.last_epoch))
-            plan = self._plan
-            if plan is None or self._halt_error or self._missing_release:
+                deliver(LastEpochChanged(last_epoch))
+            if last_epoch is None or self._halt_error or self._missing_release:
                 continue
-            if replica.config.last_epoch != plan.last_epoch:
+            if replica.config.last_epoch != last_epoch:
                 continue  # The replica has not handled the change yet.
-            if replica.engine.header.epoch > plan.last_epoch:
-                self._halt_error = f"the chain has continued after epoch {plan.last_epoch}; choose a later last epoch"
-            elif replica.committee.epoch > plan.last_epoch:
-                return  # The plan came late. A replica that starts with it does not enter the next epoch again.
+            if replica.engine.header.epoch > last_epoch:
+                self._halt_error = f"the chain has continued after epoch {last_epoch}; choose a later last epoch"
+            elif replica.committee.epoch > last_epoch:
+                await save_transactions()
+                return  # The news came late. A replica that starts with it does not enter the next epoch again.
             elif self._is_at_halt(replica, get_stored_height()):
                 await save_transactions()
-                if await self._export(replica, plan):
+                if await self._export(replica):
                     return
+            elif self._successor is not None and self._is_stranded(replica, self._successor):
+                await save_transactions()
+                if await self._skip_to(self._successor, replica):
+                    return
+
+    def _adopt_successor(self) -> None:
+        if self.fetcher.successor is not self._successor and not self._home.config.sync.pin_genesis:
+            self._successor = self.fetcher.successor
+            self._halt_error = None
+            self._missing_release = None
+
+    def _is_stranded(self, replica: Replica, successor: Successor) -> bool:
+        """Return whether the node has stopped short of the halt, because its peers have pruned its next block."""
+        height = replica.engine.height
+        if height != self._progress[0] or height >= successor.halt.height or not self.fetcher.is_pruned(height + 1):
+            self._progress = (height, trio.current_time())
+        return trio.current_time() - self._progress[1] >= STRANDED_SECONDS
+
+    async def _skip_to(self, successor: Successor, replica: Replica) -> bool:
+        """Begin a switch without an export, after which the node needs state sync. Return whether it has begun."""
+        home = self._home
+        has_own_state = home.keys.executor is not None and replica.engine.height > 0
+        if has_own_state or home.config.storage.archive or replica.get_alarm() or successor.find_obstacle(home):
+            remedy = "stop it, and pass another node's export of that upgrade to `sequencer node upgrade --export`"
+            self._stranded_error = f"its peers have pruned the blocks that this node lacks; {remedy}"
+            return False
+        await trio.to_thread.run_sync(begin_switch, home, home.genesis, successor.genesis)
+        return True
 
     def _read_plan(self) -> None:
         """Adopt the file's plan if it has changed. An unusable file leaves the previous plan in force."""
@@ -133,8 +187,14 @@ class UpgradeWatcher:
         has_proof = self._store.reader.epoch_changes.end > replica.committee.epoch
         return replica.has_stopped and stored_height >= replica.engine.height and has_proof
 
-    async def _export(self, replica: Replica, plan: PlanFile) -> bool:
+    async def _export(self, replica: Replica) -> bool:
         """Write the export unless it exists, and return whether this program can perform the switch."""
+        if self._successor is not None:
+            missing_release = self._successor.find_obstacle(self._home)
+        elif self._plan is not None and self._plan.last_epoch == replica.committee.epoch:
+            missing_release = find_missing_release(self._home, self._plan)
+        else:
+            return False  # The genesis is pinned.
         if not has_export(self._home.path):
             try:
                 await trio.to_thread.run_sync(
@@ -144,5 +204,5 @@ class UpgradeWatcher:
                 self._halt_error = str(error)
                 return False
             self._log.info("upgrade_exported", height=replica.engine.height)
-        self._missing_release = find_missing_release(self._home, plan)
+        self._missing_release = missing_release
         return self._missing_release is None

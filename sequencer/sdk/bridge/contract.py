@@ -24,7 +24,7 @@ from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.results.claims import Claim, ClaimProof
 from sequencer.sdk.abi import decode_result, encode_call
 from sequencer.sdk.bridge.journal import PaymentJournal
-from sequencer.sdk.bridge.l1 import L1Block, L1Client, L1Error, L1Receipt, Log
+from sequencer.sdk.bridge.l1 import L1Block, L1Client, L1Error, L1Log, L1Receipt
 from sequencer.sdk.bridge.scanner import InboxScanner
 from sequencer.sdk.bridge.transactions import DEFAULT_MINING_SECONDS, Fees, prepare_transaction, transact
 from sequencer.sdk.errors import ResponseError
@@ -360,6 +360,6 @@ def _encode_claim(function: str, proof: ClaimProof) -> bytes:
     return encode_call(function + _CLAIM, (int(claim.kind), claim.id, claim.payee, claim.amount), proof.path)
 
 
-def _read_record(log: Log) -> InboxRecord:
+def _read_record(log: L1Log) -> InboxRecord:
     entry, _ = decode_result("()(bytes,bytes32)", log.data)
     return InboxRecord(int.from_bytes(log.topics[1]), decode_entry(entry))

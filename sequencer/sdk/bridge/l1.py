@@ -50,7 +50,7 @@ class L1Error(ClientError):
         self.reason = reason
 
 
-class Failure(enum.Enum):
+class L1FailureKind(enum.Enum):
     """The kind of a failed L1 call, which determines whether and how the call is repeated."""
 
     RATE_LIMIT = enum.auto()
@@ -67,21 +67,21 @@ def get_cause(error: SequencerError) -> str:
     return str(error).split(": ", 2)[-1].lower()
 
 
-def classify_failure(error: SequencerError) -> Failure:
+def classify_failure(error: SequencerError) -> L1FailureKind:
     """Classify an error of `L1Client.call`. Providers share few codes: -32005 is both a rate and a range limit."""
     text = get_cause(error)
     if isinstance(error, ResponseError) and error.data.get("data") == ARITHMETIC_PANIC:
         # While anvil mines a block, it can run a call on the new state with the previous block's timestamp. The time
         # since the contract's last inbox entry is then negative.
-        return Failure.UNAVAILABLE
+        return L1FailureKind.UNAVAILABLE
     if isinstance(error, ResponseError) and (error.code == 3 or "revert" in text):
-        return Failure.REVERTED  # This comes first because a contract's reason can have any words.
+        return L1FailureKind.REVERTED  # This comes first because a contract's reason can have any words.
     if _RATE_LIMIT.search(text) or (isinstance(error, ResponseError) and error.code == 429):
-        return Failure.RATE_LIMIT
+        return L1FailureKind.RATE_LIMIT
     if isinstance(error, ResponseError):
-        return Failure.REFUSED
+        return L1FailureKind.REFUSED
     is_too_large = error.check == "response.size" or re.search(r"http 4(00|13)", text)
-    return Failure.REFUSED if is_too_large else Failure.UNAVAILABLE
+    return L1FailureKind.REFUSED if is_too_large else L1FailureKind.UNAVAILABLE
 
 
 class Poller:
@@ -102,7 +102,7 @@ class Poller:
         await anyio.sleep(min(max(MIN_POLL_SECONDS, self.elapsed / 4), MAX_POLL_SECONDS))
 
 
-class Log(Struct, rename="camel"):
+class L1Log(Struct, rename="camel"):
     """An event of a contract."""
 
     address: Data
@@ -119,7 +119,7 @@ class L1Receipt(Struct, rename="camel"):
     block_number: Quantity
     status: Quantity
     gas_used: Quantity
-    logs: list[Log]
+    logs: list[L1Log]
     contract_address: Data | None = None
 
 
@@ -192,7 +192,7 @@ class L1Client(AsyncResource):
             try:
                 return await attempt()
             except SequencerError as error:
-                if (failure := classify_failure(error)) is Failure.REVERTED:
+                if (failure := classify_failure(error)) is L1FailureKind.REVERTED:
                     raise
                 errors.append(error)
             self._current = (used + 1) % count
@@ -204,7 +204,7 @@ class L1Client(AsyncResource):
                     raise latest[-1]
                 raise UnreachableError("; ".join(sorted(set(map(str, latest)))))
             if len(errors) % count == 0:
-                delay = max(delay, MIN_RATE_LIMIT_SECONDS) if failure is Failure.RATE_LIMIT else delay
+                delay = max(delay, MIN_RATE_LIMIT_SECONDS) if failure is L1FailureKind.RATE_LIMIT else delay
                 await anyio.sleep(random.uniform(delay / 2, delay))
                 delay = min(2 * delay, MAX_RETRY_SECONDS)
 

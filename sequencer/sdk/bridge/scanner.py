@@ -14,7 +14,7 @@ from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, InboxRange, decode_entry, extend_inbox_hash
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.abi import decode_result
-from sequencer.sdk.bridge.l1 import Failure, L1Client, L1Error, Log, classify_failure
+from sequencer.sdk.bridge.l1 import L1Client, L1Error, L1FailureKind, L1Log, classify_failure
 
 MAX_LOG_BLOCKS = 2_000
 PROBE_AFTER_QUERIES = 64
@@ -65,21 +65,21 @@ class InboxScanner:
 
         return await self._l1.retry(attempt)
 
-    async def _get_logs(self, start: int, limit: int) -> list[Log]:
+    async def _get_logs(self, start: int, limit: int) -> list[L1Log]:
         """Query as many blocks from `start` as the endpoint accepts. Rate limits and outages do not narrow it."""
         while True:
             end = min(limit, start + self.range_blocks - 1)
             query = {"address": self._address, "topics": [INBOX_EVENT_TOPIC], "fromBlock": hex(start)}
             try:
-                logs = await self._l1.query_once(list[Log], "eth_getLogs", query | {"toBlock": hex(end)})
+                logs = await self._l1.query_once(list[L1Log], "eth_getLogs", query | {"toBlock": hex(end)})
                 break
             except SequencerError as error:
-                is_too_wide = classify_failure(error) is Failure.REFUSED or str(error).endswith("timed out")
+                is_too_wide = classify_failure(error) is L1FailureKind.REFUSED or str(error).endswith("timed out")
                 if not is_too_wide or end <= start:
                     raise
                 self.range_blocks = (end - start + 1) // 2
                 self._queries_until_probe = PROBE_AFTER_QUERIES
-                if classify_failure(error) is not Failure.REFUSED:
+                if classify_failure(error) is not L1FailureKind.REFUSED:
                     raise
         if self._queries_until_probe:
             self._queries_until_probe -= 1
@@ -92,7 +92,7 @@ class InboxScanner:
         return logs
 
 
-def _group_by_block(logs: list[Log], index: int, inbox_hash: Digest) -> Iterator[tuple[int, InboxRange]]:
+def _group_by_block(logs: list[L1Log], index: int, inbox_hash: Digest) -> Iterator[tuple[int, InboxRange]]:
     """Yield the number and the entries of each block, from the entry at `index` up to the first one that is missing."""
     by_index = {int.from_bytes(log.topics[1]): log for log in logs}
     end = index

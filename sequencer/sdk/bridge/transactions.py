@@ -19,7 +19,7 @@ from sequencer.api.ethereum import Data, Quantity
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, get_address, sign_transaction
 from sequencer.sdk.bridge.journal import PaymentJournal, Signed
-from sequencer.sdk.bridge.l1 import Failure, L1Client, L1Error, L1Receipt, Poller, classify_failure, get_cause
+from sequencer.sdk.bridge.l1 import L1Client, L1Error, L1FailureKind, L1Receipt, Poller, classify_failure, get_cause
 from sequencer.sdk.errors import ResponseError
 
 DEFAULT_MINING_SECONDS = 120.0
@@ -130,12 +130,12 @@ async def broadcast(l1: L1Client, transaction: Transaction) -> bool:
         except SequencerError as error:
             failure = classify_failure(error)
             text = get_cause(error)
-            if isinstance(error, ResponseError) and failure is not Failure.RATE_LIMIT:
+            if isinstance(error, ResponseError) and failure is not L1FailureKind.RATE_LIMIT:
                 if _KNOWN.search(text):
                     return None
                 if _NONCE_USED.search(text) or _REFUSAL.search(text):
                     return error
-            is_exposed |= failure is not Failure.RATE_LIMIT and error.check not in ("connect", "l1.chain_id")
+            is_exposed |= failure is not L1FailureKind.RATE_LIMIT and error.check not in ("connect", "l1.chain_id")
             raise
         return None
 

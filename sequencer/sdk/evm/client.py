@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Annotated, Any, Self, TypeAlias
 from weakref import WeakValueDictionary
@@ -21,11 +21,11 @@ from sequencer.api.ethereum import Quantity, format_authorization, read_data, re
 from sequencer.api.results.state import AccountResponse
 from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.protocol.chain.genesis import Genesis, Rollup
-from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.codec import decode
+from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
-from sequencer.protocol.ethereum.state import Account as EvmAccount
-from sequencer.protocol.ethereum.state import make_account_key, read_account
+from sequencer.protocol.ethereum.state import EvmAccount, make_account_key, read_account
 from sequencer.protocol.ethereum.transaction import (
     DYNAMIC_FEE,
     SET_CODE,
@@ -34,7 +34,7 @@ from sequencer.protocol.ethereum.transaction import (
     sign_transaction,
 )
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
-from sequencer.protocol.items.bundle import BundleHeader
+from sequencer.protocol.items.bundle import Bundle, BundleHeader
 from sequencer.protocol.items.evm_bundle import (
     EvmBundle,
 )
@@ -62,7 +62,7 @@ from sequencer.sdk.errors import (
     ResponseError,
     UnreachableError,
 )
-from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign, check_covers
+from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign, check_covers, read_version
 from sequencer.sdk.evm.types import (
     BundleReport,
     Call,
@@ -74,6 +74,7 @@ from sequencer.sdk.evm.types import (
     SignedItem,
 )
 from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages, open_wrapper
+from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
 from sequencer.sdk.transport import Backoff
 
 DEFAULT_VALID_SECONDS = 120
@@ -84,6 +85,7 @@ EXECUTOR_BLOCK_SECONDS = 15.0
 FEE_HEADROOM = 2
 """The default maximum fee as a multiple of the gas price. Congestion doubles the base fee in about 11 s (A42)."""
 
+_NODE_FAULTS = (UnreachableError, ResponseError, VerificationError, DecodeError)
 _Sender: TypeAlias = tuple[int, bytes]
 """A chain id and an address."""
 
@@ -344,15 +346,59 @@ class EvmClient(AsyncResource):
     async def wait(self, item: SignedItem, seconds: float = DEFAULT_WAIT_SECONDS) -> Outcome:
         """Return the verified outcome of a submitted item, which may be an abort.
 
+        One signer of a bundle can sign its leg again with other fees, which changes the bundle's hash (A30). The
+        outcome's `item` is then the version that ran.
+
         Raises:
             DroppedError: The item was replaced, expired or evicted.
             NotFinalError: The item is not final after `seconds`.
         """
-        if item.wrapper is not None:
-            return await self._describe_wrapper(item, await self.client.wait_for_final(item.id, seconds))
-        if self._needs_wrapper(transaction.chain_id for transaction in item.transactions):
-            return await self._wait_for_gateway(item, seconds)
-        return await self._fetch_outcome(item, await self.client.wait_for_final(item.id, seconds))
+        with tolerate_restarts(seconds):
+            if item.wrapper is not None:
+                return await self._describe_wrapper(item, await self.client.wait_for_final(item.id, seconds))
+            if len({transaction.sender for transaction in item.transactions}) > 1:
+                deadline = anyio.current_time() + seconds
+                item = await self._follow_transactions(item, seconds)
+                seconds = deadline - anyio.current_time()
+            if self._needs_wrapper(transaction.chain_id for transaction in item.transactions):
+                return await self._wait_for_gateway(item, seconds)
+            return await self._fetch_outcome(item, await self.client.wait_for_final(item.id, seconds))
+
+    async def _follow_transactions(self, item: SignedItem, seconds: float) -> SignedItem:
+        """Wait until no version of a bundle is pending, and return the one that was decided, or else `item`."""
+        with anyio.move_on_after(seconds):
+            while True:
+                # A node that is cut off or lies can report the bundle as pending for ever.
+                with anyio.move_on_after(self.client.failover_seconds), suppress(*_NODE_FAULTS):
+                    report = await self._find_any_version(item)
+                    while report is None or report.status == "pending":
+                        await anyio.sleep(GATEWAY_POLL_SECONDS)
+                        report = await self._find_any_version(item)
+                    return await self._fetch_version(item, report)
+                self.client.switch_endpoint()
+                await anyio.sleep(GATEWAY_POLL_SECONDS)
+        raise NotFinalError(item.id, f"is not final after {seconds:g} s; it may still commit")
+
+    async def _find_any_version(self, item: SignedItem) -> BundleReport | None:
+        """Return the report on a pending or committed bundle with one of the item's legs, or else on a failed one."""
+        failed = None
+        for digest in (item.id, *item.hashes):
+            if (report := await self.find_report(item, digest)) is None:
+                continue
+            if report.status in ("pending", "committed"):
+                return report
+            if failed is None or report.status == "aborted":
+                failed = report
+        return failed
+
+    async def _fetch_version(self, item: SignedItem, report: BundleReport) -> SignedItem:
+        if report.status in DROPPED_STATUSES or tuple(leg.hash for leg in report.legs) == item.hashes:
+            return item
+        if report.wrapper is not None:
+            wrapper = decode(report.wrapper, Bundle, "wrapper")
+            return read_version(item, [leg.entries[0] for leg in wrapper.legs if leg.gas])
+        raws = [await self.request(leg.chain_id, "eth_getRawTransactionByHash", leg.hash) for leg in report.legs]
+        return read_version(item, [read_data(raw, "$") for raw in raws])
 
     async def _fetch_outcome(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
         if receipt.index is not None or receipt.bundle_id != item.id:  # The id also covers the transactions.
@@ -389,7 +435,7 @@ class EvmClient(AsyncResource):
         report = None
         with anyio.move_on_after(seconds):
             while True:
-                report = await self.find_report(item)
+                report = await retry_during_restart(self.client.router, lambda: self.find_report(item))
                 if report is not None and report.status in DROPPED_STATUSES:
                     raise DroppedError(item.id, report.status, report.reason)
                 if report is not None and report.status != "pending" and report.wrapper is not None:
@@ -408,19 +454,19 @@ class EvmClient(AsyncResource):
             state = f"its gateway reports it as {report.status}"
         raise NotFinalError(item.id, f"is not final after {seconds:g} s; {state}")
 
-    async def find_report(self, item: SignedItem) -> BundleReport | None:
-        """Ask the executors for the status of an item, and return the most relevant report.
+    async def find_report(self, item: SignedItem, digest: bytes | None = None) -> BundleReport | None:
+        """Ask the executors for the status of an item, or of its leg `digest`, and return the most relevant report.
 
         A report of a failed wrapper counts only if no executor knows a pending or committed one.
         """
-        rollup = self.get_rollup(item.transactions[0].chain_id or 0).name
-        path = f"evm/{rollup}"
-        endpoints = await self.client.router.list_responding(rollup)
+        rollup = self.get_rollup(item.transactions[0].chain_id or 0)
+        path = f"evm/{rollup.name}"
+        endpoints = await self.client.router.list_responding(rollup.name if rollup.is_external else None)
         reports: list[BundleReport] = []
         failures: list[ClientError] = []
         for endpoint in endpoints:
             try:
-                found = await endpoint.call("seq_getRawBundle", [item.id], path)
+                found = await endpoint.call("seq_getRawBundle", [digest or item.id], path)
             except UnreachableError as error:
                 failures.insert(0, error)
             except ResponseError as error:
@@ -444,15 +490,16 @@ class EvmClient(AsyncResource):
     ) -> Outcome:
         """Sign and send a single transaction, and wait for it. `send_bundle` describes the options and errors."""
         check_payer_option(encrypt, payer)
-        if payer is not None and self._needs_wrapper([call.rollup]):
-            gas = call.gas and call.gas + MARKER_GAS  # It travels as a bundle of one.
-            return await self._send_wrapper([replace(call, gas=gas)], [payer], None, True, seconds)
-        if payer is not None:
-            return await self._send_encrypted([call], payer, seconds, is_bundle=False)
-        async with self._lock_senders([call]):
-            item = await self.sign_transaction(call)
-            await self.submit(item)
-        return (await self.wait(item, seconds)).require_commit()
+        with tolerate_restarts(seconds):
+            if payer is not None and self._needs_wrapper([call.rollup]):
+                gas = call.gas and call.gas + MARKER_GAS  # It travels as a bundle of one.
+                return await self._send_wrapper([replace(call, gas=gas)], [payer], None, True, seconds)
+            if payer is not None:
+                return await self._send_encrypted([call], payer, seconds, is_bundle=False)
+            async with self._lock_senders([call]):
+                item = await self.sign_transaction(call)
+                await self.submit(item)
+            return (await self.wait(item, seconds)).require_commit()
 
     async def send_bundle(
         self,
@@ -483,24 +530,32 @@ class EvmClient(AsyncResource):
             ResponseError: The node refused the bundle.
             NotFinalError: The outcome is unknown after `seconds`, and the bundle may still commit.
         """
-        calls = [part for part in parts if isinstance(part, Call)]
-        has_builders = len(calls) < len(parts)
-        is_external = self._needs_wrapper(call.rollup for call in calls)
-        if has_builders and payer is None:
-            raise LocalError("payer: a bundle with legs on other rollups needs one")
-        if (has_builders or is_external) and conditions:
-            raise LocalError("conditions: only bundles on embedded EVM rollups have them; check them in a contract")
-        if (has_builders or is_external) and payer is not None:
-            return await self._send_wrapper(parts, [payer, *signers], valid_until, encrypt, seconds)
-        check_payer_option(encrypt, payer)
-        if payer is not None:
-            return await self._send_encrypted(calls, payer, seconds, valid_until, conditions)
-        async with self._lock_senders(calls):
-            item = await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions)
-            await self.submit(item)
-            if is_external:  # An abort uses no nonce, so the sender's next one is unknown until the outcome.
-                return (await self.wait(item, seconds)).require_commit()
-        return (await self.wait(item, seconds)).require_commit()
+        with tolerate_restarts(seconds):
+            calls = [part for part in parts if isinstance(part, Call)]
+            has_builders = len(calls) < len(parts)
+            is_external = self._needs_wrapper(call.rollup for call in calls)
+            if has_builders and payer is None:
+                raise LocalError("payer: a bundle with legs on other rollups needs one")
+            if signers and not has_builders:
+                raise LocalError("signers: only legs on other rollups have them; give each call its key")
+            if (has_builders or is_external) and conditions:
+                raise LocalError("conditions: only bundles on embedded EVM rollups have them; check them in a contract")
+            if (has_builders or is_external) and payer is not None:
+                return await self._send_wrapper(parts, [payer, *signers], valid_until, encrypt, seconds)
+            check_payer_option(encrypt, payer)
+            if payer is not None:
+                return await self._send_encrypted(calls, payer, seconds, valid_until, conditions)
+            async with self._lock_senders(calls):
+                item = await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions)
+                try:
+                    await self.submit(item)
+                except ResponseError as error:
+                    if str(error.data.get("reason")).startswith("NO:"):  # The gateway's simulation has aborted.
+                        (await self.simulate(calls)).require_commit()
+                    raise
+                if is_external:  # An abort uses no nonce, so the sender's next one is unknown until the outcome.
+                    return (await self.wait(item, seconds)).require_commit()
+            return (await self.wait(item, seconds)).require_commit()
 
     async def _send_wrapper(
         self,

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from msgspec import structs
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.protocol.errors import LocalError, VerificationError
-from sequencer.protocol.ethereum.binding import add_marker, compute_binding
+from sequencer.protocol.ethereum.binding import add_marker, compute_binding, get_markers
 from sequencer.protocol.ethereum.transaction import (
+    InvalidTransactionError,
     Transaction,
+    parse_transaction,
+    recover_sender,
     sign_transaction,
 )
 from sequencer.protocol.items.bundle import BundleHeader
@@ -45,6 +49,21 @@ def bind_and_sign(
     legs = zip(transactions, keys, strict=True)
     signed = tuple(sign_transaction(add_marker(leg, binding), key) for leg, key in legs)
     return SignedItem(signed, valid_until, conditions)
+
+
+def read_version(item: SignedItem, raws: Sequence[bytes]) -> SignedItem:
+    """Return a bundle with other signed copies of its legs. Raise `VerificationError` unless they are bound alike."""
+    try:
+        transactions = tuple(recover_sender(parse_transaction(raw)) for raw in raws)
+    except InvalidTransactionError as error:
+        raise VerificationError(f"bundle: has an invalid transaction: {error}", check="receipt.legs") from None
+    if list(map(_list_bound_fields, transactions)) != list(map(_list_bound_fields, item.transactions)):
+        raise VerificationError("bundle: has other transactions", check="receipt.legs")
+    return replace(item, transactions=transactions)
+
+
+def _list_bound_fields(leg: Transaction) -> tuple[object, ...]:
+    return leg.chain_id, leg.sender, leg.nonce, leg.gas, leg.to, leg.value, leg.data, get_markers(leg)
 
 
 def add_payer_marker(transaction: Transaction, header: BundleHeader) -> Transaction:

@@ -157,6 +157,7 @@ class LegReport(Struct, rename="camel"):
     """A leg in a node's answer."""
 
     chain_id: Quantity
+    hash: Hex | None = None
     gas_used: Quantity | None = None
     gas_estimate: Quantity | None = None
     error: str | None = None

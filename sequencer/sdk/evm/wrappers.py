@@ -9,13 +9,14 @@ from msgspec import structs
 
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
-from sequencer.protocol.errors import VerificationError
+from sequencer.protocol.errors import LocalError, VerificationError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.mailbox import Message, read_sent
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.bundle import Bundle, BundleHeader, Leg, OutputReference
-from sequencer.protocol.items.wrapper import compute_extra, get_valid_until, make_legs
+from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
+from sequencer.protocol.items.wrapper import compute_extra, get_valid_until, make_legs, read_wrapper
 from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, BundleBuilder, choose_valid_until, declare_access
 from sequencer.sdk.evm.signing import add_payer_marker, bind_and_sign
@@ -122,6 +123,29 @@ def list_messages(leg: LegReport) -> list[Message]:
     """Return the messages that a simulated leg has sent."""
     logs = (Log(log["address"], log["topics"], log["data"]) for log in leg.logs)
     return [Message.from_log(log) for log in logs if read_sent(log)]
+
+
+def identify_wrapper(encoded: bytes, digest: Digest, genesis: Genesis) -> Digest:
+    """Return the id of the wrapper whose outcome is that of the bundle or leg with the hash `digest`.
+
+    Raises:
+        VerificationError: The wrapper does not validly carry it.
+        LocalError: It is a plain transaction, which can fail although its wrapper commits.
+    """
+    bundle = decode(encoded, Bundle, "wrapper")
+    rules = genesis.item_rules
+    hashes = []
+    if bundle.ethereum_gas and bundle.ethereum_gas.keys() <= rules.chain_ids.keys():
+        wrapper = read_wrapper(bundle, rules)
+        hashes = [leg.transaction.hash for leg in wrapper.legs]
+        if wrapper.is_plain and digest in hashes:
+            problem = "only the publication of a plain transaction on an external rollup has a proof"
+            raise LocalError(f"id: {problem}; pass the id of its wrapper, 0x{bundle.id.hex()}")
+        if hashes and not wrapper.is_plain:
+            hashes.append(compute_evm_bundle_id(hashes))
+    if digest not in (bundle.id, *hashes):
+        raise VerificationError("wrapper: carries other transactions", check="receipt.legs")
+    return bundle.id
 
 
 def open_wrapper(encoded: bytes, item: SignedItem, genesis: Genesis) -> Bundle:

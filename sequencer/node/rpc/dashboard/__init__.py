@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
-from sequencer.api.contracts.abis import Signature, list_included_signatures
+from sequencer.api.contracts.abis import AbiMember, list_included_signatures
 from sequencer.node.rpc.dashboard.vocabulary import encode_signatures, make_vocabulary_module
 
 DASHBOARD_PATH = "/dashboard"
@@ -47,7 +47,7 @@ class StaticFile(NamedTuple):
         return Response(self.content, headers=_HEADERS, media_type=self.media_type)
 
 
-def make_signatures_file(project: Sequence[Signature] = ()) -> StaticFile:
+def make_signatures_file(project: Sequence[AbiMember] = ()) -> StaticFile:
     """Return the signatures that the page decodes. Only a devnet's control server adds those of a local project."""
     return StaticFile(encode_signatures([*project, *list_included_signatures()]), "application/json")
 

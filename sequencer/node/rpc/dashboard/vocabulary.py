@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterable, Mapping
 from functools import cache
 
-from sequencer.api.contracts.abis import Signature
+from sequencer.api.contracts.abis import AbiMember
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ABORT_SENTENCES, FAILURE_PHRASES
 
@@ -22,7 +22,7 @@ def make_vocabulary_module() -> bytes:
     return "".join(lines).encode()
 
 
-def encode_signatures(signatures: Iterable[Signature]) -> bytes:
+def encode_signatures(signatures: Iterable[AbiMember]) -> bytes:
     """Return the content of `signatures.json`, which lists the distinct signatures of each selector in their order."""
     table: dict[str, list[object]] = {}
     for signature in signatures:

@@ -15,8 +15,10 @@ txpool       shows the pool
 logs         searches for logs
 filters      polled filters, and the cursors that subscriptions share with them
 calls        runs unsigned transactions and estimates their gas
+access_lists lists the state that a transaction uses
+completion   chooses a transaction's missing nonce, gas and fees
 overrides    changes the state and the block that a call sees
-simulation/  runs bundles and hypothetical blocks, and completes transactions
+simulation/  runs bundles and hypothetical blocks
 tracing/     traces calls and replays blocks
 development/ the methods that only a development network serves
 scheduling   runs the EVM in slices, within a client's CPU budget

@@ -8,8 +8,8 @@ from itertools import chain
 
 import trio
 
-from sequencer.execution.atomicity.development.settings import read_settings
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.execution.development.settings import read_settings
 from sequencer.node.fork.loader import RemoteUpstream
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.backend import UnavailableError
@@ -52,7 +52,7 @@ class EvmBackend:
         self.upstreams = upstreams
         """The upstream chains of the forked rollups."""
         self._on_console = on_console
-        self._get_time_ns = get_time_ns
+        self.get_time_ns = get_time_ns
         self._archive = archive
         self._replica = replica
         self._publisher = publisher
@@ -65,7 +65,7 @@ class EvmBackend:
 
     @property
     def item_rules(self) -> ItemRules:
-        return self._replica.engine.genesis.item_rules
+        return self._replica.engine.amended_genesis.item_rules
 
     def get_head(self, rollup: RollupId) -> Header:
         """Return the latest block that is on disk. The other queries can be ahead of it."""
@@ -89,7 +89,7 @@ class EvmBackend:
 
     def report_console(self, rollup: Rollup, method: str, output: ConsoleOutput) -> None:
         """Pass a call's output to `console.log` to the devnet that runs this node, if there is one."""
-        self._on_console(self._replica.engine.genesis, rollup, method, output)
+        self._on_console(self._replica.engine.amended_genesis, rollup, method, output)
 
     def get_recent_header(self, rollup: RollupId, number: int) -> Header | None:
         """Return the header of a block whose state is in memory, or else None."""
@@ -131,20 +131,20 @@ class EvmBackend:
 
     async def find_genesis(self, rollup: RollupId, number: int) -> Genesis | None:
         """Return the genesis under which a block with a retained state was sealed, or None if the node lacks it."""
-        genesis = self._replica.engine.genesis
-        if genesis.predecessor is None:
-            return genesis
+        amended_genesis = self._replica.engine.amended_genesis
+        if amended_genesis.predecessor is None:
+            return amended_genesis
         if number == 0:
-            return find_genesis(genesis, self._predecessors, genesis.get_first_height(rollup))
+            return find_genesis(amended_genesis, self._predecessors, amended_genesis.get_first_height(rollup))
         height = await run_metered_thread(partial(self._reader.find_evm_height, rollup, number), self._limiter)
         height = height or await self.find_height(rollup, number)
         if height is None:
-            return genesis
-        return find_genesis(genesis, self._predecessors, height)
+            return amended_genesis
+        return find_genesis(amended_genesis, self._predecessors, height)
 
     async def read_state_at(self, rollup: RollupId, height: Height) -> StateTree | None:
         """Return a rollup's state after one of the sequencer's heights, or None if that state is not retained."""
-        if height + 1 < self._replica.engine.genesis.get_first_height(rollup):
+        if height + 1 < self._replica.engine.amended_genesis.get_first_height(rollup):
             return None
         state = self._replica.engine.find_evm_state(rollup, height)
         if state is not None or self._archive is None:
@@ -249,7 +249,7 @@ class EvmBackend:
 
     def make_runner(self) -> EvmRunner:
         """Return a runner for simulating the next block of all EVM rollups at the node's current time."""
-        return self._replica.engine.make_evm_runner(self._get_time_ns() // 1_000_000)
+        return self._replica.engine.make_evm_runner(self.get_time_ns() // 1_000_000)
 
     def is_syncing(self) -> bool:
         """Return whether the node's peers are well ahead of it."""

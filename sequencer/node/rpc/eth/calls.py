@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from msgspec import structs
 
@@ -10,7 +10,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import RevertError
 from sequencer.node.rpc.eth.chain import (
     AdmissionError,
-    Chain,
+    EthChain,
     PeerStates,
     make_error,
     make_missing_peer_error,
@@ -81,6 +81,13 @@ def check_call(transaction: Transaction, vm: EvmVM) -> None:
         check_transaction(transaction)
 
 
+def check_chain_id(transaction: Transaction, chain_id: int) -> None:
+    """Raise `RpcError` if a call names another chain."""
+    if transaction.chain_id not in (None, chain_id):
+        message = f"chainId does not match node's (have={transaction.chain_id}, want={chain_id})"
+        raise AdmissionError("WRONG_CHAIN", message)
+
+
 def guess_gas_limit(transaction: Transaction, gas_spent: int) -> int:
     """Return a gas limit that usually suffices for a transaction, given the gas that it has spent in a trial.
 
@@ -95,7 +102,7 @@ class CallState:
     """A state and a block, in which unsigned transactions run. Their writes stay in `vm` and in the called chains."""
 
     def __init__(
-        self, chain: Chain, state: StateTree, peer_states: PeerStates, environment: Environment, min_fee: int
+        self, chain: EthChain, state: StateTree, peer_states: PeerStates, environment: Environment, min_fee: int
     ) -> None:
         self.vm = chain.make_vm(state)
         self.environment = environment
@@ -108,7 +115,7 @@ class CallState:
         self._peer_states = peer_states
         self._peer_vms: dict[int, EvmVM] = {}
         """The chains that have been called so far."""
-        self._missing: Chain | None = None
+        self._missing: EthChain | None = None
         """A chain that has been called, but whose state the node does not have."""
         self._is_in_sealed_block = environment.number == layout.read_head(state).number
         self._group_timestamp = 0
@@ -180,10 +187,7 @@ class CallState:
 
     def check(self, transaction: Transaction, gas: int) -> None:
         """Raise `RpcError` unless the transaction is valid and can pay for `gas`. Without fees, it is free."""
-        if transaction.chain_id not in (None, chain_id := self.chain.rollup.chain_id):
-            raise AdmissionError(
-                "WRONG_CHAIN", f"chainId does not match node's (have={transaction.chain_id}, want={chain_id})"
-            )
+        check_chain_id(transaction, self.chain.rollup.chain_id)
         check_call(transaction, self.vm)
         fee = transaction.max_fee_per_gas
         balance = layout.read_account(self.vm.state, transaction.sender).balance
@@ -225,7 +229,7 @@ class CallState:
 
 
 async def open_state(
-    chain: Chain,
+    chain: EthChain,
     block: api.BlockId | None,
     overrides: api.Overrides | None = None,
     block_overrides: api.BlockOverrides | None = None,
@@ -247,7 +251,7 @@ async def open_state(
 
 
 async def open_next_block(
-    chain: Chain,
+    chain: EthChain,
     block: api.BlockId | None,
     overrides: api.Overrides | None = None,
     block_overrides: api.BlockOverrides | None = None,
@@ -298,7 +302,7 @@ def _raise_failure(execution: Execution) -> None:
         raise make_error(execution.error)
 
 
-async def call(chain: Chain, params: api.CallParams) -> bytes:
+async def call(chain: EthChain, params: api.CallParams) -> bytes:
     """Run an unsigned transaction without keeping its writes, and return its output (`eth_call`)."""
     async with chain.backend.slots.hold():
         state = await open_state(chain, params.block, params.overrides, params.block_overrides)
@@ -309,7 +313,7 @@ async def call(chain: Chain, params: api.CallParams) -> bytes:
     return execution.output
 
 
-async def estimate_gas(chain: Chain, params: api.CallParams) -> str:
+async def estimate_gas(chain: EthChain, params: api.CallParams) -> str:
     """Return a gas limit with which the transaction succeeds in the block after the given one."""
     async with chain.backend.slots.hold():
         block = "pending" if params.block is None else params.block
@@ -321,26 +325,29 @@ async def estimate_gas(chain: Chain, params: api.CallParams) -> str:
         if execution.error == "out of gas":
             raise make_error(f"gas required exceeds allowance ({transaction.gas})")
         _raise_failure(execution)
-        gas = await _search_gas(state, transaction, execution)
-        timestamp = state.environment.timestamp
-        if timestamp == layout.read_head(state.vm.state).timestamp:
+
+        async def succeeds(gas: int) -> bool:
+            return (await state.try_gas(transaction, gas)).error is None
+
+        gas = await search_gas(succeeds, transaction, execution.gas_spent)
+        if params.block_overrides is None or params.block_overrides.time is None:
             # The second may end before the block is sealed, and contracts such as Uniswap's pairs then use more gas.
-            state.environment = state.environment._replace(timestamp=timestamp + 1)
-            if (await state.try_gas(transaction, gas)).error is not None:
+            state.environment = state.environment._replace(timestamp=state.environment.timestamp + 1)
+            if not await succeeds(gas):
                 execution = await state.try_gas(transaction, transaction.gas)
                 if execution.error is None:
-                    gas = max(gas, await _search_gas(state, transaction, execution))
+                    gas = max(gas, await search_gas(succeeds, transaction, execution.gas_spent))
         return hex(gas)
 
 
-async def _search_gas(state: CallState, transaction: Transaction, success: Execution) -> int:
-    """Return about the lowest limit that suffices, given a successful run with the transaction's own limit."""
-    too_low = success.gas_spent - 1
+async def search_gas(succeeds: Callable[[int], Awaitable[bool]], transaction: Transaction, gas_spent: int) -> int:
+    """Return about the lowest limit with which a transaction succeeds, given what it has spent with its own limit."""
+    too_low = gas_spent - 1
     enough = transaction.gas
-    guess = guess_gas_limit(transaction, success.gas_spent)
+    guess = guess_gas_limit(transaction, gas_spent)
     while enough - too_low > ESTIMATE_TOLERANCE * enough:
         guess = min(guess, (too_low + enough) // 2)
-        if (await state.try_gas(transaction, guess)).error is None:
+        if await succeeds(guess):
             enough = guess
         else:
             too_low = guess
@@ -359,7 +366,7 @@ def skip_to_nonce(vm: EvmVM, transaction: Transaction) -> None:
     vm.journal.apply_writes({layout.make_account_key(transaction.sender): account.to_bytes()})
 
 
-def read_sender(state: layout.State, address: bytes) -> layout.Account:
+def read_sender(state: layout.State, address: bytes) -> layout.EvmAccount:
     """Read a sender's account. Code that does not keep the account from sending transactions is left out."""
     account = layout.read_account(state, address)
     if layout.is_contract(state, account):

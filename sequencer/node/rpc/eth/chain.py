@@ -68,20 +68,20 @@ def make_error(message: str) -> RpcError:
     return RpcError(ErrorCode.SERVER_ERROR, message)
 
 
-def make_missing_state_error(number: int, genesis: Genesis) -> RpcError:
+def make_missing_state_error(number: int, amended_genesis: Genesis) -> RpcError:
     """Return geth's error for a block whose state the node does not have."""
-    return make_error(f"historical state of block {number} is not available; {_name_remedy(genesis)}")
+    return make_error(f"historical state of block {number} is not available; {_name_remedy(amended_genesis)}")
 
 
-def make_missing_peer_error(peer: Chain) -> RpcError:
+def make_missing_peer_error(peer: EthChain) -> RpcError:
     """Return the error for a cross-chain call at a height for which the node lacks another chain's state."""
     problem = f"historical state of {peer.rollup.name} is not available at the height of this block"
-    remedy = f'use the tag "pending" for the present state, or {_name_remedy(peer.genesis)}'
+    remedy = f'use the tag "pending" for the present state, or {_name_remedy(peer.amended_genesis)}'
     return make_error(f"{problem}, and a cross-chain call needs it; {remedy}")
 
 
-def _name_remedy(genesis: Genesis) -> str:
-    if genesis.predecessor is None:
+def _name_remedy(amended_genesis: Genesis) -> str:
+    if amended_genesis.predecessor is None:
         return "ask an archive node that has this block"
     return "ask an archive node that has this block, and has kept its history through the upgrades since"
 
@@ -98,13 +98,13 @@ def _measure_block(block: EvmBlock) -> int:
     return size
 
 
-class Chain:
+class EthChain:
     """Resolves the block numbers, tags and hashes of one rollup. A block that the node lacks raises error 4444."""
 
     def __init__(
         self,
         backend: EvmBackend,
-        get_genesis: Callable[[], Genesis],
+        get_amended_genesis: Callable[[], Genesis],
         rollup: Rollup,
         limits: RpcLimits,
         pool: Pool | None = None,
@@ -119,14 +119,14 @@ class Chain:
         """
         self._network_parameters = parameters
         self.backend = backend
-        self._get_genesis = get_genesis
-        genesis = get_genesis()
-        self._peers: tuple[Genesis, dict[int, Chain]] | None = None
+        self._get_amended_genesis = get_amended_genesis
+        amended_genesis = get_amended_genesis()
+        self._peers: tuple[Genesis, dict[int, EthChain]] | None = None
         self.rollup = rollup
         self.limits = limits
         self.pool = pool or MempoolView(backend, rollup)
-        self.parameters = rollup.apply_gas_rate(parameters or genesis.parameters)
-        self.has_controls = genesis.has_controls(rollup)
+        self.parameters = rollup.apply_gas_rate(parameters or amended_genesis.parameters)
+        self.has_controls = amended_genesis.has_controls(rollup)
         self.upstream = backend.upstreams.get(rollup.id)
         self.first_number = 0 if self.upstream is None else self.upstream.pin.number
         """The number of the block whose state is in the genesis. On a forked rollup, this is the pin."""
@@ -169,29 +169,29 @@ class Chain:
         return head.hash
 
     @property
-    def genesis(self) -> Genesis:
+    def amended_genesis(self) -> Genesis:
         """The genesis with the current list of rollups. It can change, because rollups can join the call group."""
-        return self._get_genesis()
+        return self._get_amended_genesis()
 
     @property
-    def peers(self) -> dict[int, Chain]:
+    def peers(self) -> dict[int, EthChain]:
         """The other chains of this one's call group, by chain id."""
-        if self._peers is None or self._peers[0] is not self.genesis:
-            others = filter(self.rollup.can_call, self.genesis.rollups)
+        if self._peers is None or self._peers[0] is not self.amended_genesis:
+            others = filter(self.rollup.can_call, self.amended_genesis.rollups)
             chains = {
-                other.chain_id: Chain(
-                    self.backend, self._get_genesis, other, self.limits, parameters=self._network_parameters
+                other.chain_id: EthChain(
+                    self.backend, self._get_amended_genesis, other, self.limits, parameters=self._network_parameters
                 )
                 for other in others
             }
-            self._peers = self.genesis, chains
+            self._peers = self.amended_genesis, chains
         return self._peers[1]
 
     @cached_property
     def _genesis_state(self) -> StateTree:
-        return seal_genesis(build_tree(self.rollup.state), self.rollup, self.genesis)
+        return seal_genesis(build_tree(self.rollup.state), self.rollup, self.amended_genesis)
 
-    async def with_rules_of(self, number: int) -> Chain:
+    async def with_rules_of(self, number: int) -> EthChain:
         """Return this chain with the parameters under which a block was sealed, in order to run code in that block.
 
         Raises:
@@ -201,18 +201,18 @@ class Chain:
         if genesis is None:
             problem = f"block {number} precedes an upgrade, and this node lacks the genesis of that time"
             raise make_error(f"{problem}; ask an archive node that took part in the upgrade")
-        if genesis.protocol_version != self.genesis.protocol_version:
+        if genesis.protocol_version != self.amended_genesis.protocol_version:
             problem = f"block {number} was executed under protocol version {genesis.protocol_version}"
             raise make_error(f"{problem}, so this release cannot run code in it; ask a node of that version")
-        if genesis.parameters == self.genesis.parameters:
+        if genesis.parameters == self.amended_genesis.parameters:
             return self
-        return Chain(
-            self.backend, self._get_genesis, self.rollup, self.limits, self.pool, parameters=genesis.parameters
+        return EthChain(
+            self.backend, self._get_amended_genesis, self.rollup, self.limits, self.pool, parameters=genesis.parameters
         )
 
     def make_vm(self, state: StateTree) -> EvmVM:
         """Return a VM for a client, whose slices do not wait long for an expensive precompile."""
-        engine = Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS, records_console=self.genesis.is_development)
+        engine = Engine(wait_seconds=RESPONSIVE_WAIT_SECONDS, records_console=self.amended_genesis.is_development)
         return EvmVM(self.rollup, self.parameters, engine, state, self.has_controls, upstream=self.upstream)
 
     def add_upstream(self, state: StateTree) -> State:
@@ -315,7 +315,9 @@ class Chain:
         if derived is None and (state := await self.read_state(end)) is not None:
             derived = self._make_empty_block(read_head(state))  # The first block of a continuation is in no file.
         if derived is None:
-            message = f"pruned history unavailable: this node does not have block {end}; {_name_remedy(self.genesis)}"
+            message = (
+                f"pruned history unavailable: this node does not have block {end}; {_name_remedy(self.amended_genesis)}"
+            )
             raise RpcError(ErrorCode.PRUNED_HISTORY, message)
         return [derived] if is_wanted(0) else [], end + 1
 
@@ -359,7 +361,7 @@ class Chain:
         if number > self.head.number:
             raise make_error("header not found")
         if (state := await self.read_state(number)) is None:
-            raise make_missing_state_error(number, self.genesis)
+            raise make_missing_state_error(number, self.amended_genesis)
         return state
 
     async def read_peer_states(self, number: int) -> PeerStates:
@@ -372,7 +374,7 @@ class Chain:
         if height is not None:
             peers = self._select_started_peers(height)
             return {key: await self.backend.read_state_at(peer.rollup.id, height) for key, peer in peers.items()}
-        if number == self.first_number and self.genesis.get_first_height(self.rollup.id) <= 1:
+        if number == self.first_number and self.amended_genesis.get_first_height(self.rollup.id) <= 1:
             return {chain_id: peer._genesis_state for chain_id, peer in self._select_started_peers(0).items()}
         return dict.fromkeys(self.peers)
 
@@ -390,7 +392,7 @@ class Chain:
             if number >= peers[chain_id].first_number
         }
 
-    def _select_started_peers(self, height: Height) -> dict[int, Chain]:
+    def _select_started_peers(self, height: Height) -> dict[int, EthChain]:
         """Return the `peers` that have a state after one of the sequencer's heights."""
-        get_first_height = self.genesis.get_first_height
+        get_first_height = self.amended_genesis.get_first_height
         return {key: peer for key, peer in self.peers.items() if get_first_height(peer.rollup.id) <= height + 1}

@@ -13,13 +13,13 @@ from sequencer.api import ethereum_traces as traces
 from sequencer.api import otterscan as ots
 from sequencer.api.methods import NoParams
 from sequencer.node.rpc.backend import RpcBackend
-from sequencer.node.rpc.eth import calls, fees, queries, receipts
-from sequencer.node.rpc.eth.chain import Chain
-from sequencer.node.rpc.eth.simulation import access_lists, blocks
-from sequencer.node.rpc.eth.simulation.completion import fill_transaction
+from sequencer.node.rpc.eth import access_lists, calls, fees, queries, receipts
+from sequencer.node.rpc.eth.chain import EthChain
+from sequencer.node.rpc.eth.completion import fill_transaction
+from sequencer.node.rpc.eth.simulation import blocks
 from sequencer.node.rpc.eth.tracing import address_search, debug_traces, otterscan, parity_traces
 
-ChainMethod: TypeAlias = tuple[str, type[Struct], Callable[[Chain, Any], Awaitable[object]]]
+ChainMethod: TypeAlias = tuple[str, type[Struct], Callable[[EthChain, Any], Awaitable[object]]]
 """A name, a parameter struct and a function."""
 
 
@@ -32,18 +32,18 @@ def list_chain_methods(node: RpcBackend) -> list[ChainMethod]:
         ("eth_baseFee", NoParams, fees.get_base_fee),
         ("eth_maxPriorityFeePerGas", NoParams, fees.get_priority_fee),
         ("eth_feeHistory", api.FeeHistoryParams, fees.get_fee_history),
-        ("eth_getBalance", api.AccountParams, queries.get_balance),
-        ("eth_getTransactionCount", api.AccountParams, queries.get_nonce),
-        ("eth_getCode", api.AccountParams, queries.get_code),
+        ("eth_getBalance", api.EthAccountParams, queries.get_balance),
+        ("eth_getTransactionCount", api.EthAccountParams, queries.get_nonce),
+        ("eth_getCode", api.EthAccountParams, queries.get_code),
         ("eth_getStorageAt", api.StorageParams, queries.get_storage),
         ("eth_getStorageValues", api.StorageValuesParams, queries.get_storage_values),
-        ("eth_getBlockByNumber", api.BlockParams, queries.get_block),
-        ("eth_getBlockByHash", api.BlockParams, queries.get_block),
-        ("eth_getBlockReceipts", api.BlockParams, queries.get_block_receipts),
-        ("eth_getBlockTransactionCountByNumber", api.BlockParams, queries.count_transactions),
-        ("eth_getBlockTransactionCountByHash", api.BlockParams, queries.count_transactions),
-        ("eth_getUncleCountByBlockNumber", api.BlockParams, queries.count_uncles),
-        ("eth_getUncleCountByBlockHash", api.BlockParams, queries.count_uncles),
+        ("eth_getBlockByNumber", api.EthBlockParams, queries.get_block),
+        ("eth_getBlockByHash", api.EthBlockParams, queries.get_block),
+        ("eth_getBlockReceipts", api.EthBlockParams, queries.get_block_receipts),
+        ("eth_getBlockTransactionCountByNumber", api.EthBlockParams, queries.count_transactions),
+        ("eth_getBlockTransactionCountByHash", api.EthBlockParams, queries.count_transactions),
+        ("eth_getUncleCountByBlockNumber", api.EthBlockParams, queries.count_uncles),
+        ("eth_getUncleCountByBlockHash", api.EthBlockParams, queries.count_uncles),
         ("eth_getTransactionByBlockNumberAndIndex", api.IndexParams, queries.get_transaction_at),
         ("eth_getTransactionByBlockHashAndIndex", api.IndexParams, queries.get_transaction_at),
         ("eth_getTransactionByHash", api.HashParams, queries.get_transaction),
@@ -53,10 +53,10 @@ def list_chain_methods(node: RpcBackend) -> list[ChainMethod]:
         ("eth_fillTransaction", api.TransactionParams, fill_transaction),
         ("eth_estimateGas", api.CallParams, calls.estimate_gas),
         ("eth_createAccessList", api.CallParams, access_lists.create_access_list),
-        ("eth_simulateV1", api.SimulateParams, blocks.simulate_blocks),
-        ("debug_getRawHeader", api.BlockParams, queries.get_raw_header),
-        ("debug_getRawBlock", api.BlockParams, queries.get_raw_block),
-        ("debug_getRawReceipts", api.BlockParams, queries.get_raw_receipts),
+        ("eth_simulateV1", api.EthSimulateParams, blocks.simulate_blocks),
+        ("debug_getRawHeader", api.EthBlockParams, queries.get_raw_header),
+        ("debug_getRawBlock", api.EthBlockParams, queries.get_raw_block),
+        ("debug_getRawReceipts", api.EthBlockParams, queries.get_raw_receipts),
         ("debug_getRawTransaction", api.HashParams, queries.get_raw_transaction),
         ("debug_traceTransaction", traces.DebugTransactionParams, debug_traces.trace_transaction),
         ("debug_traceBlockByNumber", traces.DebugBlockParams, debug_traces.trace_block),
@@ -71,10 +71,10 @@ def list_chain_methods(node: RpcBackend) -> list[ChainMethod]:
         ("trace_call", traces.TraceCallParams, parity_traces.trace_call),
         ("trace_callMany", traces.TraceCallsParams, parity_traces.trace_calls),
         ("trace_rawTransaction", traces.TraceRawParams, parity_traces.trace_raw_transaction),
-        ("erigon_getHeaderByNumber", api.BlockParams, otterscan.get_header),
-        ("ots_hasCode", api.AccountParams, otterscan.has_code),
-        ("ots_getBlockDetails", api.BlockParams, otterscan.get_block_details),
-        ("ots_getBlockDetailsByHash", api.BlockParams, otterscan.get_block_details),
+        ("erigon_getHeaderByNumber", api.EthBlockParams, otterscan.get_header),
+        ("ots_hasCode", api.EthAccountParams, otterscan.has_code),
+        ("ots_getBlockDetails", api.EthBlockParams, otterscan.get_block_details),
+        ("ots_getBlockDetailsByHash", api.EthBlockParams, otterscan.get_block_details),
         ("ots_getBlockTransactions", ots.BlockPageParams, otterscan.get_block_transactions),
         ("ots_traceTransaction", api.HashParams, otterscan.trace_transaction),
         ("ots_getInternalOperations", api.HashParams, otterscan.list_operations),
@@ -87,5 +87,5 @@ def list_chain_methods(node: RpcBackend) -> list[ChainMethod]:
     ]
 
 
-async def _get_api_level(chain: Chain, params: NoParams) -> int:
+async def _get_api_level(chain: EthChain, params: NoParams) -> int:
     return otterscan.API_LEVEL

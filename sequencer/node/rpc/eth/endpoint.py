@@ -39,7 +39,7 @@ POOL_METHODS = (
     "txpool_contentFrom",
     "txpool_inspect",
 )
-"""The methods that `Endpoint.add_pool` adds."""
+"""The methods that `EthEndpoint.add_pool` adds."""
 _Function: TypeAlias = Callable[[ChainSource, Any], Awaitable[object]]
 
 
@@ -63,14 +63,14 @@ async def _run(function: Callable[[Any], Awaitable[object]], call: CallContext, 
     return await run_loading(partial(function, params))
 
 
-class Endpoint:
+class EthEndpoint:
     """The handlers and filters at `/evm/<name>`. It starts with the methods that need only a `ChainSource`."""
 
     def __init__(self, node: RpcBackend, source: ChainSource) -> None:
         self.node = node
         self.source = source
         self.filters = FilterTable()
-        has_controls = node.genesis.has_controls(source.rollup)
+        has_controls = node.amended_genesis.has_controls(source.rollup)
         constants = {
             "web3_clientVersion": CLIENT_VERSION if has_controls else f"sequencer/v{__version__}",
             "net_version": str(source.rollup.chain_id),

@@ -15,7 +15,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import NoParams
 from sequencer.node.fork.provider import ProviderError
 from sequencer.node.http.cpu_budget import cpu_checkpoint
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
@@ -31,31 +31,36 @@ def suggest_tip(base_fee: int) -> int:
     return 0 if base_fee <= MIN_BASE_FEE else base_fee // 8
 
 
-async def get_priority_fee(chain: Chain, params: NoParams) -> str:
+async def get_priority_fee(chain: EthChain, params: NoParams) -> str:
     """Return a priority fee for the next block."""
     return hex(suggest_tip(chain.next_base_fee))
 
 
-async def get_base_fee(chain: Chain, params: NoParams) -> str:
+async def get_base_fee(chain: EthChain, params: NoParams) -> str:
     """Return the base fee of the next block."""
     return hex(chain.next_base_fee)
 
 
-async def get_gas_price(chain: Chain, params: NoParams) -> str:
+async def get_gas_price(chain: EthChain, params: NoParams) -> str:
     """Return the base fee of the next block plus the suggested priority fee."""
     base_fee = chain.next_base_fee
     return hex(base_fee + suggest_tip(base_fee))
 
 
-async def get_fee_history(chain: Chain, params: api.FeeHistoryParams) -> Json:
+def check_percentiles(percentiles: tuple[float, ...] | None) -> None:
+    """Raise `DecodeError` unless the percentiles of `eth_feeHistory` ascend."""
+    if percentiles and list(percentiles) != sorted(percentiles):
+        raise DecodeError("$.percentiles", "must be in ascending order")
+
+
+async def get_fee_history(chain: EthChain, params: api.FeeHistoryParams) -> Json:
     """Return the fees of recent blocks. The range is shortened to the limit and to the blocks that the node has."""
     head = chain.head
     newest = chain.resolve_number(params.newest)
     percentiles = params.percentiles
     if newest > head.number:
         raise make_error(f"request beyond head block: requested {newest}, head {head.number}")
-    if percentiles and list(percentiles) != sorted(percentiles):
-        raise DecodeError("$.percentiles", "must be in ascending order")
+    check_percentiles(percentiles)
     headers = list[Header]()
     rewards = list[list[str]]()
     oldest = max(0, newest + 1 - min(params.count, MAX_FEE_HISTORY_BLOCKS))
@@ -104,7 +109,7 @@ class _UpstreamFees(Struct, rename="camel"):
     reward: tuple[tuple[api.Quantity, ...], ...] | None = None
 
 
-async def _read_upstream_fees(chain: Chain, oldest: int, percentiles: tuple[float, ...]) -> _UpstreamFees:
+async def _read_upstream_fees(chain: EthChain, oldest: int, percentiles: tuple[float, ...]) -> _UpstreamFees:
     """Return the upstream's fee history from a block up to the pin. The provider may omit the oldest blocks."""
     assert chain.upstream is not None
     pin = chain.upstream.pin

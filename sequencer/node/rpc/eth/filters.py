@@ -37,7 +37,7 @@ MAX_REMOVABLE_BLOCKS = 4_096
 """On a development network, a filter remembers this many of the blocks from which it has reported logs."""
 
 
-class Cursor(Protocol):
+class EventCursor(Protocol):
     """A position in a stream of events."""
 
     units: int
@@ -161,7 +161,7 @@ class Filter:
     It holds a place in a `FairPool`, which calls `abort` to give that place to another client.
     """
 
-    cursor: Cursor
+    cursor: EventCursor
     abort: Callable[[], None]
     client: str = field(default_factory=get_client)
     polled_at: float = field(default_factory=trio.current_time)
@@ -193,7 +193,7 @@ class FilterTable:
         for filter_id in [key for key, installed in self._filters.items() if installed.polled_at <= cutoff]:
             self._remove(filter_id)
 
-    def _add(self, cursor: Cursor) -> str:
+    def _add(self, cursor: EventCursor) -> str:
         self.remove_idle()
         filter_id = make_filter_id()
         added = Filter(cursor, lambda: self._remove(filter_id))

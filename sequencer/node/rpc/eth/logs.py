@@ -10,8 +10,8 @@ from typing import Any
 from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint
-from sequencer.node.http.jsonrpc import EncodedObject, measure_objects
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.http.jsonrpc import SharedJson, measure_objects
+from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
@@ -69,7 +69,7 @@ class LogMatcher:
         return found, size
 
 
-async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tuple[list[Json], int]:
+async def search_logs(chain: EthChain, matcher: LogMatcher, numbers: range) -> tuple[list[Json], int]:
     """Return the matches in a prefix of whole blocks, and the end of that prefix. Only the size limit shortens it."""
     found: list[Json] = []
     start = numbers.start
@@ -94,7 +94,7 @@ async def search_logs(chain: Chain, matcher: LogMatcher, numbers: range) -> tupl
     return found, start
 
 
-async def _search_recent_block(chain: Chain, matcher: LogMatcher, number: int) -> tuple[Sequence[Json], int]:
+async def _search_recent_block(chain: EthChain, matcher: LogMatcher, number: int) -> tuple[Sequence[Json], int]:
     """Return a recent block's matching logs and their size. Equal filters share one cached result."""
     header = chain.backend.get_recent_header(chain.rollup.id, number)
     if header is not None and not matcher.may_match(int.from_bytes(header.logs_bloom)):
@@ -102,7 +102,7 @@ async def _search_recent_block(chain: Chain, matcher: LogMatcher, number: int) -
 
     def collect(formatter: BlockFormatter) -> tuple[Sequence[Json], int]:
         logs, size = matcher.collect(formatter)
-        return [EncodedObject(log) for log in logs], size
+        return [SharedJson(log) for log in logs], size
 
     async def search() -> tuple[Sequence[Json], int]:
         return await run_on_block(await chain.read_block(number), collect)
@@ -110,7 +110,7 @@ async def _search_recent_block(chain: Chain, matcher: LogMatcher, number: int) -
     return await chain.share(("logs", number, matcher.digest), search, lambda result: measure_objects(result[0]))
 
 
-async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
+async def get_logs(chain: EthChain, params: api.LogParams) -> list[Json]:
     """Return all matching logs, or an error if the range is too wide, has too many, or is partly pruned."""
     criteria = params.filter
     matcher = LogMatcher(params.filter)
@@ -146,7 +146,7 @@ async def get_logs(chain: Chain, params: api.LogParams) -> list[Json]:
     return found
 
 
-async def _ask_upstream(chain: Chain, criteria: api.LogCriteria, **query: object) -> list[Json]:
+async def _ask_upstream(chain: EthChain, criteria: api.LogCriteria, **query: object) -> list[Json]:
     """Ask a forked rollup's provider for the logs that match `query` in blocks up to the pin."""
     assert chain.upstream is not None
     query["topics"] = [sorted(topic) if topic else None for topic in criteria.topics or ()]

@@ -13,6 +13,7 @@ from msgspec import structs
 from sequencer.api.ethereum import LogFields, format_authorization
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum.binding import get_markers
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, EvmBlock, Header, IncludedTransaction, Log, compute_bloom
 from sequencer.protocol.ethereum.cross_chain import SystemTransaction
 from sequencer.protocol.ethereum.transaction import (
@@ -172,9 +173,10 @@ class BlockFormatter:
     def format_receipt(self, index: int) -> Json:
         included = self.block.transactions[index]
         transaction = self.decode(index)
-        bundle = {} if included.item_id == transaction.hash else {"bundleHash": included.item_id}
+        # On an external rollup, a plain transaction also travels in a wrapper with another id.
+        is_leg = bool(get_markers(transaction)) if self.block.is_external else included.item_id != transaction.hash
         return {
-            **({"wrapperId": included.item_id} if self.block.is_external else bundle),
+            **({"bundleHash": included.item_id} if is_leg else {}),
             **({"revertData": included.revert_data} if included.revert_data else {}),
             **_format_links(included),
             **self._position,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer.api import ethereum as api
-from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
@@ -48,7 +48,7 @@ class _ClearedState(StateTree):
         return self._base.get(key)
 
 
-def override_accounts(chain: Chain, vm: EvmVM, overrides: api.Overrides | None, path: str) -> EvmVM:
+def override_accounts(chain: EthChain, vm: EvmVM, overrides: api.Overrides | None, path: str) -> EvmVM:
     """Return the VM, or its replacement, with the overrides applied. Raise `DecodeError` if they are invalid."""
     accounts = [(api.read_address(key, f"{path}.{key[:42]}"), override) for key, override in (overrides or {}).items()]
     if cleared := [address for address, override in accounts if override.state is not None]:
@@ -82,13 +82,12 @@ def override_block(environment: Environment, overrides: api.BlockOverrides | Non
     """Return the environment with the overrides applied."""
     if overrides is None:
         return environment
-    randomness = overrides.random if overrides.prev_randao is None else overrides.prev_randao
     fields = {
         "number": overrides.number,
         "timestamp": overrides.time,
         "gas_limit": overrides.gas_limit,
-        "base_fee": overrides.base_fee if overrides.base_fee_per_gas is None else overrides.base_fee_per_gas,
-        "coinbase": overrides.fee_recipient or overrides.coinbase,
-        "prev_randao": None if randomness is None else randomness.to_bytes(32),
+        "base_fee": overrides.get_base_fee(),
+        "coinbase": overrides.get_fee_recipient(),
+        "prev_randao": overrides.get_randomness(),
     }
     return Environment(**environment._asdict() | {name: value for name, value in fields.items() if value is not None})

@@ -42,7 +42,7 @@ async def prefetch(backend: EvmBackend, bundle: EvmBundle) -> None:
     legs = zip(bundle.rollups, bundle.transactions, strict=True)
     keys = [(rollup, make_account_key(leg.sender)) for rollup, leg in legs]
     for condition in bundle.terms.conditions:
-        rollup = backend.item_rules.evm_rollups[condition.chain_id]
+        rollup = backend.item_rules.embedded_evm_by_chain_id[condition.chain_id]
         if condition.kind is EvmConditionKind.STORAGE:
             keys.append((rollup, make_storage_key(condition.address, int.from_bytes(condition.slot))))
         elif condition.kind in _ACCOUNT_CONDITIONS:

@@ -9,7 +9,7 @@ from msgspec import Raw
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import encode_json
 from sequencer.api.methods import NoParams
-from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, format_transaction, run_on_block
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock
@@ -17,41 +17,41 @@ from sequencer.protocol.ethereum.state import read_account, read_code, read_stor
 from sequencer.protocol.ethereum.transaction import Transaction
 
 
-async def get_block_number(chain: Chain, params: NoParams) -> str:
+async def get_block_number(chain: EthChain, params: NoParams) -> str:
     """Return the number of the latest durable block."""
     return hex(chain.head.number)
 
 
-async def get_sync_state(chain: Chain, params: NoParams) -> Json | bool:
+async def get_sync_state(chain: EthChain, params: NoParams) -> Json | bool:
     """Return false unless the node is catching up. It cannot know how many EVM blocks it is missing."""
     number = hex(chain.head.number)
     return chain.backend.is_syncing() and {"startingBlock": "0x0", "currentBlock": number, "highestBlock": number}
 
 
-async def get_balance(chain: Chain, params: api.AccountParams) -> str:
+async def get_balance(chain: EthChain, params: api.EthAccountParams) -> str:
     """Return an account's balance in wei."""
     return hex(read_account(await chain.get_accounts(params.block), params.address).balance)
 
 
-async def get_nonce(chain: Chain, params: api.AccountParams) -> str:
+async def get_nonce(chain: EthChain, params: api.EthAccountParams) -> str:
     """Return an account's nonce. The tag `pending` also counts its gapless transactions in the mempool."""
     if params.block == "pending":
         return hex(await chain.pool.get_pending_nonce(params.address))
     return hex(read_account(await chain.get_accounts(params.block), params.address).nonce)
 
 
-async def get_code(chain: Chain, params: api.AccountParams) -> bytes:
+async def get_code(chain: EthChain, params: api.EthAccountParams) -> bytes:
     """Return an account's code."""
     state = await chain.get_accounts(params.block)
     return read_code(state, read_account(state, params.address).code_hash)
 
 
-async def get_storage(chain: Chain, params: api.StorageParams) -> bytes:
+async def get_storage(chain: EthChain, params: api.StorageParams) -> bytes:
     """Return the 32 bytes of a storage slot."""
     return read_storage(await chain.get_accounts(params.block), params.address, params.slot).to_bytes(32)
 
 
-async def get_storage_values(chain: Chain, params: api.StorageValuesParams) -> dict[str, list[bytes]]:
+async def get_storage_values(chain: EthChain, params: api.StorageValuesParams) -> dict[str, list[bytes]]:
     """Return several storage slots of several accounts."""
     if sum(max(1, len(slots)) for slots in params.requests.values()) > api.MAX_STORAGE_SLOTS:
         raise DecodeError("$.requests", f"must have at most {api.MAX_STORAGE_SLOTS} slots; split the request")
@@ -63,13 +63,13 @@ async def get_storage_values(chain: Chain, params: api.StorageValuesParams) -> d
     return values
 
 
-async def get_raw_header(chain: Chain, params: api.BlockParams) -> bytes | None:
+async def get_raw_header(chain: EthChain, params: api.EthBlockParams) -> bytes | None:
     """Return a header in RLP."""
     block = await chain.get_block(params.block)
     return None if block is None else block.encoded_header
 
 
-async def get_raw_block(chain: Chain, params: api.BlockParams) -> bytes | None:
+async def get_raw_block(chain: EthChain, params: api.EthBlockParams) -> bytes | None:
     """Return a block in RLP."""
     block = await chain.get_block(params.block)
     if block is None:
@@ -77,7 +77,7 @@ async def get_raw_block(chain: Chain, params: api.BlockParams) -> bytes | None:
     return await run_on_block(block, BlockFormatter.encode_block)
 
 
-async def get_raw_receipts(chain: Chain, params: api.BlockParams) -> list[bytes] | None:
+async def get_raw_receipts(chain: EthChain, params: api.EthBlockParams) -> list[bytes] | None:
     """Return the receipts of a block in the encoding of EIP-2718."""
     block = await chain.get_block(params.block)
     if block is None:
@@ -85,20 +85,20 @@ async def get_raw_receipts(chain: Chain, params: api.BlockParams) -> list[bytes]
     return await run_on_block(block, lambda receipt: receipt.block.encode_receipts())
 
 
-async def get_block(chain: Chain, params: api.BlockParams) -> Raw | None:
+async def get_block(chain: EthChain, params: api.EthBlockParams) -> Raw | None:
     """Return a block by number or hash."""
     is_hydrated = bool(params.hydrated)
     form = "transactions" if is_hydrated else "hashes"
     return await _encode_block(chain, params.block, form, lambda formatter: formatter.format_block(is_hydrated))
 
 
-async def get_block_receipts(chain: Chain, params: api.BlockParams) -> Raw | None:
+async def get_block_receipts(chain: EthChain, params: api.EthBlockParams) -> Raw | None:
     """Return all receipts of a block."""
     return await _encode_block(chain, params.block, "receipts", BlockFormatter.format_receipts)
 
 
 async def _encode_block(
-    chain: Chain, block_id: api.BlockId, form: str, describe: Callable[[BlockFormatter], object]
+    chain: EthChain, block_id: api.BlockId, form: str, describe: Callable[[BlockFormatter], object]
 ) -> Raw | None:
     """Return the JSON of a block's description. Clients that ask for the same `form` of a new block share it."""
     if not isinstance(block_id, bytes) and (block_id != "pending" or chain.open_pending is None):
@@ -114,18 +114,18 @@ async def _encode_block(
     return await (chain.share((form, block_id), encode, len) if is_shared else encode())
 
 
-async def count_transactions(chain: Chain, params: api.BlockParams) -> str | None:
+async def count_transactions(chain: EthChain, params: api.EthBlockParams) -> str | None:
     """Return the number of transactions in a block."""
     block = await chain.get_block(params.block)
     return None if block is None else hex(len(block.transactions))
 
 
-async def count_uncles(chain: Chain, params: api.BlockParams) -> str | None:
+async def count_uncles(chain: EthChain, params: api.EthBlockParams) -> str | None:
     """Return zero for a block that exists."""
     return None if await chain.get_block(params.block) is None else "0x0"
 
 
-async def get_transaction_at(chain: Chain, params: api.IndexParams) -> Json | None:
+async def get_transaction_at(chain: EthChain, params: api.IndexParams) -> Json | None:
     """Return a transaction by its block and index."""
     block = await chain.get_block(params.block)
     if block is None or params.index >= len(block.transactions):
@@ -133,7 +133,7 @@ async def get_transaction_at(chain: Chain, params: api.IndexParams) -> Json | No
     return BlockFormatter(block).format_transaction(params.index)
 
 
-async def get_transaction(chain: Chain, params: api.HashParams) -> Json | None:
+async def get_transaction(chain: EthChain, params: api.HashParams) -> Json | None:
     """Return a pending or included transaction by its hash."""
     found = await _find_transaction(chain, params.hash)
     if isinstance(found, Transaction):
@@ -143,7 +143,7 @@ async def get_transaction(chain: Chain, params: api.HashParams) -> Json | None:
     return BlockFormatter(found[0]).format_transaction(found[1])
 
 
-async def get_raw_transaction(chain: Chain, params: api.HashParams) -> bytes | None:
+async def get_raw_transaction(chain: EthChain, params: api.HashParams) -> bytes | None:
     """Return the signed bytes of a pending or included transaction."""
     found = await _find_transaction(chain, params.hash)
     if isinstance(found, Transaction):
@@ -151,7 +151,7 @@ async def get_raw_transaction(chain: Chain, params: api.HashParams) -> bytes | N
     return None if found is None else found[0].transactions[found[1]].raw
 
 
-async def get_receipt(chain: Chain, params: api.HashParams) -> Json | None:
+async def get_receipt(chain: EthChain, params: api.HashParams) -> Json | None:
     """Return the receipt of an included transaction."""
     found = await _find_transaction(chain, params.hash)
     if found is None or isinstance(found, Transaction):
@@ -160,7 +160,7 @@ async def get_receipt(chain: Chain, params: api.HashParams) -> Json | None:
     return await run_on_block(block, lambda block: block.format_receipt(index))
 
 
-async def _find_transaction(chain: Chain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:
+async def _find_transaction(chain: EthChain, digest: bytes) -> Transaction | tuple[EvmBlock, int] | None:
     """Return a transaction from the mempool, or its block and index."""
     pending = chain.pool.get_transaction(digest)
     # A gateway forgets a transaction only some time after its block was stored.

@@ -17,7 +17,7 @@ from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import queries
-from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.errors import SequencerError
@@ -34,7 +34,7 @@ Outside development networks, a receipt replays no larger block, since each of i
 MAX_REPLAY_SECONDS = 5.0
 
 
-async def get_receipt(node: RpcBackend, chain: Chain, params: api.HashParams) -> Json | None:
+async def get_receipt(node: RpcBackend, chain: EthChain, params: api.HashParams) -> Json | None:
     """Return the receipt of an included transaction. If it had no effect, `abortReason` says why."""
     receipt = await queries.get_receipt(chain, params)
     if receipt is None or receipt["status"] == "0x1":
@@ -49,8 +49,8 @@ async def get_receipt(node: RpcBackend, chain: Chain, params: api.HashParams) ->
     failure = trace.failures[0]
     if (bundle := trace.evm_bundle) is not None:
         index = int(failure.path.removeprefix("legs[").removesuffix("]"))
-        rollup = chain.genesis.get_rollup(bundle.rollups[index])
-        source = Chain(chain.backend, lambda: chain.genesis, rollup, chain.limits)
+        rollup = chain.amended_genesis.get_rollup(bundle.rollups[index])
+        source = EthChain(chain.backend, lambda: chain.amended_genesis, rollup, chain.limits)
         if (peer := await _find_failed_peer(source, bundle.transactions[index].hash)) is not None:
             reason = explain_remote_failure(
                 failed_rollup=peer.rollup.name,
@@ -62,14 +62,14 @@ async def get_receipt(node: RpcBackend, chain: Chain, params: api.HashParams) ->
     return receipt | {"abortReason": f"{reason.removesuffix('.')} ({failure.actual})."}
 
 
-async def _find_failed_peer(chain: Chain, digest: Digest) -> Chain | None:
+async def _find_failed_peer(chain: EthChain, digest: Digest) -> EthChain | None:
     """Return the other chain on which a transaction's revert began, if a cheap replay shows one.
 
     The receipt does not depend on this, so a missing state or an oversized trace gives None.
     """
     with trio.move_on_after(MAX_REPLAY_SECONDS), suppress(SequencerError, RecursionError):
         block = await chain.find_block(digest) if chain.peers else None
-        if block is None or (block.header.gas_used > MAX_REPLAY_GAS and not chain.genesis.is_development):
+        if block is None or (block.header.gas_used > MAX_REPLAY_GAS and not chain.amended_genesis.is_development):
             return None
         inputs = await chain.backend.read_inputs(chain.rollup.id, block.header.number)
         if inputs is None or inputs.linkage is None:

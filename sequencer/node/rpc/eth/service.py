@@ -2,36 +2,41 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import trio
 
 from sequencer.api import ethereum as api
-from sequencer.api.encoding import from_json
+from sequencer.api import methods
+from sequencer.api.encoding import Hex32, from_json
 from sequencer.api.errors import RpcError
 from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, NoParams
 from sequencer.api.mnemonic import derive_accounts
 from sequencer.api.results.submissions import BundleStatus
+from sequencer.node.executor.geth.adapter import GethAdapter
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.node.rpc.dispatch import Handler
 from sequencer.node.rpc.eth import submission
 from sequencer.node.rpc.eth.backend import EvmBackend
-from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.chain_methods import list_chain_methods
 from sequencer.node.rpc.eth.development.controls import Controls
 from sequencer.node.rpc.eth.development.methods import list_development_methods
 from sequencer.node.rpc.eth.development.miner import Miner
 from sequencer.node.rpc.eth.development.pool import DevelopmentPool
-from sequencer.node.rpc.eth.development.wallet import Wallet
-from sequencer.node.rpc.eth.endpoint import POOL_METHODS, Endpoint, make_handler
-from sequencer.node.rpc.eth.gateway import reports
+from sequencer.node.rpc.eth.development.wallet import DevelopmentWallet
+from sequencer.node.rpc.eth.endpoint import POOL_METHODS, EthEndpoint, make_handler
+from sequencer.node.rpc.eth.gateway import ids, reports
 from sequencer.node.rpc.eth.gateway.service import Gateway
 from sequencer.node.rpc.eth.simulation import bundles
-from sequencer.node.rpc.eth.sources import geth, relay
+from sequencer.node.rpc.eth.sources import relay
+from sequencer.node.rpc.eth.sources.geth import source as geth
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
 from sequencer.node.rpc.eth.upstream_history import forward_history
@@ -43,8 +48,10 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk import transport
 
+_Answer = TypeVar("_Answer")
+
 REPORT_SECONDS = 3.0
-"""How long `seq_getRawBundle` waits for the executors of other rollups."""
+"""How long the search for a bundle waits for the executors of other rollups."""
 _PRECEDENCE = {BundleStatus.COMMITTED: 0, BundleStatus.PENDING: 1}
 """The order in which reports on one bundle are preferred.
 
@@ -60,8 +67,8 @@ class ExecutorRole:
     gateway_signer: Signer
     open_journal: OpenJournal
     """Opens the journal of the gateway."""
-    client: geth.GethRpc | None = None
-    """Set if an execution client runs the rollup."""
+    geth: GethAdapter | None = None
+    """Set if geth runs the rollup."""
 
 
 class EthereumService:
@@ -72,9 +79,9 @@ class EthereumService:
         self._backend = backend
         self._config = config
         self._role = role
-        self._miner = Miner(node, backend) if node.genesis.is_development else None
+        self._miner = Miner(node, backend) if node.amended_genesis.is_development else None
         self._submit = self._miner.submit if self._miner else partial(submission.submit_to_mempool, node)
-        self._endpoints: dict[str, Endpoint] = {}
+        self._endpoints: dict[str, EthEndpoint] = {}
         self._gateway: Gateway | None = None
         self._connections: list[transport.Endpoint] = []
         self.handlers = {
@@ -85,11 +92,31 @@ class EthereumService:
         }
         """The methods that do not depend on the rollup. The node's root endpoint has them too."""
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        sizes: dict[str, int] = {}
+        for component in (self._gateway, self._miner):
+            if component is not None:
+                sizes |= component.get_queue_sizes()
+        return sizes
+
     @property
     def rollups(self) -> list[Rollup]:
-        return [rollup for rollup in self._node.genesis.rollups if rollup.chain_id]
+        return [rollup for rollup in self._node.amended_genesis.rollups if rollup.chain_id]
 
-    def find_endpoint(self, name: str) -> Endpoint | None:
+    def extend(self, handlers: Mapping[str, Handler[Any, Any]]) -> dict[str, Handler[Any, Any]]:
+        """Return the handlers of the root endpoint with the methods for bundles, and with the ids of gateways.
+
+        `seq_getTransactionReceipt` stays as it is. Clients poll it, so it must not wait for another rollup's executors.
+        """
+        extended = {**handlers, **self.handlers}
+        for name in (methods.GET_BUNDLE_RECEIPT.name, methods.GET_PROOF.name):
+            extended[name] = ids.accept_bundle_hashes(handlers[name], self._find_wrapper_id)
+        name = methods.FIND_IDS.name
+        extended[name] = ids.complete_bundle_hashes(handlers[name], self._find_hashes)
+        return extended
+
+    def find_endpoint(self, name: str) -> EthEndpoint | None:
         """Return the endpoint of the Ethereum rollup with this name, if there is one."""
         return next((self._get_endpoint(rollup) for rollup in self.rollups if rollup.name == name), None)
 
@@ -112,7 +139,7 @@ class EthereumService:
             for connection in self._connections:
                 await connection.aclose()
 
-    def _get_endpoint(self, rollup: Rollup) -> Endpoint:
+    def _get_endpoint(self, rollup: Rollup) -> EthEndpoint:
         if rollup.name not in self._endpoints:
             if not rollup.is_external:
                 endpoint = self._make_embedded(rollup)
@@ -124,13 +151,15 @@ class EthereumService:
             self._endpoints[rollup.name] = endpoint
         return self._endpoints[rollup.name]
 
-    def _make_embedded(self, rollup: Rollup) -> Endpoint:
+    def _make_embedded(self, rollup: Rollup) -> EthEndpoint:
         node = self._node
         limits = self._config.limits
         miner = self._miner
         pool = DevelopmentPool(self._backend, rollup, miner) if miner else None
-        chain = Chain(self._backend, lambda: node.genesis, rollup, limits, pool, miner.open_pending if miner else None)
-        endpoint = Endpoint(node, source := LocalSource(node, chain))
+        chain = EthChain(
+            self._backend, lambda: node.amended_genesis, rollup, limits, pool, miner.open_pending if miner else None
+        )
+        endpoint = EthEndpoint(node, source := LocalSource(node, chain))
         endpoint.add_chain(source, list_chain_methods(node))
         if chain.upstream is not None:
             forward_history(endpoint, chain, chain.upstream, [name for name, _, _ in list_chain_methods(node)])
@@ -139,11 +168,11 @@ class EthereumService:
         endpoint.add("eth_sendRawTransactionConditional", api.ConditionalParams, send_conditional)
         if miner is not None:
             keys = derive_accounts(self._config.unlocked_mnemonic, self._config.unlocked_accounts)
-            wallet = Wallet(self._submit, keys)
+            wallet = DevelopmentWallet(self._submit, keys)
             endpoint.add_chain(source, list_development_methods(Controls(miner), wallet))
         return endpoint
 
-    def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> Endpoint:
+    def _make_executed(self, rollup: Rollup, role: ExecutorRole) -> EthEndpoint:
         node = self._node
         limits = self._config.limits
         gateway = Gateway(
@@ -155,31 +184,38 @@ class EthereumService:
             open_journal=role.open_journal,
         )
         self._gateway = gateway
-        if role.client is None:
-            chain = Chain(self._backend, lambda: node.genesis, rollup, limits, gateway)
+        if role.geth is None:
+            chain = EthChain(self._backend, lambda: node.amended_genesis, rollup, limits, gateway)
             local = LocalSource(node, chain)
             gateway.source = local
-            endpoint = Endpoint(node, local)
+            endpoint = EthEndpoint(node, local)
             endpoint.add_chain(local, list_chain_methods(node))
         else:
-            client = geth.GethSource(node, rollup, role.client, gateway, limits, self._backend.shared)
+            client = geth.GethSource(
+                node=node, backend=self._backend, rollup=rollup, adapter=role.geth, pool=gateway, limits=limits
+            )
             gateway.source = client
-            endpoint = Endpoint(node, client)
+            endpoint = EthEndpoint(node, client)
             endpoint.add_forwarded(geth.READ_METHODS, client.read)
+            for name in ids.RECEIPT_METHODS:
+                endpoint.handlers[name] = ids.name_bundles(endpoint.handlers[name], gateway.find_bundles)
         endpoint.add_pool(gateway, gateway.send_transaction, limits)
         endpoint.add("eth_gasPrice", NoParams, gateway.get_gas_price)
         endpoint.add("eth_maxPriorityFeePerGas", NoParams, gateway.get_priority_fee)
         simulate = partial(relay.serve_simulations, gateway.source, limits.max_response_bytes)
         endpoint.add(relay.SIMULATE_LEGS, api.LegCallsParams, simulate)
+        endpoint.add(relay.GET_ACCOUNT, api.AddressParams, partial(relay.serve_account, gateway.source))
         endpoint.add(relay.GET_ARRIVALS, api.ArrivalsParams, lambda params: gateway.source.list_arrivals(params.seen))
+        endpoint.add(relay.FIND_HASHES, methods.PrefixParams, lambda params: gateway.find_hashes(params.prefix))
         endpoint.add(relay.GET_BUNDLE, api.HashParams, lambda params: self._find_wrapper(params.hash))
         return endpoint
 
-    def _make_relayed(self, rollup: Rollup) -> Endpoint:
+    def _make_relayed(self, rollup: Rollup) -> EthEndpoint:
         max_bytes = 2 * max(self._config.limits.max_trace_bytes, self._config.limits.max_response_bytes)
         connections = [transport.Endpoint(url, max_bytes) for url in self._config.list_executor_urls(rollup.name)]
         self._connections += connections
-        endpoint = Endpoint(self._node, source := relay.RelaySource(rollup, connections, self._backend.shared))
+        source = relay.RelaySource(rollup, connections, self._backend.shared, self._node.amended_genesis.hash)
+        endpoint = EthEndpoint(self._node, source)
         reads = [name for name, _, _ in list_chain_methods(self._node)]
         endpoint.add_forwarded((*POOL_METHODS, *(geth.READ_METHODS if rollup.is_geth else reads)), source.read)
         return endpoint
@@ -208,7 +244,7 @@ class EthereumService:
             )
         return found
 
-    def _get_embedded_chain(self) -> Chain:
+    def _get_embedded_chain(self) -> EthChain:
         """Return a chain for the methods that handle all embedded rollups alike, or raise `DecodeError`."""
         for rollup in self.rollups:
             if not rollup.is_external and isinstance(source := self._get_endpoint(rollup).source, LocalSource):
@@ -218,7 +254,7 @@ class EthereumService:
         raise DecodeError("$.bundle.txs", f"must be well-formed transactions for the chain ids {known}")
 
     async def _get_network_id(self, params: NoParams) -> Digest:
-        return self._node.genesis.network_id
+        return self._node.amended_genesis.network_id
 
     async def _send_bundle(self, params: api.BundleParams) -> Any:
         bundle = params.bundle
@@ -236,7 +272,7 @@ class EthereumService:
         if not (needs_wrapper := bool(self._list_external(params.bundle))):
             self._get_embedded_chain()  # This raises a clear error if there is none.
         draft = bundles.Draft(
-            self._node.genesis.item_rules, self._backend.make_runner(), self._find_source, needs_wrapper
+            self._node.amended_genesis.item_rules, self._backend.make_runner(), self._find_source, needs_wrapper
         )
         return await bundles.simulate_bundle(self._backend.slots, draft, params.bundle)
 
@@ -249,46 +285,65 @@ class EthereumService:
         if (
             trace.bundle is None
             and trace.status is not BundleStatus.UNKNOWN
-            and self._node.genesis.item_rules.evm_rollups
+            and self._node.amended_genesis.item_rules.embedded_evm_by_chain_id
         ):
             return await submission.describe_bundle(self._get_embedded_chain(), trace)
-        if trace.bundle is not None and not trace.bundle.declared_gas:
+        if trace.bundle is not None and not trace.bundle.ethereum_gas:
             return None
-        found = [report for report in [await self._find_wrapper(params.hash)] if report is not None]
+        report = await self._find_report(params.hash)
+        return report and await reports.complete_report(report, self._find_source)
+
+    async def _find_wrapper_id(self, digest: Digest) -> Digest | None:
+        report = await self._find_report(digest)
+        return None if report is None else report.get("wrapperId")
+
+    async def _find_hashes(self, prefix: str) -> list[Digest]:
+        hashes = [] if self._gateway is None else await self._gateway.find_hashes(prefix)
+        for answer in await self._ask_executors(relay.FIND_HASHES, prefix, list[Hex32]):
+            hashes += answer
+        return hashes
+
+    async def _find_report(self, digest: Digest) -> api.BundleReport | None:
+        """Return the most relevant report on a wrapper from this node and the executors, without its receipts."""
+        found = [report for report in [await self._find_wrapper(digest)] if report is not None]
         if not found or found[0]["status"] not in _PRECEDENCE:
-            with trio.move_on_after(REPORT_SECONDS):
-                async with trio.open_nursery() as nursery:
-                    for rollup in self.rollups:
-                        if isinstance(source := self._get_endpoint(rollup).source, relay.RelaySource):
-                            nursery.start_soon(_ask_executor, source, params.hash, found)
-        best = min(found, key=_rank, default=None)
-        return best and await reports.complete_report(best, self._find_source)
+            found += await self._ask_executors(relay.GET_BUNDLE, digest, api.BundleReport)
+        return min(found, key=_rank, default=None)
+
+    async def _ask_executors(self, method: str, parameter: object, kind: type[_Answer]) -> list[_Answer]:
+        """Call a method on an executor of each relayed rollup, and return the answers that arrive in time."""
+        answers: list[_Answer] = []
+
+        async def ask(source: relay.RelaySource) -> None:
+            with suppress(RpcError, DecodeError, LocalError):
+                if (answer := await source.call(method, [parameter])) is not None:
+                    answers.append(from_json(answer, kind, "result"))
+
+        with trio.move_on_after(REPORT_SECONDS):
+            async with trio.open_nursery() as nursery:
+                for rollup in self.rollups:
+                    if isinstance(source := self._get_endpoint(rollup).source, relay.RelaySource):
+                        nursery.start_soon(ask, source)
+        return answers
 
     async def _find_wrapper(self, digest: Digest) -> api.BundleReport | None:
         """Return what this node knows about a wrapper, or about a bundle or transaction that needs one."""
         wrapper_id = None
         status = None
         if self._gateway is not None:
-            with trio.move_on_after(REPORT_SECONDS / 2):
-                await self._gateway.wait_for_index()
+            await self._gateway.wait_for_index()
             wrapper_id, status = self._gateway.find(digest)
         trace = await self._node.get_bundle_trace(wrapper_id or digest)
-        if trace.bundle is not None and trace.bundle.declared_gas:
-            report = reports.describe_wrapper(digest, trace, self._node.genesis.item_rules)
+        if trace.bundle is not None and trace.bundle.ethereum_gas:
+            report = reports.describe_wrapper(digest, trace, self._node.amended_genesis.item_rules)
             if status is not None and (status, trace.status) != (BundleStatus.PENDING, BundleStatus.COMMITTED):
                 report["status"] = status
-            if trace.status is BundleStatus.COMMITTED and self._node.genesis.item_rules.securities:
+            if trace.status is BundleStatus.COMMITTED and self._node.amended_genesis.item_rules.secured_kinds:
                 report["steps"] = await describe_steps(self._node, await self._node.get_receipt(trace.bundle_id))
             return report
         if status is None:
             return None
         return {"bundleHash": digest, "status": status, "reason": "", "height": None, "legs": []}
-
-
-async def _ask_executor(source: relay.RelaySource, digest: Digest, found: list[api.BundleReport]) -> None:
-    with suppress(RpcError, DecodeError, LocalError):
-        if (report := await source.call(relay.GET_BUNDLE, [digest])) is not None:
-            found.append(from_json(report, api.BundleReport, "result"))
 
 
 def _rank(report: api.BundleReport) -> tuple[int, bool]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, cast
 
 import trio
 
@@ -13,7 +13,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.node.http.cpu_budget import wait_for_cpu
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.bundle_trace import BundleTrace
-from sequencer.node.rpc.eth.chain import Chain, make_error, refuse_invalid
+from sequencer.node.rpc.eth.chain import EthChain, make_error, refuse_invalid
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import parse_transaction
@@ -69,7 +69,7 @@ async def submit_to_mempool(node: RpcBackend, item: bytes) -> Accepted | Rejecti
         await wait_for_cpu()
 
 
-async def _send(submit: Submit, chain: Chain, raw: bytes, conditions: tuple[EvmCondition, ...]) -> bytes:
+async def _send(submit: Submit, chain: EthChain, raw: bytes, conditions: tuple[EvmCondition, ...]) -> bytes:
     if len(raw) > (limit := MAX_MINED_ITEM_BYTES if chain.has_controls else MAX_ITEM_BYTES):
         raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
     with refuse_invalid():
@@ -86,12 +86,12 @@ async def _send(submit: Submit, chain: Chain, raw: bytes, conditions: tuple[EvmC
     return keccak(raw)
 
 
-async def send_transaction(submit: Submit, chain: Chain, params: api.DataParams) -> bytes:
+async def send_transaction(submit: Submit, chain: EthChain, params: api.DataParams) -> bytes:
     """Submit a signed transaction and return its hash."""
     return await _send(submit, chain, params.data, ())
 
 
-async def send_conditional(submit: Submit, chain: Chain, params: api.ConditionalParams) -> bytes:
+async def send_conditional(submit: Submit, chain: EthChain, params: api.ConditionalParams) -> bytes:
     """Submit a transaction that is dropped without a fee if its ERC-7796 options do not hold at its position (A31)."""
     return await _send(submit, chain, params.data, read_evm_options(params.options, chain.rollup.chain_id, "$.options"))
 
@@ -112,12 +112,15 @@ async def send_bundle(submit: Submit, params: api.BundleParams) -> api.SentBundl
     return {"bundleHash": result.item_id}
 
 
-async def describe_bundle(chain: Chain, trace: BundleTrace) -> api.BundleReport | None:
+async def describe_bundle(chain: EthChain, trace: BundleTrace) -> api.BundleReport | None:
     """Return the status of a bundle or plain transaction and its legs, or None if a test control has undone it."""
     await chain.backend.wait_until_stored()  # The client may next ask for the receipts or the new state.
     if chain.has_controls and trace.evm_bundle and trace.evm_receipts:
-        first = Chain(
-            chain.backend, lambda: chain.genesis, chain.genesis.get_rollup(trace.evm_bundle.rollups[0]), chain.limits
+        first = EthChain(
+            chain.backend,
+            lambda: chain.amended_genesis,
+            chain.amended_genesis.get_rollup(trace.evm_bundle.rollups[0]),
+            chain.limits,
         )
         if await first.find_block(trace.evm_bundle.transactions[0].hash) is None:
             return None
@@ -130,8 +133,9 @@ async def describe_bundle(chain: Chain, trace: BundleTrace) -> api.BundleReport 
             number, receipt = trace.evm_receipts[index]
             block_number = hex(number)
             outcome = describe_leg(index, receipt.gas_used, receipt.revert_data, next(iter(trace.failures), None))
-        chain_id = hex(chain.genesis.get_rollup(rollups[index]).chain_id)
-        legs.append({"chainId": chain_id, "hash": transaction.hash, "blockNumber": block_number, **outcome})
+        chain_id = hex(chain.amended_genesis.get_rollup(rollups[index]).chain_id)
+        position = {"chainId": chain_id, "hash": transaction.hash, "blockNumber": block_number}
+        legs.append(cast("api.LegReport", {**position, **outcome}))
     return {
         "bundleHash": trace.bundle_id,
         "status": trace.status,

@@ -19,8 +19,8 @@ from sequencer.api.otterscan import BlockPageParams
 from sequencer.node.fork.loader import RemoteUpstream
 from sequencer.node.rpc.dispatch import CallContext, Handler
 from sequencer.node.rpc.eth import queries
-from sequencer.node.rpc.eth.chain import Chain
-from sequencer.node.rpc.eth.endpoint import Endpoint
+from sequencer.node.rpc.eth.chain import EthChain
+from sequencer.node.rpc.eth.endpoint import EthEndpoint
 from sequencer.protocol.errors import DecodeError
 
 _NUMBER = Annotated[str, Meta(pattern="^0x[0-9a-fA-F]{1,64}$")]
@@ -35,7 +35,7 @@ _RESULTS: dict[str, Any] = {
 }
 """The result types other than `_NOT_NULL`. The block or transaction exists, so only an index can have no result."""
 _CONTENT_QUERIES = (
-    api.BlockParams,
+    api.EthBlockParams,
     api.IndexParams,
     BlockPageParams,
     DebugBlockParams,
@@ -54,7 +54,7 @@ class _UndecodedMethod(Method[_Undecoded, object]):
         return _Undecoded(value)
 
 
-def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, names: Iterable[str]) -> None:
+def forward_history(endpoint: EthEndpoint, chain: EthChain, upstream: RemoteUpstream, names: Iterable[str]) -> None:
     """Make these methods ask the provider if their parameters name one of its blocks or transactions."""
 
     async def run(local: Handler[Any, Any], call: CallContext, raw: _Undecoded) -> object:
@@ -78,7 +78,7 @@ def forward_history(endpoint: Endpoint, chain: Chain, upstream: RemoteUpstream, 
             endpoint.handlers[name] = Handler(method, partial(run, endpoint.handlers[name]))
 
 
-async def _is_upstream(chain: Chain, upstream: RemoteUpstream, params: Struct) -> bool:
+async def _is_upstream(chain: EthChain, upstream: RemoteUpstream, params: Struct) -> bool:
     if (digest := getattr(params, "hash", None)) is None:
         block: int | str | None
         if isinstance(params, api.FeeHistoryParams):

@@ -20,8 +20,8 @@ from sequencer.node.http.jsonrpc import JsonRpc, encode_result
 from sequencer.node.http.limits import MESSAGE_UNITS, Throttle
 from sequencer.node.rpc.backend import check_alarm
 from sequencer.node.rpc.dispatch import RpcDispatcher
-from sequencer.node.rpc.eth.endpoint import Endpoint
-from sequencer.node.rpc.eth.filters import BlockCursor, Cursor, Filter, LogCursor, PendingCursor, make_filter_id
+from sequencer.node.rpc.eth.endpoint import EthEndpoint
+from sequencer.node.rpc.eth.filters import BlockCursor, EventCursor, Filter, LogCursor, PendingCursor, make_filter_id
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.protocol.errors import DecodeError
 
@@ -29,10 +29,12 @@ MAX_SUBSCRIPTIONS = 128
 """The limit for one connection."""
 
 
-class Session:
+class WebSocketSession:
     """One client's WebSocket and its subscriptions."""
 
-    def __init__(self, endpoint: Endpoint, connection: HttpConnection, socket: WebSocket, throttle: Throttle) -> None:
+    def __init__(
+        self, endpoint: EthEndpoint, connection: HttpConnection, socket: WebSocket, throttle: Throttle
+    ) -> None:
         self._endpoint = endpoint
         self._connection = connection
         self._socket = socket
@@ -45,7 +47,7 @@ class Session:
         """Answer calls and send notifications until an exception, such as `DisconnectedError`, ends the session."""
         endpoint = self._endpoint
         handlers = endpoint.handlers | endpoint.bind(
-            ("eth_subscribe", api.SubscribeParams, self._subscribe),
+            ("eth_subscribe", api.EthSubscribeParams, self._subscribe),
             ("eth_unsubscribe", api.FilterParams, self._unsubscribe),
         )
         invoke = partial(RpcDispatcher(endpoint.node, handlers, jsonrpc.limits, jsonrpc.metrics).invoke, charge)
@@ -64,7 +66,7 @@ class Session:
             for subscription in self._subscriptions.values():
                 endpoint.filters.pool.release(subscription)
 
-    async def _subscribe(self, source: ChainSource, params: api.SubscribeParams) -> str:
+    async def _subscribe(self, source: ChainSource, params: api.EthSubscribeParams) -> str:
         if len(self._subscriptions) >= MAX_SUBSCRIPTIONS:
             message = f"a connection may have {MAX_SUBSCRIPTIONS} subscriptions; unsubscribe or open another"
             raise RpcError(ErrorCode.LIMIT_EXCEEDED, message, {"limit": "subscriptions"})
@@ -101,7 +103,7 @@ class Session:
             await self._socket.send(message)
 
 
-async def _make_cursor(source: ChainSource, params: api.SubscribeParams) -> Cursor:
+async def _make_cursor(source: ChainSource, params: api.EthSubscribeParams) -> EventCursor:
     match params.kind:
         case "newHeads":
             return BlockCursor(source, await source.get_head_number(), lambda header: header)

@@ -75,7 +75,7 @@ async def get_blocks(call: CallContext, params: BlocksParams) -> Raw:
     blocks = await _read_page(call, params.start, until, with_items=bool(params.items))
     status = await call.backend.get_status()
     if params.start < until:
-        oldest = skip_missing(call.backend.genesis, status, params.start)
+        oldest = skip_missing(call.backend.amended_genesis, status, params.start)
     else:
         oldest = status.oldest_height
     if not blocks and oldest > params.start:
@@ -111,10 +111,10 @@ async def _read_page(call: CallContext, start: Height, until: Height, with_items
 
 async def encode_block(backend: RpcBackend, record: BlockRecord, items: _Items = UNSET) -> str:
     """Return the JSON of a `BlockResponse`, which all clients share."""
-    genesis = backend.genesis
+    amended_genesis = backend.amended_genesis
 
     def format_block() -> str:
-        return encode_json(replace(make_block_response(record, genesis), items=items))
+        return encode_json(replace(make_block_response(record, amended_genesis), items=items))
 
     async def work() -> str:
         size = _estimate_json_bytes(record.block) + _estimate_item_bytes(items)
@@ -140,7 +140,7 @@ def _estimate_json_bytes(block: ExecutedBlock) -> int:
 async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
     """Raise `NOT_FOUND` for a height that the node does not have, with the reason `pruned` or `future`."""
     status = await call.backend.get_status()
-    available = skip_missing(call.backend.genesis, status, height)
+    available = skip_missing(call.backend.amended_genesis, status, height)
     oldest = available if available > height else status.oldest_height
     pruned = f"has been pruned; the oldest height kept is {oldest}"
     if height > status.height:
@@ -153,7 +153,7 @@ async def raise_not_found(call: CallContext, height: Height) -> NoReturn:
     raise RpcError(ErrorCode.NOT_FOUND, f"height {height} {problem}", data)
 
 
-def make_block_response(record: BlockRecord, genesis: Genesis) -> BlockResponse:
+def make_block_response(record: BlockRecord, amended_genesis: Genesis) -> BlockResponse:
     """Convert a stored block to its API form, without the bytes of its items."""
     block = record.block
     header = record.block.header
@@ -168,7 +168,7 @@ def make_block_response(record: BlockRecord, genesis: Genesis) -> BlockResponse:
         commitment=_make_commitment_info(block.commitment),
         is_signed_height=block.is_signed_height,
         certificate=make_certificate_info(record.certificate),
-        rollups=tuple(_make_namespace_infos(block, genesis)),
+        rollups=tuple(_make_namespace_infos(block, amended_genesis)),
         results=tuple(
             ItemResultInfo(item.index, item.item_id, STATUS_NAMES[item.status], item.reason, Amount(item.fee))
             for item in block.results
@@ -203,14 +203,14 @@ def _make_commitment_info(commitment: Commitment) -> CommitmentInfo:
     )
 
 
-def _make_namespace_infos(block: ExecutedBlock, genesis: Genesis) -> Iterator[NamespaceInfo]:
+def _make_namespace_infos(block: ExecutedBlock, amended_genesis: Genesis) -> Iterator[NamespaceInfo]:
     leaves = {entry.namespace: entry.leaves for entry in block.namespaces}
     entries = {entry.namespace: entry for entry in block.exec_entries}
     for namespace in sorted(leaves.keys() | entries.keys()):
         entry = entries.get(namespace)
         yield NamespaceInfo(
             id=namespace,
-            rollup=get_rollup_name(genesis, namespace),
+            rollup=get_rollup_name(amended_genesis, namespace),
             leaves=leaves.get(namespace, ()),
             resolved_height=entry.resolved_height if entry else None,
             state_root=entry.state_root if entry else None,

@@ -21,7 +21,7 @@ from sequencer.sdk.bridge.vault import find_escrow_chain
 @handles(methods.BRIDGE_STATUS)
 async def get_bridge_status(call: CallContext, params: NoParams) -> BridgeStatusResponse:
     """Return what the log has learned from the L1, and the state of this node's own L1 connection."""
-    if (l1 := call.backend.genesis.l1) is None:
+    if (l1 := call.backend.amended_genesis.l1) is None:
         raise RpcError(ErrorCode.UNSUPPORTED, "this network has no L1; create one with `sequencer devnet --l1 anvil`")
     height = call.backend.stored_height
     inbox_hash = call.backend.get_executed_state().read_state(height, SYSTEM_NAMESPACE, inbox.INBOX_HASH_KEY).value
@@ -42,7 +42,7 @@ async def get_bridge_status(call: CallContext, params: NoParams) -> BridgeStatus
 
 async def get_finality(call: CallContext, proof: bytes | None) -> Finality | None:
     """Return the finality of the outcome that an encoded receipt proves, or None if there is no receipt yet."""
-    if proof is None or call.backend.genesis.l1 is None:
+    if proof is None or call.backend.amended_genesis.l1 is None:
         return None if proof is None else "certified"
     receipt = Receipt.from_bytes(proof)
     decided_height = receipt.chain.commitments[receipt.decided_after].height
@@ -52,13 +52,13 @@ async def get_finality(call: CallContext, proof: bytes | None) -> Finality | Non
 
 
 def _read_backings(call: CallContext) -> dict[str, Amount]:
-    genesis = call.backend.genesis
-    escrow = find_escrow_chain(genesis)
+    amended_genesis = call.backend.amended_genesis
+    escrow = find_escrow_chain(amended_genesis)
     if escrow is None:
         return {}
     state = call.backend.get_executed_state()
     backings = {}
-    for rollup in genesis.rollups:
+    for rollup in amended_genesis.rollups:
         if rollup.has_vault:
             key = make_storage_key(VAULT_ADDRESS, compute_backing_slot(rollup.chain_id))
             if isinstance(wei := state.read_state(call.backend.stored_height, escrow.id, key).value, bytes):

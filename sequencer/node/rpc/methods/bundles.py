@@ -53,7 +53,7 @@ async def get_bundle_receipt(call: CallContext, params: IdParams) -> BundleRecei
     trace = await call.backend.get_bundle_trace(params.id)
     proof = None if trace.decided_height is None else await call.backend.get_receipt(params.id)
     names = {account.address: account.name for account in call.backend.get_dev_accounts() or ()}
-    receipt = make_bundle_receipt(trace, proof, call.backend.genesis, names)
+    receipt = make_bundle_receipt(trace, proof, call.backend.amended_genesis, names)
     return replace(
         receipt,
         finality=await get_finality(call, proof),
@@ -73,7 +73,7 @@ async def _name_batch_author(call: CallContext, trace: BundleTrace) -> str | Non
 
 
 def make_bundle_receipt(
-    trace: BundleTrace, proof: bytes | None, genesis: Genesis, names: Mapping[Address, str]
+    trace: BundleTrace, proof: bytes | None, amended_genesis: Genesis, names: Mapping[Address, str]
 ) -> BundleReceiptResponse:
     """Convert a trace and an optional encoded receipt to the API form. `names` has the accounts of a devnet."""
     result = trace.result
@@ -92,10 +92,10 @@ def make_bundle_receipt(
         sequence=bundle.sequence if bundle else None,
         valid_until=bundle.valid_until if bundle else None,
         deps=bundle.deps if bundle else None,
-        legs=tuple(_trace_legs(trace, proof, genesis, names)) if bundle or trace.evm_bundle else None,
-        waited_for=tuple(WaitInfo(get_rollup_name(genesis, wait.rollup), wait.item_id) for wait in trace.waits),
-        certificates=tuple(_make_certificate_infos(trace, genesis)),
-        failures=make_failure_infos(trace.failures, genesis),
+        legs=tuple(_trace_legs(trace, proof, amended_genesis, names)) if bundle or trace.evm_bundle else None,
+        waited_for=tuple(WaitInfo(get_rollup_name(amended_genesis, wait.rollup), wait.item_id) for wait in trace.waits),
+        certificates=tuple(_make_certificate_infos(trace, amended_genesis)),
+        failures=make_failure_infos(trace.failures, amended_genesis),
         is_encrypted=bundle is not None and bundle.is_encrypted,
         plaintext_id=trace.plaintext_id,
         is_decrypted=trace.is_decrypted,
@@ -115,7 +115,7 @@ def _list_legs(trace: BundleTrace) -> list[tuple[RollupId, bytes, Digest]]:
 
 
 def _trace_legs(
-    trace: BundleTrace, proof: bytes | None, genesis: Genesis, names: Mapping[Address, str]
+    trace: BundleTrace, proof: bytes | None, amended_genesis: Genesis, names: Mapping[Address, str]
 ) -> Iterator[LegTrace]:
     roots = {
         entry.namespace: RootsInfo(entry.resolved_height, entry.state_root, entry.receipt_root) for entry in trace.roots
@@ -125,13 +125,13 @@ def _trace_legs(
     else:
         verdicts = {}
     proven_legs = () if proof is None else Receipt.from_bytes(proof).legs
-    lines = describe_legs(trace, genesis, names)
+    lines = describe_legs(trace, amended_genesis, names)
     for index, (rollup, signer, digest) in enumerate(_list_legs(trace)):
         verdict = verdicts.get(rollup)
         failure = next((failure for failure in trace.failures if failure.path.startswith(f"legs[{index}]")), None)
         yield LegTrace(
             index=index,
-            rollup=get_rollup_name(genesis, rollup),
+            rollup=get_rollup_name(amended_genesis, rollup),
             signer=signer,
             signer_name=names.get(signer),
             lines=lines[index],
@@ -143,38 +143,38 @@ def _trace_legs(
             expected=failure.expected if failure else None,
             actual=failure.actual if failure else None,
             roots=roots.get(rollup),
-            signers=_find_signers(verdict, trace, genesis) if verdict else None,
+            signers=_find_signers(verdict, trace, amended_genesis) if verdict else None,
         )
 
 
-def _find_signers(verdict: RollupVerdict, trace: BundleTrace, genesis: Genesis) -> tuple[str, ...] | None:
+def _find_signers(verdict: RollupVerdict, trace: BundleTrace, amended_genesis: Genesis) -> tuple[str, ...] | None:
     """Return the signers of the last accepted certificate that matches a verdict, or None if there is none."""
     accepted = [ordered for ordered in trace.certificates if ordered.result.status is Status.COMMIT]
     for ordered in reversed(accepted):
         certified = ordered.verdict
         if (certified.rollup, certified.verdict, certified.reason) == (verdict.rollup, verdict.verdict, verdict.reason):
-            return _get_signer_names(ordered, genesis)
+            return _get_signer_names(ordered, amended_genesis)
     return None
 
 
-def _get_signer_names(ordered: OrderedCertificate, genesis: Genesis) -> tuple[str, ...]:
-    executors = genesis.get_rollup(ordered.certificate.attestation.rollup).executors
+def _get_signer_names(ordered: OrderedCertificate, amended_genesis: Genesis) -> tuple[str, ...]:
+    executors = amended_genesis.get_rollup(ordered.certificate.attestation.rollup).executors
     return tuple(executors[index].name for index in ordered.certificate.signers)
 
 
-def _make_certificate_infos(trace: BundleTrace, genesis: Genesis) -> Iterator[VerdictCertificateInfo]:
+def _make_certificate_infos(trace: BundleTrace, amended_genesis: Genesis) -> Iterator[VerdictCertificateInfo]:
     for ordered in trace.certificates:
         verdict = ordered.verdict
         yield VerdictCertificateInfo(
             height=ordered.height,
             index=ordered.index,
             id=ordered.item_id,
-            rollup=get_rollup_name(genesis, verdict.rollup),
+            rollup=get_rollup_name(amended_genesis, verdict.rollup),
             verdict=verdict.verdict.name.lower(),
             reason=verdict.reason,
             assumption=verdict.assumption,
             outputs=tuple((leg, name, Amount(amount)) for leg, name, amount in verdict.outputs),
-            signers=_get_signer_names(ordered, genesis),
+            signers=_get_signer_names(ordered, amended_genesis),
             accepted=ordered.result.status is Status.COMMIT,
             rejection_reason=ordered.result.reason,
             item=ordered.certificate.item_bytes,

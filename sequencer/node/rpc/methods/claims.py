@@ -48,7 +48,9 @@ async def get_claims(call: CallContext, params: ClaimsParams) -> ClaimsResponse:
 async def get_solvency(call: CallContext, params: SolvencyParams) -> SolvencyResponse:
     """Return the totals of every asset."""
     claims, _ = await _load(call, params.epoch)
-    supplies = compute_supplies(call.backend.genesis, int(KeyProof.from_bytes(claims.deposits_proof).value or 0))
+    supplies = compute_supplies(
+        call.backend.amended_genesis, int(KeyProof.from_bytes(claims.deposits_proof).value or 0)
+    )
     assets = tuple(
         AssetTotals(
             asset.asset, asset.root, asset.count, *map(Amount, (supplies[asset.asset], asset.total, *asset.subtotals))
@@ -66,7 +68,7 @@ async def prove_solvency(call: CallContext, params: SolvencyProofParams) -> Proo
             ErrorCode.NOT_FOUND, f"the end of epoch {claims.epoch} is not certified yet", {"reason": "future"}
         )
     chain = CertifiedChain((change.commitment,), change.certificate)
-    proof = build_solvency_proof(call.backend.genesis, claims, chain, params.asset, params.address)
+    proof = build_solvency_proof(call.backend.amended_genesis, claims, chain, params.asset, params.address)
     if proof is None:
         message = f"the account had no {params.asset} on an embedded rollup at the end of epoch {claims.epoch}"
         raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})

@@ -24,9 +24,9 @@ from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE, read_w
 @handles(methods.GET_SECURITY)
 async def get_security(call: CallContext, _: NoParams) -> list[SecurityInfo]:
     """Return the progress of each secured rollup."""
-    genesis = call.backend.genesis
+    amended_genesis = call.backend.amended_genesis
     state = call.backend.get_executed_state()
-    return [_describe(rollup, state) for rollup in genesis.rollups if rollup.is_secured]
+    return [_describe(rollup, state) for rollup in amended_genesis.rollups if rollup.is_secured]
 
 
 def _describe(rollup: Rollup, state: ExecutedState) -> SecurityInfo:
@@ -87,8 +87,8 @@ def _list_windows(state: ExecutedState, rollup: Rollup, numbers: range) -> Itera
 
 async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, StepStatus | None]:
     """Return the status of a committed item on each secured rollup where it is a step, given its encoded receipt."""
-    genesis = backend.genesis
-    if proof is None or not genesis.item_rules.securities:
+    amended_genesis = backend.amended_genesis
+    if proof is None or not amended_genesis.item_rules.secured_kinds:
         return {}
     receipt = Receipt.from_bytes(proof)
     read = backend.get_executed_state().get_system_value
@@ -102,6 +102,6 @@ async def describe_steps(backend: RpcBackend, proof: bytes | None) -> dict[str, 
         rollups = [verdict.rollup for verdict in decision.verdicts]
     return {
         rollup.name: records.read_step_status(read, rollup.id, receipt.outcome.bundle_id, height)
-        for rollup in genesis.rollups
+        for rollup in amended_genesis.rollups
         if rollup.is_secured and rollup.id in rollups
     }

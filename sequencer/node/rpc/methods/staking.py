@@ -19,13 +19,16 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, ReadState
 @handles(methods.GET_STAKES)
 async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
     """Return one account's stake, or those of all candidates and of the current and next committees."""
-    genesis = call.backend.genesis
+    amended_genesis = call.backend.amended_genesis
     executed = call.backend.get_executed_state()
     height = executed.height
     state = executed.get_state(SYSTEM_NAMESPACE)
     epoch = ledger.read_amount(state.get, ledger.EPOCH_KEY)
     powers, next_powers = (
-        {validator.account: validator.power for validator in read_committee(state.get, genesis, number).validators}
+        {
+            validator.account: validator.power
+            for validator in read_committee(state.get, amended_genesis, number).validators
+        }
         for number in (epoch, epoch + 1)
     )
     if params.account is None:
@@ -50,11 +53,11 @@ async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
                 power=powers.get(account, 0),
                 next_power=next_powers.get(account, 0),
                 release_epoch=stake.end_epoch + UNBONDING_EPOCHS if stake.unbonding else None,
-                release_time_ms=stake.ended_ms + genesis.parameters.unbonding_ms if is_timed else None,
+                release_time_ms=stake.ended_ms + amended_genesis.parameters.unbonding_ms if is_timed else None,
             )
         )
     total = ledger.read_amount(state.get, ledger.STAKED_KEY)
-    unit = genesis.parameters.stake_unit
+    unit = amended_genesis.parameters.stake_unit
     slashings = ledger.read_amount(state.get, SLASHINGS_KEY)
     return StakesResponse(height, epoch, Amount(unit), Amount(total), slashings, tuple(stakes))
 
@@ -67,7 +70,7 @@ async def get_slashings(call: CallContext, params: SlashingsParams) -> list[Slas
     limit = params.limit or MAX_SLASHINGS_PER_QUERY
     seats = {
         account: executor.name
-        for rollup in call.backend.genesis.rollups
+        for rollup in call.backend.amended_genesis.rollups
         for account, executor in zip(rollup.seat_accounts, rollup.executors, strict=True)
     }
     return [

@@ -8,8 +8,8 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import (
     AccountParams,
     BalancesParams,
+    ClientBlocksParams,
     EntriesParams,
-    GethBlocksParams,
     NoParams,
     RollupStateParams,
     RootsParams,
@@ -18,9 +18,9 @@ from sequencer.api.methods import (
 from sequencer.api.results.state import (
     AccountResponse,
     BalancesResponse,
+    ClientBlocksResponse,
     DevAccount,
     EntriesResponse,
-    GethBlocksResponse,
     RollupStateResponse,
     RootsResponse,
     StateResponse,
@@ -41,7 +41,7 @@ ASSETS_PER_UNIT = 16
 @handles(methods.GET_STATE)
 async def get_state(call: CallContext, params: StateParams) -> StateResponse:
     """Return the value of a key at the end of a height, by default the latest."""
-    rollup = read_rollup(params.rollup, call.backend.genesis, allow_system=True)
+    rollup = read_rollup(params.rollup, call.backend.amended_genesis, allow_system=True)
     height = await _choose_height(call, params.height)
     reading = await call.backend.read_state(height, rollup, params.key)
     is_resolved = reading.resolved_height == reading.height
@@ -57,13 +57,13 @@ async def get_rollup_state(call: CallContext, params: RollupStateParams) -> Roll
     return found
 
 
-@handles(methods.GET_GETH_BLOCKS)
-async def get_geth_blocks(call: CallContext, params: GethBlocksParams) -> GethBlocksResponse:
+@handles(methods.GET_CLIENT_BLOCKS)
+async def get_client_blocks(call: CallContext, params: ClientBlocksParams) -> ClientBlocksResponse:
     """Return a page of the blocks that this executor has stored for its execution client."""
-    if not (blocks := await call.backend.get_geth_blocks(params.first, params.last)):
+    if not (blocks := await call.backend.get_client_blocks(params.first, params.last)):
         message = "this node lacks that block of an execution client; ask another of the rollup's executors"
         raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})
-    return GethBlocksResponse(tuple(blocks))
+    return ClientBlocksResponse(tuple(blocks))
 
 
 @handles(methods.GET_ACCOUNT)
@@ -79,8 +79,8 @@ async def get_balances(call: CallContext, params: BalancesParams) -> BalancesRes
     A state cannot be searched by prefix, so this reads the balance of each asset. Execution conserves assets (A20),
     so only those of the genesis and deposited ether exist.
     """
-    rollup = read_rollup(params.rollup, call.backend.genesis)
-    assets = sorted({ETHER, *sum_genesis_assets(call.backend.genesis)})
+    rollup = read_rollup(params.rollup, call.backend.amended_genesis)
+    assets = sorted({ETHER, *sum_genesis_assets(call.backend.amended_genesis)})
     call.charge(len(assets) // ASSETS_PER_UNIT)
     height = call.backend.stored_height
     balances = {}
@@ -100,7 +100,7 @@ async def get_dev_accounts(call: CallContext, params: NoParams) -> list[DevAccou
 @handles(methods.DEV_GET_ENTRIES)
 async def get_entries(call: CallContext, params: EntriesParams) -> EntriesResponse:
     """Return a page of a namespace's state in key order. Only devnets serve this, because it scans the whole state."""
-    namespace = read_rollup(params.rollup, call.backend.genesis, allow_system=True)
+    namespace = read_rollup(params.rollup, call.backend.amended_genesis, allow_system=True)
     _require_devnet(call)
     height = await _choose_height(call, params.height)
     listing = await call.backend.list_entries(height, namespace, params.prefix or "")

@@ -62,7 +62,7 @@ _PREDICTIONS: Mapping[Status, PredictedStatus] = {
 async def send_transaction(call: CallContext, params: SendParams) -> TransactionStatus:
     """Submit one transaction. With `wait_ms`, wait until it is final and return its receipt."""
     started_at = trio.current_time()
-    item = read_item(params.transaction, call.backend.genesis)
+    item = read_item(params.transaction, call.backend.amended_genesis)
     call.charge(1)
     if params.preflight:
         await _run_preflight(call, item)
@@ -84,7 +84,7 @@ async def _run_preflight(call: CallContext, item: bytes) -> None:
     detail = "the transaction would abort on the current state"
     data: dict[str, object] = {"reason": dry_run.reason, "path": "$", "detail": detail}
     if dry_run.failures:
-        first, *others = make_failure_infos(dry_run.failures, call.backend.genesis)
+        first, *others = make_failure_infos(dry_run.failures, call.backend.amended_genesis)
         data |= {**asdict(first), "other_failures": others}
     raise RpcError(ErrorCode.REJECTED, f"{detail}: {dry_run.reason}", data)
 
@@ -144,7 +144,7 @@ async def send_transactions(call: CallContext, params: SendManyParams) -> Submis
     responses: dict[int, SubmissionResponse] = {}
     for index, transaction in enumerate(params.transactions):
         try:
-            items[index] = read_item(transaction, call.backend.genesis)
+            items[index] = read_item(transaction, call.backend.amended_genesis)
         except DecodeError as error:
             responses[index] = SubmissionResponse(None, "rejected", Reason.MALFORMED.value, error.path, error.reason)
         if index % DECODES_PER_CHECKPOINT == 0:
@@ -167,8 +167,8 @@ def _make_submission_response(submission: SubmissionResult) -> SubmissionRespons
 @handles(methods.SIMULATE_BUNDLE)
 async def simulate_bundle(call: CallContext, params: SimulateParams) -> SimulationResponse:
     """Dry-run a transaction as the only item of the next block, without submitting it."""
-    genesis = call.backend.genesis
-    item, is_signed = read_draft(params.transaction, genesis)
+    amended_genesis = call.backend.amended_genesis
+    item, is_signed = read_draft(params.transaction, amended_genesis)
     call.charge(1 + len(item) // SIMULATED_BYTES_PER_UNIT)
     height, dry_run = await call.backend.simulate_bundle(item, is_signed)
     return SimulationResponse(
@@ -177,8 +177,8 @@ async def simulate_bundle(call: CallContext, params: SimulateParams) -> Simulati
         reason=dry_run.reason,
         fee=Amount(dry_run.fee),
         rejection=_make_rejection_info(dry_run.rejection) if dry_run.rejection else None,
-        failures=make_failure_infos(dry_run.failures, genesis),
-        unevaluated_rollups=tuple(get_rollup_name(genesis, rollup) for rollup in dry_run.unevaluated_rollups),
+        failures=make_failure_infos(dry_run.failures, amended_genesis),
+        unevaluated_rollups=tuple(get_rollup_name(amended_genesis, rollup) for rollup in dry_run.unevaluated_rollups),
     )
 
 
@@ -191,20 +191,24 @@ async def get_receipt(call: CallContext, params: IdParams) -> ReceiptResponse:
     info = _make_transaction_info(record) if record else TransactionInfo(bundle_id, "unknown")
     return ReceiptResponse(
         **asdict(info),
-        failures=make_failure_infos(call.backend.get_executed_state().get_failures(bundle_id), call.backend.genesis),
+        failures=make_failure_infos(
+            call.backend.get_executed_state().get_failures(bundle_id), call.backend.amended_genesis
+        ),
         is_final=proof is not None,
-        legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.genesis),
+        legs=None if proof is None else _get_leg_positions(Receipt.from_bytes(proof), call.backend.amended_genesis),
         proof=proof,
         finality=await get_finality(call, proof),
         steps=await describe_steps(call.backend, proof),
     )
 
 
-def _get_leg_positions(receipt: Receipt, genesis: Genesis) -> tuple[LegPosition, ...] | None:
+def _get_leg_positions(receipt: Receipt, amended_genesis: Genesis) -> tuple[LegPosition, ...] | None:
     if receipt.envelope is None:
         return None
     return tuple(
-        LegPosition(get_rollup_name(genesis, leg.inclusion.namespace), leg.leg_digest, leg.inclusion.leaf_path.index)
+        LegPosition(
+            get_rollup_name(amended_genesis, leg.inclusion.namespace), leg.leg_digest, leg.inclusion.leaf_path.index
+        )
         for leg in receipt.legs
     )
 
@@ -223,11 +227,11 @@ def _make_transaction_info(record: TransactionRecord) -> TransactionInfo:
     )
 
 
-def make_failure_infos(failures: Iterable[LegFailure], genesis: Genesis) -> tuple[FailureInfo, ...]:
+def make_failure_infos(failures: Iterable[LegFailure], amended_genesis: Genesis) -> tuple[FailureInfo, ...]:
     """Convert failed conditions and operations to their API form."""
     return tuple(
         FailureInfo(
-            get_rollup_name(genesis, failure.rollup),
+            get_rollup_name(amended_genesis, failure.rollup),
             failure.code,
             f"$.{failure.path}",
             failure.expected,

@@ -45,7 +45,7 @@ async def get_proven_balances(call: CallContext, params: ProvenBalancesParams) -
 
 
 def _read_validity_rollup(call: CallContext, name: str) -> Rollup:
-    rollup = call.backend.genesis.get_rollup(read_rollup(name, call.backend.genesis))
+    rollup = call.backend.amended_genesis.get_rollup(read_rollup(name, call.backend.amended_genesis))
     if not rollup.has_validity_proofs:
         raise DecodeError("$.rollup", "must name a validity rollup")
     return rollup

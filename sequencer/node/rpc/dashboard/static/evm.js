@@ -1,4 +1,4 @@
-// Describes the accounts, blocks and transactions of the embedded EVM rollups, which are called chains here.
+// Describes the accounts, blocks and transactions of Ethereum rollups, which are called chains here.
 
 import { isKnownCall, showBytes, showCustomError, showInput, showLog, showOutput } from "./abi.js";
 import { hasControls } from "./controls.js";
@@ -12,7 +12,9 @@ const MAX_CALLS = 200;
 /** Deeper calls are indented no further, so that they stay readable. */
 const MAX_INDENT = 8;
 
-export const listChains = ({ rollups }) => rollups.filter(({ kind, evm_chain_id: chainId }) => chainId && kind === "embedded");
+export const listAllChains = ({ rollups }) => rollups.filter((rollup) => rollup.evm_chain_id);
+/** Returns the embedded chains, whose blocks every node has. */
+export const listChains = (status) => listAllChains(status).filter(({ kind }) => kind === "embedded");
 export const callChain = (name, method, ...params) => call(method, params, `evm/${name}`);
 export const blockLink = (name, number, text = Number(number)) => html("a", { href: searchUrl(`${name} ${Number(number)}`) }, text);
 
@@ -87,10 +89,11 @@ export async function describeEvmTransaction(chains, name, hash) {
   if (!transaction) return null;
   const receipt = await callChain(name, "eth_getTransactionReceipt", hash);
   const nameOf = (chainId) => chains.find((each) => Number(each.evm_chain_id) === Number(chainId)).name;
+  const isEmbedded = chains.some((each) => each.name === name && each.kind === "embedded");
   const { sourceTransaction: source, remoteTransactions: remotes = [] } = receipt ?? {};
   const fields = listFields({
     Hash: code(hash),
-    Block: receipt && blockLink(name, receipt.blockNumber),
+    Block: receipt && (isEmbedded ? blockLink(name, receipt.blockNumber) : formatQuantity(receipt.blockNumber)),
     Source: source && [hashLink(source.hash), ` on ${nameOf(source.chainId)}, whose cross-chain calls this system transaction records`],
     Sender: [addressLink(transaction.from), ` with nonce ${formatQuantity(transaction.nonce)}`],
     Target: transaction.to ? addressLink(transaction.to) : ["a new contract", Number(receipt?.status) === 1 && [" at ", addressLink(receipt.contractAddress)]],
@@ -100,13 +103,24 @@ export async function describeEvmTransaction(chains, name, hash) {
       : `at most ${formatQuantity(transaction.gas)}`,
   });
   if (!receipt) return fields;
-  const tracerConfig = { allChains: true, withLog: !Number(receipt.status) }; // Only the trace has the logs of an abort.
+  const tracerConfig = { allChains: isEmbedded || undefined, withLog: !Number(receipt.status) }; // Only the trace has the logs of an abort.
   const calls = await callChain(name, "debug_traceTransaction", hash, { tracer: "callTracer", tracerConfig }).then(
     (root) => drawCallTree(root, nameOf),
     (error) => note(`There is no trace: ${error.message}.`),
   );
   const effects = await Promise.all(remotes.map((remote) => describeRemoteEffects(nameOf(remote.chainId), remote.hash)));
   return [fields, html("h4", {}, "Calls"), calls, html("h4", {}, "Logs"), listLogs(receipt), effects];
+}
+
+/** Returns the fields of a transaction in an aborted wrapper, which has neither a receipt nor a trace. */
+export function describeAttempt(hash, { sender, to, value, input }) {
+  return listFields({
+    Hash: code(hash),
+    Sender: addressLink(sender),
+    Target: to ? addressLink(to) : "a new contract",
+    Value: formatEther(value),
+    Call: to && input.length > 2 && showInput(input),
+  });
 }
 
 /** Returns what a transaction did on another chain, given its system transaction there. */

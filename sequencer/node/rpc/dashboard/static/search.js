@@ -4,7 +4,7 @@ import { loadSignatures, showCustomError } from "./abi.js";
 import { accountLink, describeSequencerAccount, listNamedAccounts } from "./account.js";
 import { readTransactions } from "./chain.js";
 import { addressLink, code, formatNumber, hashLink, html, listFields, note, render, shortened, statusLabel } from "./dom.js";
-import { blockLink, describeAccount, describeEvmBlock, describeEvmTransaction, listChains } from "./evm.js";
+import { blockLink, describeAccount, describeAttempt, describeEvmBlock, describeEvmTransaction, listAllChains, listChains } from "./evm.js";
 import { findFailedChain, isDiscarded, ranOnChains } from "./outcomes.js";
 import { listTransactions } from "./overview.js";
 import { explainReason } from "./reasons.js";
@@ -14,6 +14,7 @@ import { describeTrace, fetchTrace, listLegLines } from "./trace.js";
 /** A search that takes longer than this says that it is running. */
 const PATIENCE_MS = 400;
 const MAX_LISTED_TRANSACTIONS = 50;
+const MAX_TRACED_TRANSACTIONS = 16;
 const ETHEREUM_ADDRESS_LENGTH = 42;
 const HASH_LENGTH = 66;
 
@@ -79,7 +80,7 @@ async function findEvmBlock(names, name, number) {
 }
 
 async function findAddress(status, address) {
-  const chains = status.rollups.filter((rollup) => rollup.evm_chain_id);
+  const chains = listAllChains(status);
   if (!chains.length) throw new Error("This network has no EVM rollup, and so no Ethereum addresses.");
   const describe = ({ name }) => describeAccount(name, address).catch((error) => note(`The account on ${name} is missing: ${error.message}.`));
   return ["Address", code(address), await Promise.all(chains.map(describe))];
@@ -95,8 +96,7 @@ async function findHash(chain, status, hash) {
   await loadSignatures();
   // This method also finds a bundle by the hash of a leg or of a system transaction.
   const report = status.rollups.some((each) => each.evm_chain_id) ? await call("seq_getRawBundle", [hash]) : null;
-  // A wrapper is shown like any other bundle, with the verdict on each leg.
-  if (report?.wrapperId) return describeTransaction(chains, await fetchTrace(report.wrapperId), null);
+  if (report?.wrapperId) return describeTransaction(listAllChains(status), await fetchTrace(report.wrapperId), report);
   const isSystem = report?.legs.length > 0 && report.bundleHash !== hash && report.legs.every((leg) => leg.hash !== hash);
   const receipt = await fetchTrace(report?.bundleHash ?? hash);
   // The sequencer's log keeps the outcome of a transaction whose EVM block is gone.
@@ -149,19 +149,30 @@ async function describeBlock(chain, height) {
 async function describeTransaction(chains, receipt, report) {
   const failedChain = await findFailedChain(chains, receipt);
   const fields = listFields({
-    Id: code(receipt.id),
+    Id: code(report?.bundleHash ?? receipt.id),
+    Wrapper: report?.wrapperId && report.wrapperId !== report.bundleHash && code(report.wrapperId),
     Status: [statusLabel(receipt.status), receipt.is_final && !Object.values(receipt.steps).includes("provisional") && " and final"],
     Steps: Object.entries(receipt.steps).map(([name, status]) => `${status ?? "no longer known"} on ${name}`).join(", "),
     Reason: receipt.reason && html("span", { title: receipt.reason }, explainReason(receipt.status, receipt.reason, failedChain)),
     Deadline: receipt.deadline,
-    Fee: !report && receipt.fee, // Ethereum transactions pay for gas instead.
+    Fee: (!report || report.wrapperId) && receipt.fee, // Ethereum transactions pay for gas instead.
     Plaintext: receipt.plaintext_id && hashLink(receipt.plaintext_id),
     Origin: receipt.is_decrypted && "decrypted after its block was finalized",
   });
   const trace = await describeTrace(receipt);
   const title = receipt.is_encrypted ? "Encrypted bundle" : receipt.legs?.length > 1 ? "Bundle" : "Transaction";
-  if (report) return [title, fields, trace, await Promise.all(report.legs.map((leg, index) => describeEvmLeg(chains, receipt, leg, index)))];
-  return [title, fields, trace, receipt.legs?.map((leg) => describeLeg(receipt, leg))];
+  return [title, fields, trace, await describeLegs(chains, receipt, report?.legs ?? [])];
+}
+
+/** `transactions` are the legs in a result of seq_getRawBundle, which omits those on other rollups. */
+function describeLegs(chains, receipt, transactions) {
+  const remaining = transactions.slice(0, MAX_TRACED_TRANSACTIONS);
+  const descriptions = (receipt.legs ?? []).flatMap((leg) => {
+    if (!remaining.length || !chains.some(({ name }) => name === leg.rollup)) return describeLeg(receipt, leg);
+    const count = receipt.legs.length > 1 ? 1 : remaining.length; // Plain transactions share one leg.
+    return remaining.splice(0, count).map((transaction) => describeEvmLeg(chains, receipt, transaction, leg.index));
+  });
+  return Promise.all(descriptions);
 }
 
 function describeLeg(receipt, leg) {
@@ -171,15 +182,17 @@ function describeLeg(receipt, leg) {
   return html("article", {}, heading, listFields({ Signer: accountLink(leg.signer, leg.signer_name) }), listLegLines(leg));
 }
 
-async function describeEvmLeg(chains, receipt, { hash, status, error, revertData }, index) {
+async function describeEvmLeg(chains, receipt, { hash, status, error, revertData, call: attempt }, index) {
   const { rollup } = receipt.legs[index];
   const result = {
     succeeded: receipt.status === "committed" ? statusLabel("committed", "succeeded") : statusLabel("undone", "succeeded, then undone"),
     failed: statusLabel("aborted", "failed"),
-    skipped: statusLabel("skipped", "did not run"),
+    skipped: statusLabel("skipped", attempt ? "no effect" : "did not run"),
   }[status];
   const heading = html("h3", {}, receipt.legs.length > 1 ? `Leg ${index} on ${rollup}` : `On ${rollup}`, result);
-  const details = (await describeEvmTransaction(chains, rollup, hash)) ?? listFields({ Hash: code(hash) });
+  const noteMissing = ({ message }) => note(`The transaction is missing: ${message}.`); // Its executors may be down.
+  const found = attempt ? describeAttempt(hash, attempt) : await describeEvmTransaction(chains, rollup, hash).catch(noteMissing);
+  const details = found ?? listFields({ Hash: code(hash) });
   const isOpen = receipt.status !== "aborted" || status === "failed";
   const customError = showCustomError(revertData);
   const failure = error && html("p", { class: "failure" }, customError ? ["execution reverted: ", customError] : error);

@@ -7,7 +7,7 @@ import secrets
 import trio
 
 from sequencer.api.errors import explain_abort
-from sequencer.execution.atomicity.development.controller import BUSY, NO_SNAPSHOT
+from sequencer.execution.development.controller import BUSY, NO_SNAPSHOT
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.chain import make_error
@@ -27,7 +27,7 @@ async def send_control(node: RpcBackend, backend: EvmBackend, control: Control) 
 
     Return false instead for a revert to an unknown snapshot, and for a new snapshot that may need another id.
     """
-    if rejection := controls.check_control_rules(control, node.genesis.item_rules):
+    if rejection := controls.check_control_rules(control, node.amended_genesis.item_rules):
         raise make_error(f"this test control {rejection.detail}")
     entries = controls.split_control(control, secrets.randbits(63))
     if len(entries) > MAX_PARTS:
@@ -55,7 +55,7 @@ async def _send_entry(node: RpcBackend, backend: EvmBackend, entry: Control | Pa
     leg = controls.make_control_leg(CONTROLLER.public_key, entry)
     valid_until = 2**62 + secrets.randbits(62)  # Equal controls from two nodes must not have the same id.
     bundle = Bundle(
-        network_id=node.genesis.network_id,
+        network_id=node.amended_genesis.network_id,
         payer=payer,
         nonce_key=0,
         sequence=backend.get_pending_sequence(payer),

@@ -10,7 +10,7 @@ from sequencer.api.ethereum import AddressParams, HashParams
 from sequencer.api.methods import NoParams
 from sequencer.api.state_dump import DumpedAccount, dump_accounts, parse_accounts
 from sequencer.node.http.cpu_budget import run_metered_thread
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.development.miner import Miner
 from sequencer.node.rpc.eth.development.token_balances import find_balance_edit
 from sequencer.node.rpc.eth.fees import get_gas_price
@@ -57,17 +57,17 @@ class Controls:
             await self._miner.catch_up()
         return is_applied
 
-    async def take_snapshot(self, chain: Chain, params: NoParams) -> str:
+    async def take_snapshot(self, chain: EthChain, params: NoParams) -> str:
         """Return the id of a new snapshot of all EVM rollups and their time."""
         while not await self._apply(control := controls.TakeSnapshot(self._miner.settings.snapshot_count + 1)):
             pass
         return hex(control.id)
 
-    async def revert(self, chain: Chain, params: api.SnapshotParams) -> bool:
+    async def revert(self, chain: EthChain, params: api.SnapshotParams) -> bool:
         """Return to a snapshot, and return whether it existed."""
         return await self._apply(controls.RevertToSnapshot(params.id))
 
-    async def reset(self, chain: Chain, params: api.ResetParams) -> None:
+    async def reset(self, chain: EthChain, params: api.ResetParams) -> None:
         """Return all EVM rollups to their first blocks. On a forked rollup, the options may name the current pin."""
         forking = (params.options or {}).get("forking", params.options)
         if _asks_for_fork(forking):
@@ -75,56 +75,56 @@ class Controls:
         if not await self._apply(controls.Reset()):
             raise make_error("a network that continues another one cannot return to block 0; use evm_snapshot")
 
-    async def increase_time(self, chain: Chain, params: api.TimeParams) -> int:
+    async def increase_time(self, chain: EthChain, params: api.TimeParams) -> int:
         """Return the seconds by which the clock is now ahead of the sequencer's time."""
         await self._apply(controls.IncreaseTime(params.seconds))
         clock = self._miner.settings.clock
         return (clock.value_ms - clock.set_ms) // 1_000
 
-    async def set_time(self, chain: Chain, params: api.DateParams) -> int:
+    async def set_time(self, chain: EthChain, params: api.DateParams) -> int:
         """Set the clock to any time, and return the seconds by which it is ahead of the latest block, or else 0."""
         await self._apply(controls.SetTime(params.seconds, is_exact=False))
         return max(0, params.seconds - chain.head.timestamp)
 
-    async def set_next_timestamp(self, chain: Chain, params: api.TimeParams) -> None:
+    async def set_next_timestamp(self, chain: EthChain, params: api.TimeParams) -> None:
         await self._set_next_timestamp(chain, params.seconds)
 
-    async def set_timestamp_interval(self, chain: Chain, params: api.TimeParams) -> None:
+    async def set_timestamp_interval(self, chain: EthChain, params: api.TimeParams) -> None:
         await self._apply(controls.SetTimestampInterval(params.seconds))
 
-    async def remove_timestamp_interval(self, chain: Chain, params: NoParams) -> bool:
+    async def remove_timestamp_interval(self, chain: EthChain, params: NoParams) -> bool:
         """Let the clock run again, and return whether an interval was set."""
         is_set = self._miner.settings.timestamp_interval is not None
         return is_set and await self._apply(controls.SetTimestampInterval(None))
 
-    async def _set_next_timestamp(self, chain: Chain, timestamp: int) -> None:
+    async def _set_next_timestamp(self, chain: EthChain, timestamp: int) -> None:
         if timestamp < (latest := self._find_previous_timestamp(chain)):
             message = f"timestamp {timestamp} is lower than the previous block's timestamp {latest}"
             raise RpcError(ErrorCode.INVALID_PARAMS, f"{message}; use evm_setTime to go back in time")
         await self._apply(controls.SetTime(timestamp, is_exact=True))
 
-    def _find_previous_timestamp(self, chain: Chain) -> int:
+    def _find_previous_timestamp(self, chain: EthChain) -> int:
         """Return the time of the newest block of any chain, because all chains share the clock.
 
         If `evm_setTime` has set the clock to before a block, the time that it has set counts instead.
         """
         settings = self._miner.settings
         now = settings.read_clock(chain.backend.make_runner().block.time_ms) // 1_000
-        rollups = chain.genesis.item_rules.evm_rollups.values()
+        rollups = chain.amended_genesis.item_rules.embedded_evm_rollups
         heads = (read_head(chain.backend.get_latest_state(rollup)) for rollup in rollups)
         return max(head.timestamp if head.timestamp <= now else settings.clock.value_ms // 1_000 for head in heads)
 
-    async def mine(self, chain: Chain, params: api.MineParams) -> None:
+    async def mine(self, chain: EthChain, params: api.MineParams) -> None:
         """Seal blocks on all rollups, each an interval after the previous one, and fill them from the waiting list."""
         await self._mine(chain, _read_count(params.count), params.interval or 0)
 
-    async def mine_like_hardhat(self, chain: Chain, params: api.MineParams) -> None:
+    async def mine_like_hardhat(self, chain: EthChain, params: api.MineParams) -> None:
         """Seal one block now and further ones at an interval, by default a second, as `hardhat_mine` does."""
         count = _read_count(params.count)
         await self._mine(chain, min(count, 1), 0)
         await self._mine(chain, count - 1, 1 if params.interval is None else params.interval, follows_head=True)
 
-    async def _mine(self, chain: Chain, count: int, interval: int, follows_head: bool = False) -> None:
+    async def _mine(self, chain: EthChain, count: int, interval: int, follows_head: bool = False) -> None:
         miner = self._miner
         async with miner.take_turn():
             while count > 0:
@@ -138,7 +138,7 @@ class Controls:
                 count -= sealed
                 follows_head = True
 
-    async def mine_at(self, chain: Chain, params: api.EvmMineParams) -> str:
+    async def mine_at(self, chain: EthChain, params: api.EvmMineParams) -> str:
         """Seal one or more blocks, optionally starting at a given timestamp, as `evm_mine` does."""
         timestamp, count = params.options or (None, 1)
         count = _read_count(count)
@@ -147,91 +147,91 @@ class Controls:
         await self._mine(chain, count, 0)
         return "0x0"
 
-    async def get_automine(self, chain: Chain, params: NoParams) -> bool:
+    async def get_automine(self, chain: EthChain, params: NoParams) -> bool:
         return self._miner.settings.is_automatic
 
-    async def set_automine(self, chain: Chain, params: api.SwitchParams) -> None:
+    async def set_automine(self, chain: EthChain, params: api.SwitchParams) -> None:
         """Turn automatic mining on or off. Turning it on ends interval mining, as in anvil."""
         await self._apply(controls.SetMining(params.enabled, 0 if params.enabled else self._miner.settings.interval_ms))
 
-    async def set_interval_mining(self, chain: Chain, params: api.IntervalParams) -> None:
+    async def set_interval_mining(self, chain: EthChain, params: api.IntervalParams) -> None:
         """Turn automatic mining off, and mine at this interval unless it is 0."""
         await self._apply(controls.SetMining(False, round(1_000 * params.seconds)))
 
-    async def get_interval_mining(self, chain: Chain, params: NoParams) -> int | None:
+    async def get_interval_mining(self, chain: EthChain, params: NoParams) -> int | None:
         """Return the mining interval in whole seconds, rounded down as in anvil, or None if there is none."""
         interval_ms = self._miner.settings.interval_ms
         return interval_ms // 1_000 if interval_ms else None
 
-    async def drop_transaction(self, chain: Chain, params: HashParams) -> bytes | None:
+    async def drop_transaction(self, chain: EthChain, params: HashParams) -> bytes | None:
         """Remove a waiting transaction with the rest of its bundle. Return its hash, or None if it was not waiting."""
         async with self._miner.take_turn():
             found = self._miner.waiting.find(params.hash)
             count = self._miner.waiting.drop(lambda entry: entry is found and chain.rollup.id in entry.rollups)
         return params.hash if count else None
 
-    async def drop_like_hardhat(self, chain: Chain, params: HashParams) -> bool:
+    async def drop_like_hardhat(self, chain: EthChain, params: HashParams) -> bool:
         return await self.drop_transaction(chain, params) is not None
 
-    async def drop_all(self, chain: Chain, params: NoParams) -> None:
+    async def drop_all(self, chain: EthChain, params: NoParams) -> None:
         async with self._miner.take_turn():
             self._miner.waiting.drop(lambda entry: chain.rollup.id in entry.rollups)
 
-    async def drop_from_sender(self, chain: Chain, params: AddressParams) -> None:
+    async def drop_from_sender(self, chain: EthChain, params: AddressParams) -> None:
         nonce_key = make_evm_account(chain.rollup.id, params.address), 0
         async with self._miner.take_turn():
             self._miner.waiting.drop(lambda entry: nonce_key in dict(entry.nonces))
 
-    async def set_base_fee(self, chain: Chain, params: api.ValueParams) -> None:
+    async def set_base_fee(self, chain: EthChain, params: api.ValueParams) -> None:
         await self._apply(controls.EditChain(chain.rollup.id, base_fee=_check_limit(params.value, MAX_BASE_FEE)))
 
-    async def set_gas_limit(self, chain: Chain, params: api.ValueParams) -> bool:
+    async def set_gas_limit(self, chain: EthChain, params: api.ValueParams) -> bool:
         if params.value < MIN_GAS_LIMIT:
             raise DecodeError("$.value", f"must be at least {MIN_GAS_LIMIT}")
         return await self._apply(controls.EditChain(chain.rollup.id, gas_limit=params.value))
 
-    async def set_coinbase(self, chain: Chain, params: AddressParams) -> None:
+    async def set_coinbase(self, chain: EthChain, params: AddressParams) -> None:
         await self._apply(controls.EditChain(chain.rollup.id, coinbase=params.address))
 
-    async def get_coinbase(self, chain: Chain, params: NoParams) -> bytes:
+    async def get_coinbase(self, chain: EthChain, params: NoParams) -> bytes:
         return chain.settings.coinbase
 
-    async def _edit(self, chain: Chain, *edits: AccountEdit) -> bool:
+    async def _edit(self, chain: EthChain, *edits: AccountEdit) -> bool:
         return await self._apply(controls.EditAccounts(chain.rollup.id, edits))
 
-    async def set_balance(self, chain: Chain, params: api.NumberParams) -> None:
+    async def set_balance(self, chain: EthChain, params: api.NumberParams) -> None:
         await self._edit(chain, AccountEdit(params.address, _encode_balance(params.value)))
 
-    async def add_balance(self, chain: Chain, params: api.NumberParams) -> None:
+    async def add_balance(self, chain: EthChain, params: api.NumberParams) -> None:
         async with self._miner.take_turn():
             balance = read_account(await chain.get_accounts(None), params.address).balance + params.value
             edit = AccountEdit(params.address, _encode_balance(balance))
             await self._miner.apply(controls.EditAccounts(chain.rollup.id, (edit,)))
 
-    async def set_token_balance(self, chain: Chain, params: api.TokenBalanceParams) -> None:
+    async def set_token_balance(self, chain: EthChain, params: api.TokenBalanceParams) -> None:
         """Set an account's balance of an ERC-20 token. The token's total supply stays."""
         await self._miner.catch_up()
         edit = await find_balance_edit(chain, token=params.token, owner=params.address, balance=params.balance)
         await self._edit(chain, edit)
 
-    async def set_nonce(self, chain: Chain, params: api.NumberParams) -> None:
+    async def set_nonce(self, chain: EthChain, params: api.NumberParams) -> None:
         await self._edit(chain, AccountEdit(params.address, nonce=_check_limit(params.value, MAX_NONCE)))
 
-    async def set_code(self, chain: Chain, params: api.CodeParams) -> None:
+    async def set_code(self, chain: EthChain, params: api.CodeParams) -> None:
         await self._edit(chain, AccountEdit(params.address, code=params.code))
 
-    async def set_storage(self, chain: Chain, params: api.SlotParams) -> bool:
+    async def set_storage(self, chain: EthChain, params: api.SlotParams) -> bool:
         slot = params.slot.to_bytes(32), params.value.to_bytes(32)
         return await self._edit(chain, AccountEdit(params.address, storage=(slot,)))
 
-    async def dump_state(self, chain: Chain, params: api.DumpParams) -> bytes:
+    async def dump_state(self, chain: EthChain, params: api.DumpParams) -> bytes:
         """Return the accounts of this rollup in anvil's format."""
         if params.has_history:
             raise DecodeError("$.has_history", "is not supported; start the devnet with --home to keep its history")
         state = chain.backend.get_latest_state(chain.rollup.id)
         return await run_metered_thread(lambda: dump_accounts(state, chain.add_upstream(state)))
 
-    async def load_state(self, chain: Chain, params: api.LoadParams) -> bool:
+    async def load_state(self, chain: EthChain, params: api.LoadParams) -> bool:
         """Merge a dump's accounts into this rollup, and return whether that was applied.
 
         As on anvil, no nonce decreases.
@@ -248,10 +248,10 @@ class Controls:
             edits = await run_metered_thread(lambda: _list_edits(accounts, state))
             return await self._miner.apply(controls.EditAccounts(chain.rollup.id, edits))
 
-    async def get_node_info(self, chain: Chain, params: NoParams) -> Json:
+    async def get_node_info(self, chain: EthChain, params: NoParams) -> Json:
         """Describe the chain in anvil's format. An upstream's URL is left out, because it usually contains a secret."""
         head = chain.head
-        pin = chain.genesis.pins.get(chain.rollup.id)
+        pin = chain.amended_genesis.pins.get(chain.rollup.id)
         return {
             "currentBlockNumber": hex(head.number),
             "currentBlockTimestamp": head.timestamp,
@@ -267,18 +267,18 @@ class Controls:
             "forkConfig": {"forkUrl": None, "forkBlockNumber": pin and pin.number, "forkRetryBackoff": None},
         }
 
-    async def get_metadata(self, chain: Chain, params: NoParams) -> Json:
+    async def get_metadata(self, chain: EthChain, params: NoParams) -> Json:
         """Describe the chain in Hardhat's format.
 
         Hardhat Ignition discards its record of a deployment when the instance id changes.
         """
         head = chain.head
-        pin = chain.genesis.pins.get(chain.rollup.id)
+        pin = chain.amended_genesis.pins.get(chain.rollup.id)
         forked = pin and {"chainId": pin.chain_id, "forkBlockNumber": pin.number, "forkBlockHash": pin.hash}
         return {
             "clientVersion": CLIENT_VERSION,
             "chainId": chain.rollup.chain_id,
-            "instanceId": keccak(chain.genesis.network_id + self._miner.settings.reset_count.to_bytes(8)),
+            "instanceId": keccak(chain.amended_genesis.network_id + self._miner.settings.reset_count.to_bytes(8)),
             "latestBlockNumber": head.number,
             "latestBlockHash": chain.head_hash,
             **({"forkedNetwork": forked} if forked else {}),
@@ -292,7 +292,7 @@ def _asks_for_fork(forking: object) -> bool:
     return bool(forking)
 
 
-async def _require_current_pin(chain: Chain, forking: object) -> None:
+async def _require_current_pin(chain: EthChain, forking: object) -> None:
     """Raise `DecodeError` unless the options of a reset name the block from which the chain is already forked."""
     path = "$.options.forking"
     upstream = chain.upstream

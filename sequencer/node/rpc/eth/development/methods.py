@@ -10,7 +10,7 @@ from sequencer.node.rpc.eth.development import wallet
 from sequencer.node.rpc.eth.development.controls import Controls
 
 
-def list_development_methods(controls: Controls, accounts: wallet.Wallet) -> list[ChainMethod]:
+def list_development_methods(controls: Controls, accounts: wallet.DevelopmentWallet) -> list[ChainMethod]:
     """Return the name, the parameter struct and the function of each method."""
     also_hardhat: list[ChainMethod] = [
         ("setBalance", api.NumberParams, controls.set_balance),

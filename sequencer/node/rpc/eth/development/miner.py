@@ -13,8 +13,8 @@ from contextlib import asynccontextmanager
 import trio
 
 from sequencer.api.errors import RpcError
-from sequencer.execution.atomicity.development.settings import Settings, read_settings
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.execution.development.settings import Settings, read_settings
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.development.control_sender import send_control
@@ -54,6 +54,10 @@ class Miner:
         self._pending: tuple[object, list[EvmBundle], EvmRunner] | None = None
         """The state and time from which the pending blocks were last built, their items and their runner."""
 
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return self._waiting.get_queue_sizes()
+
     @property
     def settings(self) -> Settings:
         return read_settings(self._node.get_executed_state().get_system_value)
@@ -67,12 +71,12 @@ class Miner:
         return self._waiting
 
     def _get_version(self) -> object:
-        rollups = self._node.genesis.item_rules.evm_rollups.values()
+        rollups = self._node.amended_genesis.item_rules.embedded_evm_rollups
         return self.settings, [self._backend.get_latest_state(rollup).root for rollup in rollups]
 
     async def submit(self, item: bytes) -> Accepted | Rejection:
         """Accept an item, and wait for it if it is mined automatically. Hardhat's tests rely on that wait."""
-        bundle = check_mined_item(item, self._node.genesis.item_rules)
+        bundle = check_mined_item(item, self._node.amended_genesis.item_rules)
         if isinstance(bundle, Rejection):
             return bundle
         if self._backend.upstreams:
@@ -217,7 +221,7 @@ class Miner:
 
     def _has_short_interval(self) -> bool:
         """Return whether the heights of an idle network are too far apart for the mining interval."""
-        return 0 < self.settings.interval_ms < 2 * self._node.genesis.parameters.idle_ms
+        return 0 < self.settings.interval_ms < 2 * self._node.amended_genesis.parameters.idle_ms
 
     def _is_interval_ending(self) -> bool:
         return self._is_block_due(lead_ms=min(INTERVAL_LEAD_MS, self.settings.interval_ms))

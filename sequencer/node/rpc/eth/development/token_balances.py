@@ -6,7 +6,7 @@ import msgspec
 
 from sequencer.api.ethereum import CallObject
 from sequencer.node.rpc.eth.calls import CallState, open_state
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import make_storage_key
@@ -28,7 +28,7 @@ class _Account(msgspec.Struct):
     storage: dict[str, str] = {}
 
 
-async def find_balance_edit(chain: Chain, token: bytes, owner: bytes, balance: int) -> AccountEdit:
+async def find_balance_edit(chain: EthChain, token: bytes, owner: bytes, balance: int) -> AccountEdit:
     """Return an edit of one slot after which `balanceOf(owner)` returns `balance`, or raise `RpcError`."""
     tracer = Tracer(False, '{"tracer":"prestateTracer"}', chain.limits.max_trace_bytes)
     async with chain.backend.slots.hold():

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import NamedTuple
 
-from sequencer.execution.atomicity.development.settings import read_settings
-from sequencer.execution.atomicity.development.undo_log import UndoLog
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
+from sequencer.execution.development.settings import read_settings
+from sequencer.execution.development.undo_log import UndoLog
 from sequencer.ordering.mempool.evm_index import EvmIndex
 from sequencer.ordering.mempool.replacement import check_price_bump
 from sequencer.protocol.ethereum.state import read_account
@@ -42,6 +42,10 @@ class WaitingList:
         self.index = EvmIndex()
         self._arrivals: dict[Digest, _Arrival] = {}
         self._size = 0
+
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        return {"miner_miscount": self._size - sum(len(bundle.item_bytes) for bundle in self.bundles.values())}
 
     def add(self, bundle: EvmBundle, runner: EvmRunner) -> Rejection | None:
         """Add a new item in place of those that use its nonces, or return why it is refused."""

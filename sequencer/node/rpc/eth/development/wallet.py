@@ -14,8 +14,8 @@ from sequencer.api import ethereum_controls as api
 from sequencer.api.methods import NoParams
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth import submission
-from sequencer.node.rpc.eth.chain import Chain, make_error
-from sequencer.node.rpc.eth.simulation.completion import complete_call
+from sequencer.node.rpc.eth.chain import EthChain, make_error
+from sequencer.node.rpc.eth.completion import complete_call
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import transaction as transactions
 from sequencer.protocol.ethereum.hashing import keccak
@@ -26,7 +26,7 @@ from sequencer.protocol.items.control import L1_REFUSAL
 MAX_IMPERSONATED = 65_536
 
 
-class Wallet:
+class DevelopmentWallet:
     """The RPC methods that sign and send for the unlocked and impersonated accounts of one rollup.
 
     Only this node knows which accounts are impersonated, and only until it stops.
@@ -41,26 +41,26 @@ class Wallet:
         self._lock = trio.Lock()
         """Held from choosing a nonce until the transaction is mined, so that the next estimate sees its effects."""
 
-    async def impersonate(self, chain: Chain, params: eth.AddressParams) -> None:
+    async def impersonate(self, chain: EthChain, params: eth.AddressParams) -> None:
         _check_impersonation(chain)
         if len(self._impersonated) >= MAX_IMPERSONATED:
             raise make_error("too many impersonated accounts; use anvil_autoImpersonateAccount")
         self._impersonated.add(params.address)
 
-    async def stop_impersonating(self, chain: Chain, params: eth.AddressParams) -> None:
+    async def stop_impersonating(self, chain: EthChain, params: eth.AddressParams) -> None:
         self._impersonated.discard(params.address)
 
-    async def impersonate_all(self, chain: Chain, params: api.SwitchParams) -> None:
+    async def impersonate_all(self, chain: EthChain, params: api.SwitchParams) -> None:
         _check_impersonation(chain)
         self._impersonates_all = params.enabled
 
-    async def send_transaction(self, chain: Chain, params: eth.TransactionParams) -> bytes:
+    async def send_transaction(self, chain: EthChain, params: eth.TransactionParams) -> bytes:
         """Complete, sign and submit a transaction, and return its hash."""
         async with self._lock:
             raw = await self.sign_transaction(chain, params)
             return await submission.send_transaction(self._submit, chain, eth.DataParams(raw))
 
-    async def send_unsigned(self, chain: Chain, params: eth.TransactionParams) -> bytes:
+    async def send_unsigned(self, chain: EthChain, params: eth.TransactionParams) -> bytes:
         """Complete and submit a transaction in any sender's name without that sender's key, and return its hash."""
         _check_impersonation(chain)
         if params.transaction.sender is None:
@@ -69,7 +69,7 @@ class Wallet:
             raw = transactions.impersonate(await complete_call(chain, params.transaction)).raw
             return await submission.send_transaction(self._submit, chain, eth.DataParams(raw))
 
-    async def sign_transaction(self, chain: Chain, params: eth.TransactionParams) -> bytes:
+    async def sign_transaction(self, chain: EthChain, params: eth.TransactionParams) -> bytes:
         """Complete and sign a transaction, and return its bytes. The sender defaults to the first account."""
         sender = params.transaction.sender or next(iter(self._keys))
         is_impersonated = self._impersonates_all or sender in self._impersonated
@@ -84,16 +84,16 @@ class Wallet:
         transaction = await complete_call(chain, structs.replace(params.transaction, sender=sender))
         return (transactions.sign_transaction(transaction, key) if key else transactions.impersonate(transaction)).raw
 
-    async def list_accounts(self, chain: Chain, params: NoParams) -> list[bytes]:
+    async def list_accounts(self, chain: EthChain, params: NoParams) -> list[bytes]:
         """Return the unlocked accounts."""
         return list(self._keys)
 
-    async def sign_message(self, chain: Chain, params: api.SignParams | api.PersonalSignParams) -> bytes:
+    async def sign_message(self, chain: EthChain, params: api.SignParams | api.PersonalSignParams) -> bytes:
         """Return the EIP-191 signature of a message."""
         prefix = b"\x19Ethereum Signed Message:\n%d" % len(params.message)
         return sign_digest(self._get_key(params.address), keccak(prefix + params.message))
 
-    async def sign_typed_data(self, chain: Chain, params: api.TypedDataParams) -> bytes:
+    async def sign_typed_data(self, chain: EthChain, params: api.TypedDataParams) -> bytes:
         """Return the EIP-712 signature of structured data."""
         key = self._get_key(params.address)
         return sign_digest(key, await run_metered_thread(lambda: _hash_typed_data(params.data)))
@@ -104,8 +104,8 @@ class Wallet:
         return key
 
 
-def _check_impersonation(chain: Chain) -> None:
-    if not chain.genesis.item_rules.allows_state_edits:
+def _check_impersonation(chain: EthChain) -> None:
+    if not chain.amended_genesis.item_rules.allows_state_edits:
         raise make_error(f"impersonation {L1_REFUSAL}")
 
 

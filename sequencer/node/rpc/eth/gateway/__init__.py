@@ -7,6 +7,7 @@ payer         signs wrappers, and passes their price on to the senders
 transactions  the pool of plain transactions, which packs them into wrappers
 bundles       accepts bundles, and wraps them again if their messages have changed
 index         finds the decided wrapper of a transaction, whoever paid for it
+ids           lets other methods use the index
 reports       describes a wrapper for `seq_getRawBundle`
 
 A *wrapper* is a bundle of the sequencer whose legs carry signed Ethereum transactions. A *plain* transaction is one

@@ -7,9 +7,11 @@ that gateway has failed or restarted.
 from __future__ import annotations
 
 from collections import OrderedDict
+from typing import NamedTuple
 
 import trio
 
+from sequencer.api.methods import MAX_FOUND_IDS
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import decode
@@ -42,18 +44,32 @@ def list_hashes(bundle: Bundle, status: Status, rules: ItemRules) -> list[Digest
     return hashes
 
 
+class IndexedWrapper(NamedTuple):
+    """A decided wrapper."""
+
+    id: Digest
+    status: Status
+    is_plain: bool
+
+
 class WrapperIndex:
     """Follows the stored blocks. A committed wrapper takes precedence, and otherwise the latest one."""
 
     def __init__(self, node: RpcBackend, rollup: RollupId) -> None:
         self.height: Height = max(0, node.stored_height - RESTORED_HEIGHTS)
         """The last block that has been indexed."""
-        self.wrappers: OrderedDict[Digest, tuple[Digest, Status]] = OrderedDict()
-        """The id and the outcome of a wrapper, by the hash of its bundle and of each of its transactions."""
+        self.wrappers: OrderedDict[Digest, IndexedWrapper] = OrderedDict()
+        """Each wrapper, by the hash of its bundle and of each of its transactions."""
         self._node = node
         self._rollup = rollup
         self._undecided: dict[Digest, Bundle] = {}
         """The bundles that were pending after an earlier call of `catch_up`, and need not be read from the disk."""
+
+    def complete(self, prefix: str) -> list[Digest]:
+        """Return some of the hashes that start with `prefix`, which is `0x` and hex digits."""
+        lowest = bytes.fromhex(prefix[2:].ljust(64, "0"))
+        highest = bytes.fromhex(prefix[2:].ljust(64, "f"))
+        return [digest for digest in self.wrappers if lowest <= digest <= highest][:MAX_FOUND_IDS]
 
     async def catch_up(self) -> None:
         """Index the blocks that have been stored since the last call."""
@@ -87,9 +103,9 @@ class WrapperIndex:
         self.height = block.header.height
 
     def _add(self, bundle: Bundle, decision: Decision) -> None:
-        for digest in list_hashes(bundle, decision.status, self._node.genesis.item_rules):
-            if digest not in self.wrappers or self.wrappers[digest][1] is not Status.COMMIT:
-                self.wrappers[digest] = decision.item_id, decision.status
+        for digest in list_hashes(bundle, decision.status, self._node.amended_genesis.item_rules):
+            if digest not in self.wrappers or self.wrappers[digest].status is not Status.COMMIT:
+                self.wrappers[digest] = IndexedWrapper(decision.item_id, decision.status, not get_valid_until(bundle))
                 self.wrappers.move_to_end(digest)
         while len(self.wrappers) > MAX_HASHES:
             self.wrappers.popitem(last=False)

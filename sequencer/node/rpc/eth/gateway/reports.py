@@ -18,6 +18,7 @@ from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
 from sequencer.protocol.items.wrapper import EthereumLeg, read_wrapper
 from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.protocol.primitives import Digest
+from sequencer.vm.evm.legs import read_custom_error
 
 RECEIPT_SECONDS = 2.0
 """How long a report waits for the blocks of a committed wrapper, whose state the client may read next."""
@@ -27,7 +28,8 @@ RECEIPT_POLL_SECONDS = 0.1
 def describe_wrapper(digest: Digest, trace: BundleTrace, rules: ItemRules) -> api.BundleReport:
     """Return what the log says about a wrapper. If `digest` is one of its plain transactions, report only on that."""
     assert trace.bundle is not None
-    wrapper = read_wrapper(trace.bundle, rules)
+    needs_senders = trace.status is BundleStatus.ABORTED
+    wrapper = read_wrapper(trace.bundle, rules, trace.bundle.rollups if needs_senders else ())
     bundle_hash = trace.bundle_id
     legs = wrapper.legs
     hashes = [leg.transaction.hash for leg in wrapper.legs]
@@ -60,9 +62,15 @@ def _describe_leg(leg: EthereumLeg, trace: BundleTrace) -> api.LegReport:
     if trace.status is BundleStatus.ABORTED and trace.result is not None:
         failed = trace.result.reason.partition("@")[2].partition(".")[0]
         report["status"] = "failed" if failed == path else "skipped"
+        transaction = leg.transaction
+        report["call"] = api.AttemptedCall(
+            sender=transaction.sender, to=transaction.to or None, value=hex(transaction.value), input=transaction.data
+        )
         for failure in trace.failures:
             if failed == path == failure.path:
                 report["error"] = failure.actual
+                if revert_data := read_custom_error(failure.actual):
+                    report["revertData"] = revert_data
     return report
 
 

@@ -21,7 +21,7 @@ from sequencer.node.rpc.eth.gateway.payer import PLAIN_NONCE_KEY, Payer, Unfunde
 from sequencer.node.rpc.eth.gateway.transactions import (
     ENTRY_HEADER_BYTES,
     MAX_PAYLOAD_BYTES,
-    Entry,
+    PooledTransaction,
     TransactionPool,
 )
 from sequencer.node.rpc.eth.scheduling import run_sliced
@@ -51,6 +51,7 @@ Together they hold about as much gas as `MAX_PLAIN_WRAPPERS` full ones.
 """
 GETH_SEAL_SECONDS = 1.0
 """An execution client's nonces are read this long after a commit, and at most this often for one sender."""
+INDEX_WAIT_SECONDS = 1.5
 MAX_ACCOUNT_READS = 256
 """Limit on the senders whose nonces are read after one block."""
 _FAILURES = (RpcError, DecodeError, LocalError)
@@ -80,10 +81,20 @@ class Gateway:
         self._pool = TransactionPool()
         self._journal = open_journal(self._add_again, self._list_waiting)
         self._index = WrapperIndex(node, rollup.id)
-        self._wrappers: dict[Digest, list[Entry]] = {}
+        self._wrappers: dict[Digest, list[PooledTransaction]] = {}
         self._wakeup = trio.Event()
         self._problem: str | None = None
         """Why the latest plain wrapper was refused."""
+
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        sizes = {
+            "wrappers": len(self._wrappers),
+            **self.bundles.get_queue_sizes(),
+            **self._pool.get_queue_sizes(),
+            **self._journal.get_queue_sizes(),
+        }
+        return {f"gateway_{name}": size for name, size in sizes.items()}
 
     async def get_pending_nonce(self, address: bytes) -> int:
         held = self._pool.list_nonces(address)  # Listed first, so that a block that is sealed meanwhile is not missed.
@@ -164,7 +175,7 @@ class Gateway:
 
     def _decode(self, raw: bytes) -> Transaction:
         """Return a transaction that passes the checks that need no state, or raise `RpcError`."""
-        rules = self._node.genesis.item_rules
+        rules = self._node.amended_genesis.item_rules
         if len(raw) > (limit := MAX_PAYLOAD_BYTES - ENTRY_HEADER_BYTES):
             raise make_error(f"oversized data: transaction size {len(raw)}, limit {limit}")
         with refuse_invalid():
@@ -206,20 +217,33 @@ class Gateway:
 
         Either may be None. For example, a transaction whose wrapper has aborted is pending while it waits for another.
         """
-        wrapper_id, status = self._index.wrappers.get(digest) or (None, None)
+        wrapper_id, status, _ = self._index.wrappers.get(digest) or (None, None, None)
         if digest in self._pool.dropped:
             return wrapper_id, self._pool.dropped[digest]
         if status is Status.COMMIT:
             return wrapper_id, None
-        if (submission := self.bundles.submissions.get(digest)) is not None:
+        if (submission := self.bundles.find(digest)) is not None:
             return submission.wrapper_id or None, BundleStatus.PENDING if submission.committed_at is None else None
         return wrapper_id, BundleStatus.PENDING if digest in self._pool.entries else None
 
+    async def find_bundles(self, hashes: list[Digest]) -> list[Digest | None]:
+        """Return the id of the wrapper of each included transaction, or None unless it is a leg of a recent bundle."""
+        indexed = self._index.wrappers
+        if any(digest not in indexed or indexed[digest].status is not Status.COMMIT for digest in hashes):
+            await self.wait_for_index()
+        return [None if wrapper is None or wrapper.is_plain else wrapper.id for wrapper in map(indexed.get, hashes)]
+
+    async def find_hashes(self, prefix: str) -> list[Digest]:
+        """Return some of the hashes of decided bundles and transactions that start with `0x` and these digits."""
+        await self.wait_for_index()
+        return self._index.complete(prefix)
+
     async def wait_for_index(self) -> None:
-        """Wait until `find` knows the wrappers that have been decided so far."""
+        """Wait a short while until `find` knows the wrappers that have been decided so far."""
         height = self._node.get_executed_state().height
-        while self._index.height < height:  # noqa: ASYNC110 # The wait is rare and short.
-            await trio.sleep(0.01)
+        with trio.move_on_after(INDEX_WAIT_SECONDS):
+            while self._index.height < height:  # noqa: ASYNC110 # The wait is rare and short.
+                await trio.sleep(0.01)
 
     async def run(self) -> None:
         """Wrap the accepted transactions and follow the outcomes of the wrappers, until cancelled."""

@@ -17,7 +17,7 @@ from sequencer.node.rpc.eth.chain import make_error, require
 from sequencer.ordering.mempool.evm_index import MAX_RECENT_HASHES
 from sequencer.ordering.mempool.replacement import PRICE_BUMP_PERCENT
 from sequencer.protocol.ethereum import admission
-from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
@@ -52,7 +52,7 @@ def _is_payable(transaction: Transaction, base_fee: int, surcharge: int) -> bool
 
 
 @dataclass(slots=True)
-class Entry:
+class PooledTransaction:
     """A transaction of the pool. Times are in seconds."""
 
     transaction: Transaction
@@ -68,9 +68,9 @@ class _Queue:
     nonce: int
     """The sender's next nonce on the chain, as last read."""
     checked_at: float
-    entries: dict[int, Entry] = field(default_factory=dict)
+    entries: dict[int, PooledTransaction] = field(default_factory=dict)
 
-    def list_executable(self) -> Iterator[Entry]:
+    def list_executable(self) -> Iterator[PooledTransaction]:
         return (self.entries[nonce] for nonce in takewhile(self.entries.__contains__, count(self.nonce)))
 
 
@@ -78,7 +78,7 @@ class TransactionPool:
     """Holds each sender's transactions by nonce."""
 
     def __init__(self) -> None:
-        self.entries: dict[Digest, Entry] = {}
+        self.entries: dict[Digest, PooledTransaction] = {}
         self.dropped: dict[Digest, BundleStatus] = {}
         """The latest transactions that the pool has given up on."""
         self._queues: dict[bytes, _Queue] = {}
@@ -86,7 +86,12 @@ class TransactionPool:
         self._arrivals = 0
         self._recent: deque[Digest] = deque(maxlen=MAX_RECENT_HASHES)
 
-    def add(self, transaction: Transaction, account: Account, base_fee: int, now: float) -> None:
+    def get_queue_sizes(self) -> dict[str, int]:
+        """Return the counts that are zero while the node owes nothing, by name."""
+        # The pool itself need not drain, because a transaction can wait behind a missing nonce.
+        return {"pool_miscount": self._bytes - sum(len(entry.transaction.raw) for entry in self.entries.values())}
+
+    def add(self, transaction: Transaction, account: EvmAccount, base_fee: int, now: float) -> None:
         """Accept a transaction that has passed the stateless checks, or raise `RpcError` with geth's message."""
         require(admission.check_eoa(account.code_hash != EMPTY_CODE_HASH))
         self._advance(transaction.sender, account.nonce)
@@ -108,7 +113,7 @@ class TransactionPool:
         if replaced is not None:
             self._remove(replaced, BundleStatus.REPLACED)
         self._queues[transaction.sender] = queue
-        new_entry = Entry(transaction, now)
+        new_entry = PooledTransaction(transaction, now)
         queue.entries[transaction.nonce] = new_entry
         self.entries[transaction.hash] = new_entry
         self.dropped.pop(transaction.hash, None)
@@ -129,12 +134,12 @@ class TransactionPool:
         unseen = 0 if seen is None else max(0, self._arrivals - seen)
         return list(islice(reversed(self._recent), unseen))[::-1], self._arrivals
 
-    def take(self, base_fee: int, surcharge: int = 0, is_single: bool = False) -> list[Entry]:
+    def take(self, base_fee: int, surcharge: int = 0, is_single: bool = False) -> list[PooledTransaction]:
         """Mark and return the transactions of the next wrapper. Senders take turns.
 
         A wrapper for a secured rollup `is_single`, so it gets at most one transaction (W3).
         """
-        taken = list[Entry]()
+        taken = list[PooledTransaction]()
         gas = 0
         size = 0
         for sender, queue in list(self._queues.items()):
@@ -154,7 +159,7 @@ class TransactionPool:
                     return taken
         return taken
 
-    def settle(self, entries: Iterable[Entry], is_committed: bool, now: float) -> None:
+    def settle(self, entries: Iterable[PooledTransaction], is_committed: bool, now: float) -> None:
         """Record the fate of a wrapper. If it did not commit, its transactions wait for another."""
         for entry in entries:
             entry.is_wrapped = is_committed
@@ -198,7 +203,7 @@ class TransactionPool:
             for entry in [entry for key, entry in queue.entries.items() if key < nonce]:
                 self._remove(entry)
 
-    def _remove(self, entry: Entry, status: BundleStatus | None = None) -> None:
+    def _remove(self, entry: PooledTransaction, status: BundleStatus | None = None) -> None:
         transaction = entry.transaction
         queue = self._queues[transaction.sender]
         del self.entries[transaction.hash], queue.entries[transaction.nonce]
@@ -211,7 +216,7 @@ class TransactionPool:
                 del self.dropped[next(iter(self.dropped))]
 
 
-def _check_replacement(entry: Entry, new: Transaction) -> None:
+def _check_replacement(entry: PooledTransaction, new: Transaction) -> None:
     old = entry.transaction
     factor = 100 + PRICE_BUMP_PERCENT
     if entry.is_wrapped:

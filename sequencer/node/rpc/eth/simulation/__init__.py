@@ -1,7 +1,5 @@
 """The methods that run transactions and bundles without submitting them.
 
-completion    chooses a transaction's missing nonce, gas and fees
-access_lists  lists the state that a transaction uses
 blocks        runs calls in hypothetical blocks
 bundles       reads and admits a bundle, and passes it to one of two runners, which also estimate gas
 embedded      runs a bundle on embedded rollups as a block would

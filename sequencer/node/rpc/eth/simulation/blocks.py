@@ -12,7 +12,7 @@ from sequencer.api import ethereum as api
 from sequencer.api.errors import ErrorCode, RpcError, SimulationCode
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import CallState, open_next_block
-from sequencer.node.rpc.eth.chain import AdmissionError, Chain
+from sequencer.node.rpc.eth.chain import AdmissionError, EthChain
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json
 from sequencer.node.rpc.eth.overrides import override_block
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
@@ -42,7 +42,7 @@ _CODES_BY_FAILURE = {
 }
 
 
-async def simulate_blocks(chain: Chain, params: api.SimulateParams) -> list[Json]:
+async def simulate_blocks(chain: EthChain, params: api.EthSimulateParams) -> list[Json]:
     """Return the simulated blocks, each with the results of its calls."""
     async with chain.backend.slots.hold():
         simulation = _Simulation(chain, await open_next_block(chain, params.block), params.request)
@@ -54,7 +54,7 @@ async def simulate_blocks(chain: Chain, params: api.SimulateParams) -> list[Json
 class _Simulation:
     """The blocks of one request. Their calls share `max_call_gas`, and their results share `max_trace_bytes`."""
 
-    def __init__(self, chain: Chain, state: CallState, request: api.SimulationRequest) -> None:
+    def __init__(self, chain: EthChain, state: CallState, request: api.SimulationRequest) -> None:
         self.results: list[Json] = []
         self._chain = chain
         self._state = state

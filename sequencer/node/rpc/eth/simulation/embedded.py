@@ -12,17 +12,15 @@ from sequencer.api import ethereum as api
 from sequencer.execution.atomicity.evm_bundles import EvmResult, EvmRunner
 from sequencer.node.rpc.eth.calls import guess_gas_limit, set_gas, skip_to_nonce
 from sequencer.node.rpc.eth.scheduling import run_sliced
-from sequencer.node.rpc.eth.simulation.outcome import Simulation
+from sequencer.node.rpc.eth.simulation.outcome import BundleSimulation
 from sequencer.node.rpc.eth.sources.local import describe_execution
 from sequencer.node.rpc.eth.submission import make_rejection_error
-from sequencer.protocol.ethereum.state import read_head
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.primitives import RollupId
 from sequencer.protocol.state.journal import Journal
 from sequencer.vm.interface import BlockContext
 
 
-async def simulate(base: EvmRunner, bundle: EvmBundle, offered: Mapping[int, int]) -> Simulation:
+async def simulate(base: EvmRunner, bundle: EvmBundle, offered: Mapping[int, int]) -> BundleSimulation:
     """Run a bundle on copies of `base`, and estimate the gas of the legs to which a limit is `offered`.
 
     Raise `RpcError` if the block would not admit it.
@@ -34,11 +32,11 @@ async def simulate(base: EvmRunner, bundle: EvmBundle, offered: Mapping[int, int
     bundle = replace(bundle, transactions=set_gas(bundle.transactions, limits))
     first = await run_on_copy(base, bundle)
     limits = await _estimate(base, bundle, first, [*offered])
-    if offered and any(_repeats_timestamp(base, rollup) for rollup in bundle.rollups):
+    if offered:
         limits = await _cover_next_second(base, bundle, first, limits)
     pairs = zip_longest(map(describe_execution, first.executions), first.receipts)
     results = [structs.replace(result or api.LegCallResult(), gas_used=receipt.gas_used) for result, receipt in pairs]
-    return Simulation(results, limits, first.failure, first.outcome.reason)
+    return BundleSimulation(results, limits, first.failure, first.outcome.reason)
 
 
 def _copy_runner(base: EvmRunner, delay_ms: int = 0) -> EvmRunner:
@@ -47,17 +45,18 @@ def _copy_runner(base: EvmRunner, delay_ms: int = 0) -> EvmRunner:
     return EvmRunner(base.config, block, Journal(base.system.base), vms)
 
 
-def _repeats_timestamp(runner: EvmRunner, rollup: RollupId) -> bool:
-    vm = runner.vms[rollup]
-    return vm.get_environment(runner.evm_block).timestamp == read_head(vm.state).timestamp
-
-
 async def _cover_next_second(
     base: EvmRunner, bundle: EvmBundle, first: EvmResult, limits: dict[int, int]
 ) -> dict[int, int]:
     """Raise the limits to those of the next second, in which contracts such as Uniswap's pairs use more gas."""
     later = _copy_runner(base, 1_000)
-    if later.check(bundle, reserved={}) or (result := await run_on_copy(later, bundle)).outcome != first.outcome:
+    if later.check(bundle, reserved={}):
+        return limits
+    limited = replace(bundle, transactions=set_gas(bundle.transactions, limits))
+    if (await run_on_copy(later, limited)).outcome == first.outcome:
+        return limits
+    result = await run_on_copy(later, bundle)
+    if result.outcome != first.outcome:
         return limits
     return {
         index: max(gas, limits[index]) for index, gas in (await _estimate(later, bundle, result, [*limits])).items()

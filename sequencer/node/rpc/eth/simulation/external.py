@@ -15,7 +15,7 @@ from msgspec import structs
 from sequencer.api import ethereum as api
 from sequencer.execution.atomicity.outcome import STATE_FULL
 from sequencer.node.rpc.eth.calls import guess_gas_limit
-from sequencer.node.rpc.eth.simulation.outcome import Simulation
+from sequencer.node.rpc.eth.simulation.outcome import BundleSimulation
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.submission import UNTAKEN_ERROR
 from sequencer.protocol.ethereum.admission import Problem
@@ -33,12 +33,12 @@ SourceFinder: TypeAlias = Callable[[int | None, str], ChainSource]
 
 async def simulate(
     legs: Sequence[Transaction], find_source: SourceFinder, open_legs: Collection[int] = (), is_admitted: bool = False
-) -> Simulation:
+) -> BundleSimulation:
     """Run the legs in the next blocks of their rollups, and estimate the gas of the `open_legs`.
 
     `is_admitted` is passed on in each `LegCall`.
     """
-    simulation = Simulation([api.LegCallResult()] * len(legs))
+    simulation = BundleSimulation([api.LegCallResult()] * len(legs))
     mailbox = Mailbox()
     leg_calls: dict[int, list[api.LegCall]] = {}
     destinations: dict[bytes, int] = {}
@@ -51,8 +51,9 @@ async def simulate(
         leg_call = api.LegCall(_make_call(leg), inbox, is_admitted)
         result = await source.simulate_legs([*earlier, leg_call])
         if index in open_legs:
-            leg_call = await _lower_gas(source, earlier, leg_call, leg, result)
-            simulation.limits[index] = leg_call.call.gas or 0
+            gas = await _estimate_gas(source, earlier, leg_call, leg, result)
+            simulation.limits[index] = gas
+            leg_call = _limit_gas(leg_call, gas)
         earlier.append(leg_call)
         simulation.results[index] = result
         if not source.rollup.is_external:
@@ -75,7 +76,7 @@ async def simulate(
     return simulation
 
 
-def _abort(simulation: Simulation, source: ChainSource, index: int, problem: Problem) -> Simulation:
+def _abort(simulation: BundleSimulation, source: ChainSource, index: int, problem: Problem) -> BundleSimulation:
     failure = make_failure(source.rollup.id, index, problem)
     return replace(simulation, failure=failure, reason=f"NO:{source.rollup.name}:{failure.reason}")
 
@@ -99,21 +100,36 @@ def _make_call(leg: Transaction) -> api.CallObject:
     )
 
 
-async def _lower_gas(
+def _limit_gas(leg_call: api.LegCall, gas: int) -> api.LegCall:
+    return structs.replace(leg_call, call=structs.replace(leg_call.call, gas=gas))
+
+
+async def _estimate_gas(
     source: ChainSource,
     earlier: Sequence[api.LegCall],
     leg_call: api.LegCall,
     leg: Transaction,
     first: api.LegCallResult,
-) -> api.LegCall:
-    """Return a leg's call with an estimated gas limit that gives the same outcome as its first run.
+) -> int:
+    """Return a gas limit that gives the same outcome as the leg's first run, both now and in the next second.
 
     The estimate has a margin of an eighth, because the state may yet change.
     """
-    gas = guess_gas_limit(leg, max(first.gas_spent, leg.min_gas)) * 9 // 8
-    while gas < leg.gas:
-        lowered = structs.replace(leg_call, call=structs.replace(leg_call.call, gas=gas))
-        if first.code or not (await source.simulate_legs([*earlier, lowered])).code:
-            return lowered
-        gas = gas * 3 // 2
-    return leg_call
+
+    async def search(trial: api.LegCall, result: api.LegCallResult) -> int:
+        gas = guess_gas_limit(leg, max(result.gas_spent, leg.min_gas)) * 9 // 8
+        while gas < leg.gas:
+            if result.code or not (await source.simulate_legs([*earlier, _limit_gas(trial, gas)])).code:
+                return gas
+            gas = gas * 3 // 2
+        return leg.gas
+
+    estimate = await search(leg_call, first)
+    if first.code:
+        return estimate
+    # The second may end before the leg runs, and contracts such as Uniswap's pairs then use more gas.
+    delayed = structs.replace(leg_call, is_delayed=True)
+    later = await source.simulate_legs([*earlier, delayed])
+    if later.code or later.gas_spent <= first.gas_spent:
+        return estimate
+    return max(estimate, await search(delayed, later))

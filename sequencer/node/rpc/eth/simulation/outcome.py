@@ -15,7 +15,7 @@ from sequencer.vm.interface import LegFailure
 
 
 @dataclass(slots=True)
-class Simulation:
+class BundleSimulation:
     """The outcome of a bundle."""
 
     results: list[api.LegCallResult]
@@ -31,7 +31,7 @@ class Simulation:
     """Explains why the embedded legs of a wrapper have no room, if they have none."""
 
 
-def describe_simulation(simulation: Simulation, legs: Sequence[Transaction]) -> api.SimulatedBundle:
+def describe_simulation(simulation: BundleSimulation, legs: Sequence[Transaction]) -> api.SimulatedBundle:
     """Return the result of `seq_simulateRawBundle` for legs that have their estimated gas limits."""
     reports = []
     for index, (leg, result) in enumerate(zip(legs, simulation.results, strict=True)):

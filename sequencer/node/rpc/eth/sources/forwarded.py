@@ -14,7 +14,7 @@ from msgspec import Raw
 from sequencer.api import ethereum as api
 from sequencer.api.errors import BytesDataError, ErrorCode, RpcError, SimulationCode
 from sequencer.node.http.cpu_budget import run_metered_thread
-from sequencer.node.http.jsonrpc import EncodedObject, encode_result, measure_objects
+from sequencer.node.http.jsonrpc import SharedJson, encode_result, measure_objects
 from sequencer.node.rpc.eth.logs import LogMatcher
 from sequencer.node.rpc.eth.objects import Json
 from sequencer.node.rpc.shared_results import SharedResults
@@ -95,21 +95,21 @@ class ForwardedSource(ABC):
             headers.append(header)
         return headers
 
-    async def _fetch_header(self, number: int) -> EncodedObject | None:
+    async def _fetch_header(self, number: int) -> SharedJson | None:
         block = await self.call("eth_getBlockByNumber", [hex(number), False])
         if block is None:
             return None
-        return EncodedObject({name: value for name, value in block.items() if name not in _BODY_FIELDS})
+        return SharedJson({name: value for name, value in block.items() if name not in _BODY_FIELDS})
 
     async def search_logs(self, matcher: LogMatcher, numbers: range) -> tuple[list[Json], int]:
         if not (numbers := numbers[:MAX_BLOCKS_PER_POLL]):
             return [], numbers.start
         criteria = api.LogCriteria(numbers[0], numbers[-1], None, matcher.criteria.address, matcher.criteria.topics)
 
-        async def search() -> list[EncodedObject]:
+        async def search() -> list[SharedJson]:
             logs = await self.get_logs(criteria)
             if logs:
-                return await run_metered_thread(lambda: [EncodedObject(log) for log in logs])
+                return await run_metered_thread(lambda: [SharedJson(log) for log in logs])
             return []
 
         key = (self.identify_server(), "logs", numbers, matcher.digest)

@@ -9,7 +9,7 @@ from sequencer.api import ethereum as api
 from sequencer.node.rpc.eth.logs import LogMatcher
 from sequencer.node.rpc.eth.objects import Json
 from sequencer.protocol.chain.genesis import Rollup
-from sequencer.protocol.ethereum.state import Account
+from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.primitives import Digest
 
 
@@ -37,8 +37,8 @@ class ChainSource(Protocol):
     async def simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
         """Simulate transactions one after another in the next block."""
 
-    async def read_account(self, address: bytes) -> Account:
-        """Return an account at the head. The code hash is that of no code if the account may send transactions."""
+    async def read_account(self, address: bytes) -> EvmAccount:
+        """Return an account as the next block sees it. It has no code if it may send transactions."""
 
     async def get_base_fee(self) -> int:
         """Return the base fee of the next block in wei."""

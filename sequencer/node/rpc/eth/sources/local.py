@@ -11,11 +11,11 @@ from sequencer.api import ethereum as api
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.node.fork.loader import run_loading
 from sequencer.node.http.cpu_budget import cpu_checkpoint
-from sequencer.node.http.jsonrpc import EncodedObject
+from sequencer.node.http.jsonrpc import SharedJson
 from sequencer.node.rpc.backend import RpcBackend
 from sequencer.node.rpc.eth import logs, receipts
 from sequencer.node.rpc.eth.calls import check_call, read_call, read_sender, skip_to_nonce
-from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.node.rpc.eth.objects import Json, format_header, format_log
 from sequencer.node.rpc.eth.quotas import SimulatedQuotas
 from sequencer.node.rpc.eth.scheduling import run_sliced
@@ -30,8 +30,8 @@ from sequencer.vm.evm.vm import EvmVM
 
 
 @lru_cache(maxsize=256)  # Headers have a fixed size.
-def _encode_header(header: Header) -> EncodedObject:
-    return EncodedObject(format_header(header))
+def _encode_header(header: Header) -> SharedJson:
+    return SharedJson(format_header(header))
 
 
 class LocalSource:
@@ -40,13 +40,13 @@ class LocalSource:
     On an embedded rollup, `simulate_legs` accepts legs for all embedded rollups.
     """
 
-    def __init__(self, node: RpcBackend, chain: Chain) -> None:
+    def __init__(self, node: RpcBackend, chain: EthChain) -> None:
         self.rollup = chain.rollup
         self._node = node
         self._chain = chain
 
     @property
-    def chain(self) -> Chain:
+    def chain(self) -> EthChain:
         """The rollup's chain. Raises `NotExecutedError` if this executor has no valid state for it (A12)."""
         self._node.get_executed_state(self.rollup.id)
         return self._chain
@@ -80,7 +80,7 @@ class LocalSource:
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         return self._chain.pool.list_arrivals(seen)
 
-    async def read_account(self, address: bytes) -> layout.Account:
+    async def read_account(self, address: bytes) -> layout.EvmAccount:
         if (upstream := self._chain.upstream) is not None:
             await upstream.load(layout.make_account_key(address))
         return read_sender(await self.chain.get_accounts(None), address)
@@ -95,6 +95,9 @@ class LocalSource:
         async with self._chain.backend.slots.hold():
             runner = self._chain.backend.make_runner()
             chains = self._open_next_blocks(runner)
+            if legs[-1].is_delayed:
+                for chain_id, (vm, environment) in chains.items():
+                    chains[chain_id] = vm, environment._replace(timestamp=environment.timestamp + 1)
             result = api.LegCallResult()
             savepoints = {vm: vm.journal.savepoint() for vm in runner.vms.values()}
             for index, leg in enumerate(legs):

@@ -10,6 +10,7 @@ import trio
 from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.genesis_condition import SUBMITTING_METHODS, add_genesis_condition
 from sequencer.node.http.cpu_budget import run_metered
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
@@ -19,16 +20,16 @@ from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.authorization import DELEGATION_PREFIX
-from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.state import Account
+from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RpcCaller
 
-# Only executors serve these three methods, which never cause a further relay.
+# Only executors serve these methods, which never cause a further relay.
 SIMULATE_LEGS = "executor_simulateLegs"
+GET_ACCOUNT = "executor_getAccount"
 GET_BUNDLE = "executor_getBundle"
+FIND_HASHES = "executor_findHashes"
 GET_ARRIVALS = "executor_getArrivals"
 
 SUSPECT_SECONDS = 4.0
@@ -42,8 +43,11 @@ class RelaySource(ForwardedSource):
     It stays with one executor for as long as that one answers, because each executor has its own pool.
     """
 
-    def __init__(self, rollup: Rollup, executors: Sequence[RpcCaller], shared: SharedResults) -> None:
+    def __init__(
+        self, rollup: Rollup, executors: Sequence[RpcCaller], shared: SharedResults, genesis_hash: Digest
+    ) -> None:
         super().__init__(rollup, shared)
+        self._genesis_hash = genesis_hash
         self._executors = list(executors)
         self._simulations = Batcher(self._simulate_bundles)
 
@@ -53,17 +57,24 @@ class RelaySource(ForwardedSource):
     async def call(self, method: str, params: list[Any]) -> Any:
         if not self._executors:
             raise NotExecutedError(self.rollup, "rpc.executors has no URL for it")
+        path = EVM_PATH_PREFIX + self.rollup.name
+        if method.startswith(SUBMITTING_METHODS):
+            # The sender may rely on this node's genesis, which the executor can have left.
+            path = add_genesis_condition(path, self._genesis_hash)
         problem = ""
         for executor in self._executors.copy():
             started = trio.current_time()
             try:
-                return await executor.call(method, params, EVM_PATH_PREFIX + self.rollup.name)
+                return await executor.call(method, params, path)
             except UnreachableError:
                 problem = problem or "it does not respond"  # The error would reveal a private URL.
             except ResponseError as error:
-                if error.code not in (ErrorCode.NOT_EXECUTED, ErrorCode.UNAVAILABLE):
+                if error.code == ErrorCode.OTHER_GENESIS:
+                    problem = "it has another genesis than this node"
+                elif error.code in (ErrorCode.NOT_EXECUTED, ErrorCode.UNAVAILABLE):
+                    problem = error.message
+                else:
                     raise convert_error(error) from None
-                problem = error.message
             except trio.Cancelled:
                 if trio.current_time() - started > SUSPECT_SECONDS:
                     self._demote(executor)
@@ -78,11 +89,9 @@ class RelaySource(ForwardedSource):
         hashes, position = from_json(await self.call(GET_ARRIVALS, [seen]), tuple[list[api.Hash], int], "result")
         return hashes, position
 
-    async def read_account(self, address: bytes) -> Account:
-        nonce = api.read_quantity(await self.call("eth_getTransactionCount", [address, "latest"]), "result")
-        balance = api.read_quantity(await self.call("eth_getBalance", [address, "latest"]), "result")
-        code = api.read_data(await self.call("eth_getCode", [address, "latest"]), "result")
-        return Account(nonce, balance, keccak(b"" if code.startswith(DELEGATION_PREFIX) else code))
+    async def read_account(self, address: bytes) -> EvmAccount:
+        fields = await self.call(GET_ACCOUNT, [address])
+        return EvmAccount(*from_json(fields, tuple[api.Quantity, api.Quantity, api.Hash], "result"))
 
     async def get_base_fee(self) -> int:
         history = await self.call("eth_feeHistory", ["0x1", "latest", []])
@@ -100,7 +109,18 @@ class RelaySource(ForwardedSource):
 
 
 def _format_leg(leg: api.LegCall) -> dict[str, object]:
-    return {"call": format_call(leg.call), "inbox": leg.inbox, "is_admitted": leg.is_admitted}
+    return {
+        "call": format_call(leg.call),
+        "inbox": leg.inbox,
+        "is_admitted": leg.is_admitted,
+        "is_delayed": leg.is_delayed,
+    }
+
+
+async def serve_account(source: ChainSource, params: api.AddressParams) -> tuple[str, str, bytes]:
+    """Answer `executor_getAccount` with an account's nonce, balance and code hash in the next block."""
+    account = await source.read_account(params.address)
+    return hex(account.nonce), hex(account.balance), account.code_hash
 
 
 async def serve_simulations(source: ChainSource, max_bytes: int, params: api.LegCallsParams) -> list[api.LegCallResult]:

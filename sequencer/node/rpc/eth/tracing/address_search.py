@@ -12,13 +12,18 @@ from sequencer.api import otterscan as api
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.api.errors import RpcError
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
-from sequencer.node.rpc.eth.tracing.otterscan import Frame, format_dated_receipt, list_frames, make_frame_tracer
+from sequencer.node.rpc.eth.tracing.otterscan import (
+    OtterscanFrame,
+    format_dated_receipt,
+    list_frames,
+    make_frame_tracer,
+)
 from sequencer.node.rpc.eth.tracing.recorder import Recorder, encode, require_block
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import EvmBlock
-from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account, read_account
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount, read_account
 
 UNITS_PER_CPU_SECOND = 2_000
 """The units of work that a search can do in a second of CPU time. Reading a block is one unit."""
@@ -29,7 +34,7 @@ GAS_PER_UNIT = 50_000
 READ_AHEAD_BLOCKS = 16
 
 
-async def search_before(chain: Chain, params: api.SearchParams) -> Raw:
+async def search_before(chain: EthChain, params: api.SearchParams) -> Raw:
     """Return the latest transactions of an address below a block, newest first."""
     head = chain.head.number
     start = min(params.block - 1, head) if params.block else head
@@ -37,7 +42,7 @@ async def search_before(chain: Chain, params: api.SearchParams) -> Raw:
     return _join(found, is_newest=start == head, is_oldest=is_complete)
 
 
-async def search_after(chain: Chain, params: api.SearchParams) -> Raw:
+async def search_after(chain: EthChain, params: api.SearchParams) -> Raw:
     """Return the earliest transactions of an address above a block, newest first."""
     found, is_complete = await _search(
         chain, params, range(max(params.block, chain.first_number) + 1, chain.head.number + 1)
@@ -45,7 +50,7 @@ async def search_after(chain: Chain, params: api.SearchParams) -> Raw:
     return _join(found[::-1], is_newest=is_complete, is_oldest=params.block == 0)
 
 
-async def find_by_nonce(chain: Chain, params: api.NonceParams) -> bytes | None:
+async def find_by_nonce(chain: EthChain, params: api.NonceParams) -> bytes | None:
     """Return the hash of the included transaction that has this sender and nonce."""
     wanted = params.address, params.nonce
 
@@ -64,7 +69,7 @@ async def find_by_nonce(chain: Chain, params: api.NonceParams) -> bytes | None:
     return None if block is None else await run_on_block(block, find)
 
 
-async def find_creator(chain: Chain, params: api.ContractParams) -> Json | None:
+async def find_creator(chain: EthChain, params: api.ContractParams) -> Json | None:
     """Return the transaction that created a contract, and the account or contract that did so."""
     if (block := await _find_change(chain, params.address, _has_code)) is None:
         return None
@@ -76,11 +81,11 @@ async def find_creator(chain: Chain, params: api.ContractParams) -> Json | None:
     return None
 
 
-def _has_code(account: Account) -> bool:
+def _has_code(account: EvmAccount) -> bool:
     return account.code_hash != EMPTY_CODE_HASH
 
 
-async def _find_change(chain: Chain, address: bytes, is_changed: Callable[[Account], bool]) -> EvmBlock | None:
+async def _find_change(chain: EthChain, address: bytes, is_changed: Callable[[EvmAccount], bool]) -> EvmBlock | None:
     """Bisect for the first block after which an account satisfies `is_changed`, which must then stay true.
 
     Return None if the account has never or always satisfied it.
@@ -116,7 +121,7 @@ class _Match:
         self.receipt = Raw(encode_json(format_dated_receipt(formatter, index)))
 
 
-async def _search(chain: Chain, params: api.SearchParams, numbers: range) -> tuple[list[list[_Match]], bool]:
+async def _search(chain: EthChain, params: api.SearchParams, numbers: range) -> tuple[list[list[_Match]], bool]:
     """Return the matches of each block in a prefix of `numbers`, and whether that prefix is all of them.
 
     A client continues at the block of the last match. An obstacle therefore only shortens a page that has matches, and
@@ -154,7 +159,7 @@ async def _search(chain: Chain, params: api.SearchParams, numbers: range) -> tup
     return found, True
 
 
-async def _read_ahead(chain: Chain, numbers: range) -> dict[int, EvmBlock]:
+async def _read_ahead(chain: EthChain, numbers: range) -> dict[int, EvmBlock]:
     """Read as many of these blocks as one query yields, and return them by number.
 
     Errors are ignored, because a missing block matters only once the search reaches it.
@@ -165,7 +170,7 @@ async def _read_ahead(chain: Chain, numbers: range) -> dict[int, EvmBlock]:
     return {}
 
 
-async def _match_block(chain: Chain, block: EvmBlock, address: bytes) -> list[_Match]:
+async def _match_block(chain: EthChain, block: EvmBlock, address: bytes) -> list[_Match]:
     """Return a block's transactions that involve an address, newest first."""
 
     def list_direct(formatter: BlockFormatter) -> set[int]:
@@ -184,7 +189,7 @@ async def _match_block(chain: Chain, block: EvmBlock, address: bytes) -> list[_M
     return await run_on_block(block, lambda formatter: [*map(partial(_Match, formatter), sorted(indices)[::-1])])
 
 
-async def _replay(chain: Chain, block: EvmBlock) -> list[list[Frame]]:
+async def _replay(chain: EthChain, block: EvmBlock) -> list[list[OtterscanFrame]]:
     async with chain.backend.slots.hold():
         traces = await Recorder(chain).trace_block(block, make_frame_tracer(chain))
         return await run_metered_thread(lambda: list(map(list_frames, traces)))

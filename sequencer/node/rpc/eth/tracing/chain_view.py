@@ -12,7 +12,7 @@ from msgspec import Raw
 
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.node.rpc.eth.tracing import crossings
-from sequencer.node.rpc.eth.tracing.crossings import Frame
+from sequencer.node.rpc.eth.tracing.crossings import TracedCall
 from sequencer.node.rpc.eth.tracing.remote_state import format_prestate, format_state_diff
 from sequencer.protocol.ethereum.state import State, read_code
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -24,7 +24,7 @@ OPENING_OPCODES = frozenset(["CALL", "CALLCODE", "DELEGATECALL", "STATICCALL", "
 
 
 def list_further_tracers(tracer: Tracer) -> list[Tracer]:
-    """Return the extra tracers that must run so that `ChainView` can split a tracer's result by chain."""
+    """Return the extra tracers that must run so that `ChainPart` can split a tracer's result by chain."""
     if tracer.is_parity:
         return []
     options = msgspec.json.decode(tracer.options)
@@ -37,7 +37,7 @@ def list_further_tracers(tracer: Tracer) -> list[Tracer]:
     return [calls, tracer._replace(options=encode_json(options))]
 
 
-class ChainView(NamedTuple):
+class ChainPart(NamedTuple):
     """One chain's part in a transaction that made cross-chain calls."""
 
     chain_id: int
@@ -74,10 +74,10 @@ class ChainView(NamedTuple):
         self.count_bytes(len(code))
         return code
 
-    def _select_nested(self, json: bytes) -> list[Frame]:
+    def _select_nested(self, json: bytes) -> list[TracedCall]:
         root = None
         if self.system is not None:
-            root = Frame(0, _describe_call(self.system) | {"gasUsed": "0x0", "type": "CALL"})
+            root = TracedCall(0, _describe_call(self.system) | {"gasUsed": "0x0", "type": "CALL"})
         return crossings.select_chain(crossings.read_nested(json, self.source_chain_id), self.chain_id, root)
 
     def _format_nested(self, json: bytes, config: dict[str, Any]) -> bytes:
@@ -95,7 +95,7 @@ class ChainView(NamedTuple):
         root = None
         if self.system is not None:
             action = _describe_call(self.system) | {"callType": "call"}
-            root = Frame(0, {"type": "call", "action": action, "result": {"gasUsed": "0x0", "output": "0x"}})
+            root = TracedCall(0, {"type": "call", "action": action, "result": {"gasUsed": "0x0", "output": "0x"}})
         return crossings.write_flat(crossings.select_chain(frames, self.chain_id, root))
 
     def _format_parity(self, execution: Execution, types: list[str]) -> bytes:
@@ -142,7 +142,9 @@ class _OpenFrame:
     """The slots that have been accessed so far in the account on whose storage it runs."""
 
 
-def _select_steps(steps: Sequence[Raw], frames: Sequence[Frame], view: ChainView, options: dict[str, Any]) -> list[Raw]:
+def _select_steps(
+    steps: Sequence[Raw], frames: Sequence[TracedCall], view: ChainPart, options: dict[str, Any]
+) -> list[Raw]:
     """Return the opcodes that ran on one chain. Each call or creation that does not halt opens the next frame."""
     unopened = (frame for frame in frames if frame.fields["type"] != "SELFDESTRUCT")
     storages: dict[tuple[int, str], dict[str, str]] = {}

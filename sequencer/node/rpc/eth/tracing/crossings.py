@@ -26,7 +26,7 @@ _TOKEN = re.compile(rb'(\{"from":|[{}])|"(?:[^"\\]++|\\.)*+"')
 
 
 @dataclass(slots=True)
-class Frame:
+class TracedCall:
     """A call, creation or self-destruct."""
 
     depth: int
@@ -41,17 +41,17 @@ class Frame:
         return action
 
 
-def read_nested(json: bytes, chain_id: int) -> list[Frame]:
+def read_nested(json: bytes, chain_id: int) -> list[TracedCall]:
     """Parse the result of the `callTracer` for a transaction of this chain."""
-    frames = list[Frame]()
+    frames = list[TracedCall]()
     start = 0
-    stack: list[tuple[Frame, list[bytes]]] = []
+    stack: list[tuple[TracedCall, list[bytes]]] = []
     is_in_log = False
     for token in _TOKEN.finditer(json):
         if token[1] == b'{"from":':
             if stack:
                 stack[-1][1].append(json[start : token.start()] + b"null")
-            frames.append(Frame(len(stack), {}))
+            frames.append(TracedCall(len(stack), {}))
             stack.append((frames[-1], []))
             start = token.start()
         elif token[1] == b"}" and not is_in_log:
@@ -64,13 +64,13 @@ def read_nested(json: bytes, chain_id: int) -> list[Frame]:
     return _assign_chains(frames, chain_id)
 
 
-def read_flat(json: bytes | Raw, chain_id: int) -> list[Frame]:
+def read_flat(json: bytes | Raw, chain_id: int) -> list[TracedCall]:
     """Parse the calls, in Parity's format, of a transaction of this chain."""
     calls = map(msgspec.json.decode, msgspec.json.decode(json, type=list[Raw]))
-    return _assign_chains([Frame(len(call.pop("traceAddress")), call) for call in calls], chain_id)
+    return _assign_chains([TracedCall(len(call.pop("traceAddress")), call) for call in calls], chain_id)
 
 
-def _assign_chains(frames: list[Frame], chain_id: int) -> list[Frame]:
+def _assign_chains(frames: list[TracedCall], chain_id: int) -> list[TracedCall]:
     for frame, parent in _pair_with_parents(frames):
         frame.chain_id = chain_id if parent is None else parent.chain_id
         if parent is None or parent.action.get("to") != _CALLS:
@@ -81,14 +81,14 @@ def _assign_chains(frames: list[Frame], chain_id: int) -> list[Frame]:
     return frames
 
 
-def _pair_with_parents(frames: Sequence[Frame]) -> Iterator[tuple[Frame, Frame | None]]:
-    stack: list[Frame | None] = [None]
+def _pair_with_parents(frames: Sequence[TracedCall]) -> Iterator[tuple[TracedCall, TracedCall | None]]:
+    stack: list[TracedCall | None] = [None]
     for frame in frames:
         stack[frame.depth + 1 :] = [frame]
         yield frame, stack[frame.depth]
 
 
-def select_chain(frames: Sequence[Frame], chain_id: int, root: Frame | None) -> list[Frame]:
+def select_chain(frames: Sequence[TracedCall], chain_id: int, root: TracedCall | None) -> list[TracedCall]:
     """Return the tree as one chain saw it. `root` stands for the transaction if that belongs to another chain.
 
     A crossing that leaves the chain becomes the call to the switch that caused it, and the calls that came back before
@@ -106,12 +106,12 @@ def select_chain(frames: Sequence[Frame], chain_id: int, root: Frame | None) -> 
         else:
             stack[frame.depth + 1 :] = [(depth, is_undone or "error" in frame.fields)]
             continue
-        selected.append(Frame(depth, fields, chain_id))
+        selected.append(TracedCall(depth, fields, chain_id))
         stack[frame.depth + 1 :] = [(depth + 1, False)]
     return selected
 
 
-def _describe_switch_call(crossing: Frame) -> dict[str, Any]:
+def _describe_switch_call(crossing: TracedCall) -> dict[str, Any]:
     request = "".join(crossing.action[name][2:] for name in ("from", "to", "input"))
     action = crossing.action | {
         "from": _CALLS,
@@ -124,14 +124,14 @@ def _describe_switch_call(crossing: Frame) -> dict[str, Any]:
     return action
 
 
-def renumber_logs(frames: Sequence[Frame]) -> None:
+def renumber_logs(frames: Sequence[TracedCall]) -> None:
     """Close the gaps that the logs of other chains leave in the `index` of the `callTracer`'s logs."""
     logs = (log for frame in frames for log in frame.fields.get("logs", ()))
     for index, log in enumerate(sorted(logs, key=lambda log: int(log["index"], 16))):
         log["index"] = hex(index)
 
 
-def write_nested(frames: Sequence[Frame]) -> bytes:
+def write_nested(frames: Sequence[TracedCall]) -> bytes:
     """Return the JSON of a tree in the format of the `callTracer`."""
     parts = []
     for frame, next_depth in zip(frames, [*(frame.depth for frame in frames[1:]), 0], strict=True):
@@ -143,7 +143,7 @@ def write_nested(frames: Sequence[Frame]) -> bytes:
     return b"".join(parts)
 
 
-def write_flat(frames: Sequence[Frame]) -> bytes:
+def write_flat(frames: Sequence[TracedCall]) -> bytes:
     """Return the JSON of a tree in Parity's format. This updates the frames' positions."""
     for frame, parent in _pair_with_parents(frames):
         frame.fields |= {"subtraces": 0, "traceAddress": []}

@@ -8,7 +8,7 @@ from sequencer.api import ethereum_traces as api
 from sequencer.api.encoding import encode_json, to_hex
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.calls import open_state
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.tracing.chain_view import ALL_CHAINS
 from sequencer.node.rpc.eth.tracing.parity_traces import locate_calls, mark_undone
 from sequencer.node.rpc.eth.tracing.recorder import (
@@ -19,6 +19,7 @@ from sequencer.node.rpc.eth.tracing.recorder import (
     encode,
     require_block,
     set_members,
+    split_object,
 )
 from sequencer.protocol.errors import DecodeError
 from sequencer.vm.evm.execution import Tracer
@@ -27,7 +28,7 @@ TRACERS = ("callTracer", "prestateTracer", "flatCallTracer", "4byteTracer", "noo
 """The tracers that clients may name. The engine has further tracers, but cannot bound the size of what they record."""
 
 
-async def trace_transaction(chain: Chain, params: api.DebugTransactionParams) -> Raw:
+async def trace_transaction(chain: EthChain, params: api.DebugTransactionParams) -> Raw:
     """Return the trace of an included transaction."""
     options = params.options or api.TraceOptions()
     async with chain.backend.slots.hold():
@@ -39,7 +40,7 @@ async def trace_transaction(chain: Chain, params: api.DebugTransactionParams) ->
         return await run_metered_thread(lambda: _format(trace, options))
 
 
-async def trace_block(chain: Chain, params: api.DebugBlockParams) -> Raw:
+async def trace_block(chain: EthChain, params: api.DebugBlockParams) -> Raw:
     """Return the hash of each transaction in a block, with its trace or the reason why it has none."""
     options = params.options or api.TraceOptions()
 
@@ -53,7 +54,7 @@ async def trace_block(chain: Chain, params: api.DebugBlockParams) -> Raw:
         return await run_metered_thread(lambda: encode(list(map(describe, traces))))
 
 
-async def trace_call(chain: Chain, params: api.DebugCallParams) -> Raw:
+async def trace_call(chain: EthChain, params: api.DebugCallParams) -> Raw:
     """Return the trace of what `eth_call` would run."""
     options = params.options or api.CallTraceOptions()
     if options.tx_index is not None:
@@ -62,10 +63,10 @@ async def trace_call(chain: Chain, params: api.DebugCallParams) -> Raw:
         state = await open_state(chain, params.block, options.state_overrides, options.block_overrides)
         transaction = state.read(params.transaction, chain.limits.max_call_gas)
         execution = await Recorder(chain).trace_call(state, transaction, _make_tracer(chain, options))
-        return Raw(execution.trace)
+        return await run_metered_thread(lambda: _drop_reverted_logs(execution.trace, options))
 
 
-def _make_tracer(chain: Chain, options: api.TraceOptions) -> Tracer:
+def _make_tracer(chain: EthChain, options: api.TraceOptions) -> Tracer:
     if options.tracer and options.tracer not in TRACERS:
         raise DecodeError("$.options.tracer", f"must be one of {', '.join(TRACERS)}, or be omitted to list opcodes")
     all_chains = (options.tracer_config or {}).get(ALL_CHAINS, False)
@@ -82,7 +83,17 @@ def _format(trace: TransactionTrace, options: api.TraceOptions) -> Raw:
         return encode(locate_calls(trace, trace.json))
     if trace.is_undone:
         return _mark_undone(trace.json, options)
-    return Raw(trace.json)
+    return _drop_reverted_logs(trace.json, options)
+
+
+def _drop_reverted_logs(json: bytes, options: api.TraceOptions) -> Raw:
+    """Remove the logs of an outermost call that has failed. The engine removes only those of inner calls."""
+    if options.tracer != "callTracer" or not (options.tracer_config or {}).get("withLog"):
+        return Raw(json)
+    members = split_object(json)
+    if "error" in members:
+        members.pop("logs", None)
+    return encode(members)
 
 
 def _mark_undone(json: bytes, options: api.TraceOptions) -> Raw:

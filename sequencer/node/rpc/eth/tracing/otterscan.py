@@ -8,11 +8,11 @@ import msgspec
 from msgspec import Raw, Struct, field
 
 from sequencer.api.encoding import encode_json, to_hex
-from sequencer.api.ethereum import AccountParams, BlockParams, HashParams
+from sequencer.api.ethereum import EthAccountParams, EthBlockParams, HashParams
 from sequencer.api.otterscan import BlockPageParams
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth import queries
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.objects import BlockFormatter, Json, run_on_block
 from sequencer.node.rpc.eth.tracing.recorder import Recorder, TransactionTrace, encode
 from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES
@@ -26,7 +26,7 @@ _NO_ADDRESS = to_hex(bytes(ADDRESS_BYTES))
 _NO_ISSUANCE = {"blockReward": "0x0", "uncleReward": "0x0", "issuance": "0x0"}
 
 
-class Frame(NamedTuple):
+class OtterscanFrame(NamedTuple):
     """A call, creation or self-destruct within a transaction. Addresses, amounts and data are in hex."""
 
     opcode: str
@@ -71,12 +71,12 @@ class _ParityTrace(Struct):
     trace: list[_ParityCall]
 
 
-def make_frame_tracer(chain: Chain) -> Tracer:
+def make_frame_tracer(chain: EthChain) -> Tracer:
     """Return the tracer for `list_frames`. Parity's format is flat, so deep calls cannot exceed the recursion limit."""
     return Tracer(True, encode_json(["trace"]), chain.limits.max_trace_bytes)
 
 
-def list_frames(trace: TransactionTrace) -> list[Frame]:
+def list_frames(trace: TransactionTrace) -> list[OtterscanFrame]:
     """Return a transaction's frames in the order in which they began."""
     if not trace.json:
         return []
@@ -87,7 +87,7 @@ def list_frames(trace: TransactionTrace) -> list[Frame]:
         result = call.result or _Result()
         depth = len(msgspec.json.decode(call.trace_address))
         undone_by_depth[depth + 1 :] = [undone_by_depth[depth] or call.error is not None]
-        frame = Frame(
+        frame = OtterscanFrame(
             opcode=(action.call_type or action.creation_method or "selfdestruct").upper(),
             depth=depth,
             sender=action.sender or action.address,
@@ -101,10 +101,10 @@ def list_frames(trace: TransactionTrace) -> list[Frame]:
     return frames
 
 
-async def trace_transaction(chain: Chain, params: HashParams) -> Raw:
+async def trace_transaction(chain: EthChain, params: HashParams) -> Raw:
     """Return every frame of an included transaction."""
 
-    def describe(frame: Frame) -> Json:
+    def describe(frame: OtterscanFrame) -> Json:
         ends = {"from": frame.sender, "to": frame.recipient, "value": frame.value}
         return {"type": frame.opcode, "depth": frame.depth, **ends, "input": frame.input, "output": frame.output}
 
@@ -112,7 +112,7 @@ async def trace_transaction(chain: Chain, params: HashParams) -> Raw:
     return await run_metered_thread(lambda: encode(list(map(describe, frames))))
 
 
-async def list_operations(chain: Chain, params: HashParams) -> list[Json]:
+async def list_operations(chain: EthChain, params: HashParams) -> list[Json]:
     """Return the transfers of ether, creations and self-destructs of a transaction that took effect."""
     return [
         {"type": _OPERATION_TYPES[frame.opcode], "from": frame.sender, "to": frame.recipient, "value": frame.value}
@@ -121,7 +121,7 @@ async def list_operations(chain: Chain, params: HashParams) -> list[Json]:
     ]
 
 
-async def get_error(chain: Chain, params: HashParams) -> bytes | str:
+async def get_error(chain: EthChain, params: HashParams) -> bytes | str:
     """Return the output of a transaction that reverted, and no bytes for any other."""
     await chain.backend.wait_until_stored()
     block = await chain.find_block(params.hash)
@@ -132,18 +132,18 @@ async def get_error(chain: Chain, params: HashParams) -> bytes | str:
     return (await _replay(chain, params.hash))[0].output
 
 
-async def has_code(chain: Chain, params: AccountParams) -> bool:
+async def has_code(chain: EthChain, params: EthAccountParams) -> bool:
     """Return whether an account has code."""
     return bool(await queries.get_code(chain, params))
 
 
-async def get_header(chain: Chain, params: BlockParams) -> Json | None:
+async def get_header(chain: EthChain, params: EthBlockParams) -> Json | None:
     """Return a block without its transactions."""
     block = await chain.get_block(params.block)
     return None if block is None else await run_on_block(block, _summarize)
 
 
-async def get_block_details(chain: Chain, params: BlockParams) -> Json | None:
+async def get_block_details(chain: EthChain, params: EthBlockParams) -> Json | None:
     """Return a block without its transactions, and the fees that they paid."""
 
     def describe(formatter: BlockFormatter) -> Json:
@@ -156,7 +156,7 @@ async def get_block_details(chain: Chain, params: BlockParams) -> Json | None:
     return None if block is None else await run_on_block(block, describe)
 
 
-async def get_block_transactions(chain: Chain, params: BlockPageParams) -> Json | None:
+async def get_block_transactions(chain: EthChain, params: BlockPageParams) -> Json | None:
     """Return a page of a block's transactions and their receipts. Each input is cut to its selector."""
 
     def describe(formatter: BlockFormatter) -> Json:
@@ -182,7 +182,7 @@ def _summarize(formatter: BlockFormatter) -> Json:
     return fields | {"totalDifficulty": "0x0", "transactionCount": len(formatter.indices)}
 
 
-async def _replay(chain: Chain, digest: bytes) -> list[Frame]:
+async def _replay(chain: EthChain, digest: bytes) -> list[OtterscanFrame]:
     async with chain.backend.slots.hold():
         if (trace := await Recorder(chain).trace_transaction(digest, make_frame_tracer(chain))) is None:
             raise make_error(f"transaction {to_hex(digest)} not found")

@@ -14,7 +14,7 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, HashParams
 from sequencer.node.http.cpu_budget import cpu_checkpoint, run_metered_thread
 from sequencer.node.rpc.eth.calls import open_state
-from sequencer.node.rpc.eth.chain import Chain, make_error, refuse_invalid, require
+from sequencer.node.rpc.eth.chain import EthChain, make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.tracing.recorder import (
     UNDONE,
     Recorder,
@@ -72,7 +72,7 @@ class _Call(Struct, rename="camel"):
 _decode_call = msgspec.json.Decoder(_Call).decode
 
 
-async def list_transaction_calls(chain: Chain, params: HashParams) -> Raw | None:
+async def list_transaction_calls(chain: EthChain, params: HashParams) -> Raw | None:
     """Return the calls of an included transaction."""
     async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, _CALLS))
@@ -81,7 +81,7 @@ async def list_transaction_calls(chain: Chain, params: HashParams) -> Raw | None
         return await run_metered_thread(lambda: encode(_list_calls([trace])))
 
 
-async def get_call(chain: Chain, params: api.TraceGetParams) -> Raw | None:
+async def get_call(chain: EthChain, params: api.TraceGetParams) -> Raw | None:
     """Return one call of an included transaction."""
 
     def find(trace: TransactionTrace) -> Raw | None:
@@ -94,7 +94,7 @@ async def get_call(chain: Chain, params: api.TraceGetParams) -> Raw | None:
         return await run_metered_thread(partial(find, trace))
 
 
-async def list_block_calls(chain: Chain, params: api.TraceBlockParams) -> Raw | None:
+async def list_block_calls(chain: EthChain, params: api.TraceBlockParams) -> Raw | None:
     """Return the calls of all transactions in a block."""
     async with chain.backend.slots.hold():
         if (block := await chain.get_block(params.block)) is None:
@@ -103,7 +103,7 @@ async def list_block_calls(chain: Chain, params: api.TraceBlockParams) -> Raw | 
         return await run_metered_thread(lambda: encode(_list_calls(traces)))
 
 
-async def filter_calls(chain: Chain, params: api.TraceFilterParams) -> Raw:
+async def filter_calls(chain: EthChain, params: api.TraceFilterParams) -> Raw:
     """Return the matching calls in a range of blocks. The size limit applies to each block, and to the result."""
     criteria = params.filter
     first = chain.resolve_number(criteria.from_block)
@@ -130,7 +130,7 @@ async def filter_calls(chain: Chain, params: api.TraceFilterParams) -> Raw:
     return encode(found)
 
 
-async def _read_calls(chain: Chain, number: int) -> list[Raw]:
+async def _read_calls(chain: EthChain, number: int) -> list[Raw]:
     """Return all calls in a block.
 
     A forked rollup also fetches all calls from its provider, because servers differ in how they filter them.
@@ -145,7 +145,7 @@ async def _read_calls(chain: Chain, number: int) -> list[Raw]:
     return []
 
 
-async def replay_transaction(chain: Chain, params: api.ReplayTransactionParams) -> Raw:
+async def replay_transaction(chain: EthChain, params: api.ReplayTransactionParams) -> Raw:
     """Return the requested parts of an included transaction's trace."""
     async with chain.backend.slots.hold():
         trace = await Recorder(chain).trace_transaction(params.hash, _make_tracer(chain, params.types))
@@ -154,7 +154,7 @@ async def replay_transaction(chain: Chain, params: api.ReplayTransactionParams) 
         return await run_metered_thread(lambda: _format_replay(trace, params.types))
 
 
-async def replay_block(chain: Chain, params: api.ReplayBlockParams) -> Raw | None:
+async def replay_block(chain: EthChain, params: api.ReplayBlockParams) -> Raw | None:
     """Return the requested parts of the trace of each transaction in a block."""
     async with chain.backend.slots.hold():
         if (block := await chain.get_block(params.block)) is None:
@@ -163,7 +163,7 @@ async def replay_block(chain: Chain, params: api.ReplayBlockParams) -> Raw | Non
         return await run_metered_thread(lambda: encode([_format_replay(trace, params.types) for trace in traces]))
 
 
-async def trace_call(chain: Chain, params: api.TraceCallParams) -> Raw:
+async def trace_call(chain: EthChain, params: api.TraceCallParams) -> Raw:
     """Return the trace of what `eth_call` would run."""
     async with chain.backend.slots.hold():
         state = await open_state(chain, params.block, params.overrides)
@@ -172,7 +172,7 @@ async def trace_call(chain: Chain, params: api.TraceCallParams) -> Raw:
         return _format_call(execution, params.types)
 
 
-async def trace_calls(chain: Chain, params: api.TraceCallsParams) -> Raw:
+async def trace_calls(chain: EthChain, params: api.TraceCallsParams) -> Raw:
     """Return the traces of calls that build on each other."""
     async with chain.backend.slots.hold():
         state = await open_state(chain, params.block)
@@ -185,7 +185,7 @@ async def trace_calls(chain: Chain, params: api.TraceCallsParams) -> Raw:
         return encode(traces)
 
 
-async def trace_raw_transaction(chain: Chain, params: api.TraceRawParams) -> Raw:
+async def trace_raw_transaction(chain: EthChain, params: api.TraceRawParams) -> Raw:
     """Return the trace of a signed transaction, which by default runs in the next block, without sending it."""
     if len(params.data) > MAX_ITEM_BYTES:
         raise make_error(f"oversized data: transaction size {len(params.data)}, limit {MAX_ITEM_BYTES}")
@@ -214,7 +214,7 @@ def locate_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
     return [set_members(call, position) for call in _split_calls(trace, calls)]
 
 
-def _make_tracer(chain: Chain, types: api.TraceTypes) -> Tracer:
+def _make_tracer(chain: EthChain, types: api.TraceTypes) -> Tracer:
     return Tracer(True, encode_json(sorted(types)), chain.limits.max_trace_bytes)
 
 

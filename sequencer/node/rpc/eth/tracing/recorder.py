@@ -18,10 +18,10 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.ethereum import BlockId
 from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.calls import CallState
-from sequencer.node.rpc.eth.chain import Chain, make_error, make_missing_peer_error, make_missing_state_error
+from sequencer.node.rpc.eth.chain import EthChain, make_error, make_missing_peer_error, make_missing_state_error
 from sequencer.node.rpc.eth.objects import decode_included
 from sequencer.node.rpc.eth.scheduling import run_sliced
-from sequencer.node.rpc.eth.tracing.chain_view import ChainView, list_further_tracers
+from sequencer.node.rpc.eth.tracing.chain_view import ChainPart, list_further_tracers
 from sequencer.node.rpc.eth.tracing.undone_logs import OPCODE_TRACER, add_undone_logs, wants_undone_logs
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.block import EvmBlock, IncludedTransaction
@@ -30,7 +30,7 @@ from sequencer.protocol.ethereum.cross_chain import SystemTransaction
 from sequencer.protocol.ethereum.state import State, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.vm.evm.execution import Environment, Execution, Tracer
-from sequencer.vm.evm.replay import Replay, ReplayedChain
+from sequencer.vm.evm.replay import HeightReplay, ReplayedChain
 from sequencer.vm.interface import BlockContext
 
 UNDONE = "bundle aborted"
@@ -58,7 +58,7 @@ class TransactionTrace(NamedTuple):
 class Recorder:
     """Runs tracers until their traces together exceed `rpc.limits.max_trace_bytes`."""
 
-    def __init__(self, chain: Chain) -> None:
+    def __init__(self, chain: EthChain) -> None:
         self._chain = chain
         self._bytes_left = chain.limits.max_trace_bytes
 
@@ -92,7 +92,7 @@ class Recorder:
         indices = range(len(block.transactions)) if only is None else (only,)
         wanted = {self._find_source(block.transactions[index]): index for index in indices}
         parts = await self._open_chains(block)
-        replay = Replay(parts)
+        replay = HeightReplay(parts)
         traces = []
         while wanted:
             leg = replay.next_leg
@@ -119,7 +119,7 @@ class Recorder:
                 traces.append(TransactionTrace(block, index, json, is_undone, bool(execution.called_chains)))
         return traces
 
-    async def _trace_further(self, replay: Replay, tracer: Tracer) -> list[bytes]:
+    async def _trace_further(self, replay: HeightReplay, tracer: Tracer) -> list[bytes]:
         """Return the results of `list_further_tracers` if the next transaction calls another chain."""
         traces = []
         for further in list_further_tracers(tracer):
@@ -129,7 +129,7 @@ class Recorder:
             traces.append(execution.trace)
         return traces
 
-    async def _trace_opcodes(self, replay: Replay) -> bytes | None:
+    async def _trace_opcodes(self, replay: HeightReplay) -> bytes | None:
         """Return the next transaction's result of `OPCODE_TRACER`, or None if it did not run or that is too large."""
         try:
             execution = await run_sliced(replay.preview_next(self._limit(OPCODE_TRACER)))
@@ -160,7 +160,7 @@ class Recorder:
         if number > chain.head.number:
             raise make_error("the pending block cannot be traced; mine it, or use debug_traceCall")
         if (inputs := await chain.backend.read_inputs(chain.rollup.id, number)) is None:
-            raise make_missing_state_error(number - 1, chain.genesis)
+            raise make_missing_state_error(number - 1, chain.amended_genesis)
         chain = await chain.with_rules_of(number)
         environment = Environment.from_header(chain.rollup.chain_id, block.header)
         parts = [
@@ -170,10 +170,10 @@ class Recorder:
             parts += [await _open_peer(peer, linkage) for key, peer in chain.peers.items() if key in linkage.chain_ids]
         return parts
 
-    def _make_view(self, state: State, source_chain_id: int, system: Transaction | None = None) -> ChainView:
-        return ChainView(self._chain.rollup.chain_id, source_chain_id, system, state, Recorder(self._chain).count)
+    def _make_view(self, state: State, source_chain_id: int, system: Transaction | None = None) -> ChainPart:
+        return ChainPart(self._chain.rollup.chain_id, source_chain_id, system, state, Recorder(self._chain).count)
 
-    async def _finish(self, view: ChainView, tracer: Tracer, execution: Execution, further: list[bytes]) -> bytes:
+    async def _finish(self, view: ChainPart, tracer: Tracer, execution: Execution, further: list[bytes]) -> bytes:
         """Return this chain's part of the trace. The other parts count towards the limit too."""
         json = execution.trace
         if execution.called_chains:
@@ -193,7 +193,7 @@ class Recorder:
         return tracer._replace(max_bytes=min(tracer.max_bytes, self._bytes_left))
 
 
-async def _open_peer(peer: Chain, linkage: Linkage) -> ReplayedChain:
+async def _open_peer(peer: EthChain, linkage: Linkage) -> ReplayedChain:
     """Prepare the replay of another chain at a height, at which that chain need not have sealed a block."""
     before = await peer.backend.read_state_at(peer.rollup.id, linkage.height - 1)
     after = await peer.backend.read_state_at(peer.rollup.id, linkage.height)
@@ -208,7 +208,7 @@ async def _open_peer(peer: Chain, linkage: Linkage) -> ReplayedChain:
     return ReplayedChain(vm, environment, (await require_block(peer, environment.number)).transactions, inputs)
 
 
-async def require_block(chain: Chain, block: BlockId) -> EvmBlock:
+async def require_block(chain: EthChain, block: BlockId) -> EvmBlock:
     """Return a block, or raise `RpcError`."""
     if (found := await chain.get_block(block)) is None:
         raise make_error(f"block {to_hex(block) if isinstance(block, bytes) else f'#{block}'} not found")

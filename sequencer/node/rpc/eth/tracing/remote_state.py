@@ -8,7 +8,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from sequencer.api.encoding import to_hex
-from sequencer.protocol.ethereum.state import EMPTY_ACCOUNT, Account
+from sequencer.protocol.ethereum.state import EMPTY_ACCOUNT, EvmAccount
 from sequencer.vm.evm.execution import AccessedAccount
 
 CodeReader: TypeAlias = Callable[[bytes], bytes]
@@ -18,7 +18,7 @@ CodeReader: TypeAlias = Callable[[bytes], bytes]
 def format_prestate(accounts: Sequence[AccessedAccount], read_code: CodeReader, config: Mapping[str, Any]) -> bytes:
     """Return the JSON of geth's `prestateTracer` with these settings."""
 
-    def describe(account: Account, slots: Mapping[int, int]) -> dict[str, object]:
+    def describe(account: EvmAccount, slots: Mapping[int, int]) -> dict[str, object]:
         code = b"" if config.get("disableCode") else read_code(account.code_hash)
         if config.get("disableStorage"):
             storage = {}

@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-import hmac
 import time
-from base64 import urlsafe_b64encode
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from sequencer.api.encoding import to_hex
-from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Log
+from sequencer.api.execution import sign_token
+from sequencer.node.executor.geth.contents import GethReceipt
+from sequencer.protocol.ethereum.block import MAX_REVERT_DATA_BYTES, Header, Log
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.transaction import DYNAMIC_FEE, Transaction
-from sequencer.protocol.host.execution_api import GethReceipt
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 
+GETH_NAME = "go-ethereum"
 GETH_VERSION = "1.17.10"
 """The version that the tests run, and the default of the setting `executor.geth_version`."""
+NAMESPACES = "eth,debug,testing"
 BLOCK_TIMEOUT_SECONDS = 120
 RESPONSE_BYTES_PER_GAS = 10
 """The size that geth's responses may have, per unit of gas.
@@ -35,28 +36,20 @@ def make_install_command(version: str = GETH_VERSION) -> str:
 
 def list_required_flags(gas_limit: int) -> list[str]:
     """Return the flags that geth needs to run a rollup with this block gas limit."""
-    flags = f"--http --http.api eth,testing --miner.gaslimit {gas_limit} --rpc.gascap 0 --rpc.evmtimeout 0"
+    flags = f"--http --http.api {NAMESPACES} --miner.gaslimit {gas_limit} --rpc.gascap 0 --rpc.evmtimeout 0"
     return f"{flags} --rpc.http-body-limit 128 --syncmode full --nodiscover --maxpeers 0".split()
-
-
-def _sign_token(secret: bytes) -> bytes:
-    """Return a new JSON Web Token. The Engine API accepts one only for a minute."""
-    signed = _encode(b'{"alg":"HS256","typ":"JWT"}') + b"." + _encode(b'{"iat":%d}' % time.time())
-    return signed + b"." + _encode(hmac.digest(secret, signed, "sha256"))
-
-
-def _encode(data: bytes) -> bytes:
-    return urlsafe_b64encode(data).rstrip(b"=")
 
 
 class Geth(RpcCaller):
     """The connections to one executor's geth. Every block that it has is final, so reads need no filter.
 
-    `call` and `simulate` serve users. They have connections of their own, so they cannot hold up the sealing of blocks.
+    `call` and `call_batch` serve users. They have connections of their own, so they cannot hold up a block.
     geth caps neither the gas nor the time of a call, which is left to the caller.
     """
 
-    def __init__(self, gas_limit: int, version: str = GETH_VERSION) -> None:
+    def __init__(self, gas_limit: int, version: str = GETH_VERSION, name: str = GETH_NAME) -> None:
+        self.name = name
+        """The only name that the executor accepts from `engine_getClientVersionV1`."""
         self.gas_limit = gas_limit
         """The gas limit of every block."""
         self.version = version
@@ -83,7 +76,8 @@ class Geth(RpcCaller):
         self._secret = self._read_secret()
 
     def _make_token(self) -> bytes:
-        return _sign_token(self._secret)
+        # A devnet skews `time.time` in the node, but cannot skew the clock of geth.
+        return sign_token(self._secret, time.clock_gettime(time.CLOCK_REALTIME))
 
     async def aclose(self) -> None:
         endpoints = self._endpoints
@@ -113,27 +107,24 @@ class Geth(RpcCaller):
         """Make several calls for users in one request, as `Endpoint.call_batch` does."""
         return await self._get_endpoint(0).call_batch(calls)
 
-    async def simulate(self, transactions: Sequence[Transaction], timestamp: int | None = None) -> list[dict[str, Any]]:
-        """Run transactions on the latest block without their nonces and fees, and return geth's result for each.
 
-        `read_result` decodes a result. The mailbox lets such a transaction send any message, and one can take a message
-        if `courier.make_delivery` precedes it. `timestamp` must be above that of the latest block.
-        """
-        calls = [format_call(transaction, is_exact=False) for transaction in transactions]
-        block = {"calls": calls, "blockOverrides": {} if timestamp is None else {"time": hex(timestamp)}}
-        results: list[dict[str, Any]]
-        results = (await self.call("eth_simulateV1", [{"blockStateCalls": [block]}, "latest"]))[0]["calls"]
-        return results
+def format_header(header: Header) -> dict[str, Any]:
+    """Return the block overrides with which a call on the parent's state runs in this block."""
+    return {
+        "number": hex(header.number),
+        "time": hex(header.timestamp),
+        "baseFeePerGas": hex(header.base_fee_per_gas),
+        "feeRecipient": ZERO_ADDRESS,
+        "prevRandao": ZERO_HASH,
+    }
 
 
-def format_call(transaction: Transaction, is_exact: bool) -> dict[str, Any]:
-    """Return a transaction as a call of `eth_simulateV1`. Unless `is_exact`, it has neither a nonce nor a fee."""
+def format_call(transaction: Transaction) -> dict[str, Any]:
+    """Return a transaction as a call of `eth_simulateV1`."""
     call: dict[str, Any] = {"from": transaction.sender, "to": transaction.to or None, "input": transaction.data}
     call |= {"value": hex(transaction.value), "gas": hex(transaction.gas)}
     if transaction.access_list:
         call["accessList"] = [{"address": address, "storageKeys": keys} for address, keys in transaction.access_list]
-    if not is_exact:
-        return call
     call["nonce"] = hex(transaction.nonce)
     max_fee = hex(transaction.max_fee_per_gas)
     if transaction.type < DYNAMIC_FEE:

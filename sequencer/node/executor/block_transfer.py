@@ -1,4 +1,4 @@
-"""Download the blocks of a geth rollup from its other executors, and check them against a certified hash (A37)."""
+"""Download the blocks of a rollup from its other executors, and check them against a certified hash (A37)."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import TypeAlias
 
 import trio
 
-from sequencer.node.executor.payloads import MAX_PAGE_PAYLOADS, Payload, PayloadStore
-from sequencer.protocol.codec import decode
+from sequencer.node.executor.adapter import Adapter
+from sequencer.node.executor.block_store import MAX_PAGE_BLOCKS, RollupBlockStore, StoredRollupBlock
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ClientError
@@ -17,11 +17,11 @@ from sequencer.sdk.errors import ClientError
 PAGE_TIMEOUT_SECONDS = 60
 
 PageSource: TypeAlias = Callable[[int, int], Awaitable[Sequence[bytes]]]
-"""Returns another executor's `payloads.read_page`."""
+"""Returns another executor's `block_store.read_page`."""
 
 
-async def download_payloads(
-    store: PayloadStore, sources: Mapping[str, PageSource], number: int, block_hash: Digest
+async def download_blocks(
+    store: RollupBlockStore, adapter: Adapter, sources: Mapping[str, PageSource], number: int, block_hash: Digest
 ) -> None:
     """Add the blocks up to a certified one to the store. No source is trusted.
 
@@ -37,11 +37,10 @@ async def download_payloads(
         try:
             while number >= first:
                 with trio.fail_after(PAGE_TIMEOUT_SECONDS):
-                    page = (await source(first, number))[: min(MAX_PAGE_PAYLOADS, number + 1 - first)]
-                blocks = await trio.to_thread.run_sync(_verify, page, block_hash)
+                    page = (await source(first, number))[: min(MAX_PAGE_BLOCKS, number + 1 - first)]
+                blocks, block_hash = await trio.to_thread.run_sync(_verify, adapter, page, number, block_hash)
                 await trio.to_thread.run_sync(store.stage, blocks)
                 number -= len(blocks)
-                block_hash = blocks[-1][0].parent_hash
         except (ClientError, DecodeError, trio.TooSlowError) as error:
             problems.append(f"; {name}: {str(error)[:100] or 'timed out'}")
     if number >= first:
@@ -53,14 +52,17 @@ async def download_payloads(
         await trio.to_thread.run_sync(store.append_staged, last)
 
 
-def _verify(page: Sequence[bytes], block_hash: Digest) -> list[tuple[Payload, Digest]]:
+def _verify(
+    adapter: Adapter, page: Sequence[bytes], number: int, block_hash: Digest
+) -> tuple[list[StoredRollupBlock], Digest]:
+    """Check a page that starts with the block of this number and hash. Return its blocks and the hash before them."""
     if not page:
         raise DecodeError("blocks", "is empty")
     blocks = []
-    for data in page:
-        payload = decode(data, Payload, "blocks")
-        if payload.compute_hash() != block_hash:
+    for depth, data in enumerate(page):
+        hashes = adapter.read_hashes(data)
+        if hashes.own != block_hash:
             raise DecodeError("blocks", "do not lead to the certified hash")
-        blocks.append((payload, block_hash))
-        block_hash = payload.parent_hash
-    return blocks
+        blocks.append(StoredRollupBlock(number - depth, block_hash, data))
+        block_hash = hashes.parent
+    return blocks, block_hash

@@ -7,7 +7,7 @@ from msgspec import structs
 
 from sequencer.api import ethereum as api
 from sequencer.node.rpc.eth.calls import open_next_block
-from sequencer.node.rpc.eth.chain import Chain, make_error
+from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.objects import Json, format_access_list
 from sequencer.node.rpc.eth.tracing.recorder import Recorder
 from sequencer.protocol.ethereum.transaction import AccessList, Transaction
@@ -18,13 +18,14 @@ MAX_ROUNDS = 8
 
 A list changes the remaining gas, which can change what the code accesses, so the call runs until it is stable.
 """
+UNSTABLE_ERROR = f"the transaction accesses new state in each of {MAX_ROUNDS} runs; write its access list by hand"
 
 
 class _Account(msgspec.Struct):
     storage: dict[str, str] = {}
 
 
-async def create_access_list(chain: Chain, params: api.CallParams) -> Json:
+async def create_access_list(chain: EthChain, params: api.CallParams) -> Json:
     """Return the access list of a transaction in the next block, and the gas that it uses with that list."""
     tracer = Tracer(False, '{"tracer":"prestateTracer"}', chain.limits.max_trace_bytes)
     async with chain.backend.slots.hold():
@@ -34,16 +35,16 @@ async def create_access_list(chain: Chain, params: api.CallParams) -> Json:
             savepoint = state.savepoint()
             execution = await Recorder(chain).trace_call(state, transaction, tracer)
             state.revert(savepoint)
-            access_list = _extend_list(transaction, execution.trace, state.environment.coinbase)
+            access_list = extend_list(transaction, execution.trace, state.environment.coinbase)
             if access_list == transaction.access_list:
                 error = {} if execution.error is None else {"error": execution.error}
                 return {"accessList": format_access_list(access_list), "gasUsed": hex(execution.gas_used), **error}
             transaction = structs.replace(transaction, access_list=access_list)
             state.check(transaction, transaction.gas)
-    raise make_error(f"the transaction accesses new state in each of {MAX_ROUNDS} runs; write its access list by hand")
+    raise make_error(UNSTABLE_ERROR)
 
 
-def _extend_list(transaction: Transaction, prestate: bytes, coinbase: bytes) -> AccessList:
+def extend_list(transaction: Transaction, prestate: bytes, coinbase: bytes) -> AccessList:
     """Add what the transaction accessed to its list. An account that is warm anyway is added only for its slots."""
     warm = {transaction.sender, transaction.to or transaction.created_address, coinbase, *PRECOMPILES}
     warm.update(authorization.authority for authorization in transaction.authorizations)

@@ -1,0 +1,195 @@
+"""Download and verify the proof of an upgrade from the peers that announce one (U6, U7).
+
+A notice alone changes nothing. The node first verifies the epoch changes up to the halt, then the certificate under the
+announced hash, and only then downloads the file.
+"""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+
+import trio
+from structlog.typing import FilteringBoundLogger
+
+from p2p.network import Network, NetworkEvent, OpenPeerDown
+from p2p.protocols import BAN_SECONDS
+from sequencer.node.home.home import Home
+from sequencer.node.store.epoch_changes import EpochChangeStore
+from sequencer.node.store.node_store import NodeStore
+from sequencer.node.upgrade.successor import Successor, read_successor, save_successor
+from sequencer.protocol.chain.epoch_change import EpochChange
+from sequencer.protocol.codec import split_chunks
+from sequencer.protocol.crypto.signatures import verify_ed25519
+from sequencer.protocol.errors import PeerError, VerificationError
+from sequencer.protocol.host.upgrade_messages import (
+    GENESIS_CHUNK_BYTES,
+    GetSuccessor,
+    SuccessorPart,
+    encode_upgrade_message,
+)
+from sequencer.protocol.light.client import ForkError, LightClient, TrustExpiredError
+from sequencer.protocol.primitives import Epoch, Height
+
+RESPONSE_SECONDS = 15.0
+RETRY_SECONDS = 0.1
+FIRST_DOWNLOAD_SECONDS = 10.0
+"""How long a peer's first download may take while other peers wait for their turn. Each later one has twice as long."""
+
+
+class _EpochArchive:
+    """The epoch changes in a store, and those that the fetcher has verified beyond them."""
+
+    def __init__(self, stored: EpochChangeStore) -> None:
+        self._stored = stored
+        self.fetched: dict[Epoch, EpochChange] = {}
+
+    @property
+    def end(self) -> Epoch:
+        return max(self._stored.end, next(reversed(self.fetched), -1) + 1)
+
+    def get(self, epoch: Epoch) -> EpochChange | None:
+        return self.fetched.get(epoch) or self._stored.get(epoch)
+
+    def save(self, change: EpochChange) -> None:
+        self.fetched[change.epoch] = change
+
+
+class SuccessorFetcher:
+    """Asks the peers that have sent a notice in turn, until one has proven the successor."""
+
+    def __init__(self, home: Home, store: NodeStore, log: FilteringBoundLogger) -> None:
+        self.successor = read_successor(home.path, home.genesis)
+        """The proven successor, which is saved in the home."""
+        self._home = home
+        self._store = store
+        self._log = log
+        self._archive = _EpochArchive(store.reader.epoch_changes)
+        trust = home.config.sync.get_trust()
+        if trust is not None and trust.epoch < max(self._archive.end, home.genesis.first_epoch):
+            trust = None  # The replica has already checked it.
+        self._trust = trust
+        self._notices: dict[str, SuccessorPart] = {}
+        """The notice of each connected peer. The peer whose turn is next comes first."""
+        self._problems: dict[str, str] = {}
+        self._download_seconds: dict[str, float] = {}
+        self._asked_peer: str | None = None
+        self._response: SuccessorPart | None = None
+        self._changed = trio.lowlevel.ParkingLot()
+
+    @property
+    def has_notice(self) -> bool:
+        return bool(self._notices)
+
+    @property
+    def problem(self) -> str | None:
+        """Why the node cannot follow the upgrade that a connected peer announces, with the remedy."""
+        return next(iter(self._problems.values()), None)
+
+    def is_pruned(self, height: Height) -> bool:
+        """Return whether there are upgraded peers, and all of them lack the block at a height."""
+        return self.has_notice and not any(0 < notice.oldest <= height for notice in self._notices.values())
+
+    def on_message(self, peer: str, part: SuccessorPart) -> None:
+        self._notices[peer] = replace(part, changes=(), chunk=b"")
+        if peer == self._asked_peer and (part.changes or part.chunk):
+            self._response = part
+        self._changed.unpark()
+
+    def on_connection_event(self, event: NetworkEvent) -> None:
+        if isinstance(event, OpenPeerDown):
+            self._notices.pop(event.name, None)
+            self._problems.pop(event.name, None)
+            self._download_seconds.pop(event.name, None)
+            self._changed.unpark()
+
+    async def run(self, network: Network) -> None:
+        """Return once the successor is proven and saved."""
+        while self.successor is None:
+            peer = next((peer for peer in self._notices if peer not in self._problems), None)
+            if peer is None:
+                await self._changed.park()
+                continue
+            try:
+                await self._take_turn(network, peer, self._notices[peer])
+            except trio.TooSlowError:
+                network.reconnect(peer)  # Its late response would be taken for that of a later request.
+            except (PeerError, VerificationError) as error:
+                self._log.warning("peer_banned", peer=peer, seconds=BAN_SECONDS, reason=str(error))
+                network.ban(peer, BAN_SECONDS)
+            except (TrustExpiredError, ForkError) as error:
+                remedy = "set sync.trust to an epoch of this genesis, or create a new home from the current genesis"
+                self._problems[peer] = f"{peer} announces an upgrade that cannot be proven ({error.reason}); {remedy}"
+            if peer in self._notices:  # It also goes behind the peers whose notices have arrived during its turn.
+                self._notices[peer] = self._notices.pop(peer)
+            await trio.sleep(RETRY_SECONDS)
+
+    async def _take_turn(self, network: Network, peer: str, notice: SuccessorPart) -> None:
+        """Fetch one page of epoch changes from a peer or, if none is missing, the successor."""
+        genesis = self._home.genesis
+        first_epoch = notice.certificate.epoch
+        if genesis.is_upgrade and first_epoch == genesis.first_epoch and notice.genesis_hash != genesis.hash:
+            # All upgrades from one halt have the same first committee.
+            notice.certificate.verify(notice.genesis_hash, genesis.committee, verify_ed25519)
+            self._problems[peer] = (
+                f"this node's plan has led to the genesis 0x{genesis.hash.hex()}, but the network has upgraded to "
+                f"0x{notice.genesis_hash.hex()}; stop the node, run `sequencer node upgrade --undo`, and start it again"
+            )
+            return
+        trust = (
+            self._trust if self._trust is not None and self._archive.end <= self._trust.epoch < first_epoch else None
+        )
+        light = LightClient(genesis, verify_ed25519, trust, self._archive)
+        if light.next_epoch < first_epoch:
+            response = await self._request(network, peer, GetSuccessor(light.next_epoch, 0))
+            for change in response.changes:
+                light.apply(change, time.time_ns() // 1_000_000)
+                await trio.lowlevel.checkpoint()
+            return
+        light.verify_successor_hash(notice.genesis_hash, notice.certificate, time.time_ns() // 1_000_000)
+        closing = self._archive.get(first_epoch - 1)
+        if closing is None:
+            return  # The stored proof is damaged, and the replica fetches it again.
+        file = await self._download(network, peer, notice)
+        if file is None:
+            return
+        successor = Successor(
+            hash=notice.genesis_hash,
+            file=file,
+            halt=closing.commitment,
+            epoch_changes=split_chunks(list(self._archive.fetched.values())),
+        )
+        successor.validate()
+        await trio.to_thread.run_sync(save_successor, self._home.path, successor)
+        self._log.info("upgrade_proven", genesis_hash=successor.hash.hex(), height=successor.halt.height)
+        self.successor = successor
+
+    async def _download(self, network: Network, peer: str, notice: SuccessorPart) -> bytes | None:
+        """Return the successor's file, or None if the peer's time has run out.
+
+        Nothing proves the size in a notice, so a peer could otherwise occupy the node with a long and slow download.
+        """
+        seconds = self._download_seconds.get(peer, FIRST_DOWNLOAD_SECONDS)
+        self._download_seconds[peer] = 2 * seconds
+        deadline = trio.current_time() + seconds
+        file = bytearray()
+        while len(file) < notice.size:
+            if trio.current_time() >= deadline and len(self._notices) > 1:
+                return None
+            response = await self._request(network, peer, GetSuccessor(notice.certificate.epoch, len(file)))
+            if len(response.chunk) != min(GENESIS_CHUNK_BYTES, notice.size - len(file)):
+                raise PeerError("successor: a chunk has the wrong size", check="successor.chunk")
+            file += response.chunk
+        return bytes(file)
+
+    async def _request(self, network: Network, peer: str, request: GetSuccessor) -> SuccessorPart:
+        """Return a peer's response, or raise `trio.TooSlowError` if it disconnects or takes too long."""
+        self._asked_peer = peer
+        self._response = None
+        network.send(peer, "open", encode_upgrade_message(request))
+        with trio.fail_after(RESPONSE_SECONDS):
+            while self._response is None and peer in self._notices:
+                await self._changed.park()
+        if self._response is None:
+            raise trio.TooSlowError
+        return self._response
