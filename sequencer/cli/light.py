@@ -1,6 +1,7 @@
 """The `proof sync` command, and the light client state that commands share between runs (E8-E12).
 
-The state is a directory of epoch changes per network, in the same format as `epochs/` in a node's home.
+The state is a directory of epoch changes per network, in the same format as `epochs/` in a node's home. It is
+named after the genesis from which the user starts, and also holds the genesis of each upgrade since then (U6).
 """
 
 from __future__ import annotations
@@ -36,12 +37,17 @@ Trust = Annotated[
     str | None,
     Option(metavar="EPOCH:DIGEST", help="A recent starting point, needed once the last one is older than 14 days."),
 ]
+PinGenesis = Annotated[bool, Option("--pin-genesis", help="Fail instead of following a planned upgrade.")]
 
 
 def sync(
-    genesis_file: TrustedGenesis = None, trust: Trust = None, url: RpcUrl = None, as_json: JsonFlag = False
+    genesis_file: TrustedGenesis = None,
+    trust: Trust = None,
+    pin_genesis: PinGenesis = False,
+    url: RpcUrl = None,
+    as_json: JsonFlag = False,
 ) -> None:
-    """Follow committee changes and save them for `verify`.
+    """Follow committee changes and upgrades, and save them for `verify`.
 
     Run it at least once in each trusting period, which is two thirds of the network's unbonding period. Others can pass
     the `trust` that it prints to --trust.
@@ -49,7 +55,7 @@ def sync(
     from sequencer.protocol.light import TrustedEpoch
     from sequencer.sdk.epoch_sync import get_time_ms
 
-    with follow_node(url, genesis_file, trust) as client:
+    with follow_node(url, genesis_file, trust, pin_genesis=pin_genesis) as client:
         client.check_trust(get_time_ms())
         epoch = client.epoch
         newest = client.archive.get(epoch - 1)
@@ -70,30 +76,55 @@ def format_time(time_ms: float) -> str:
     return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="seconds")
 
 
-def make_client(url: str | None, genesis_file: Path | None, trust: str | None) -> Client | None:
+def make_client(
+    url: str | None, genesis_file: Path | None, trust: str | None, *, pin_genesis: bool = False
+) -> Client | None:
     """Return an SDK client that continues from the saved state, or None if neither option is set."""
     from sequencer.protocol.light import TrustedEpoch
     from sequencer.sdk.client import Client
 
     if genesis_file is None and trust is None:
+        _check_pin(genesis_file, pin_genesis)
         return None
-    with follow_node(url, genesis_file, trust) as followed:
+    with follow_node(url, genesis_file, trust, pin_genesis=pin_genesis) as followed:
         newest = followed.archive.get(followed.archive.end - 1)
-    start = None if newest is None else TrustedEpoch(newest.epoch, newest.commitment.digest)
-    return Client(list_urls(url), followed.genesis, trust=start)
+    start = None
+    if newest is not None and newest.epoch >= followed.genesis.first_epoch:
+        start = TrustedEpoch(newest.epoch, newest.commitment.digest)
+    return Client(list_urls(url), followed.genesis, trust=start, pin_genesis=pin_genesis)
+
+
+def _check_pin(genesis_file: Path | None, pin_genesis: bool) -> None:
+    if pin_genesis and genesis_file is None:
+        raise CommandError("--pin-genesis requires --genesis")
 
 
 def get_state_directory(genesis: Genesis) -> Path:
     """Return the directory of the epoch changes that the user's commands have verified."""
-    base = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state")
-    return base / "sequencer" / genesis.hash.hex() / "epochs"
+    return _get_state_root() / genesis.hash.hex() / "epochs"
 
 
-def add_saved_directory(genesis: Genesis) -> Genesis:
+def get_payments_directory(genesis: Genesis) -> Path:
+    """Return the directory of unfinished L1 payments. It outlasts an upgrade, so that a retry does not pay again."""
+    return _get_state_root() / genesis.network_id.hex() / "payments"
+
+
+def _get_state_root() -> Path:
+    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "sequencer"
+
+
+def read_saved_successors(genesis: Genesis) -> list[Genesis]:
+    """Return the genesis of each upgrade since `genesis` that the user's commands have verified, oldest first."""
+    from sequencer.api.genesis_file import read_genesis
+
+    return [read_genesis(path) for path in sorted(get_state_directory(genesis).glob("*.genesis"))]
+
+
+def add_saved_directory(genesis: Genesis, state_directory: Path) -> Genesis:
     """Return the genesis with the rollups and executors that the user's commands have verified last (A50)."""
     from sequencer.protocol.chain.directory import amend_genesis, decode_directory
 
-    path = get_state_directory(genesis).with_name(DIRECTORY_FILE)
+    path = state_directory.with_name(DIRECTORY_FILE)
     data = path.read_bytes() if path.is_file() else b""
     if data:
         return amend_genesis(genesis, decode_directory(data))
@@ -116,24 +147,33 @@ def list_evidence(error: ForkError) -> list[dict[str, str]]:
 
 
 @contextmanager
-def follow_node(url: str | None, genesis_file: Path | None, trust: str | None) -> Iterator[LightClient]:
+def follow_node(
+    url: str | None, genesis_file: Path | None, trust: str | None, *, pin_genesis: bool = False
+) -> Iterator[LightClient]:
     """Bring the saved state up to date with a node, and yield its light client. The evidence of a fork is saved."""
     from sequencer.api.encoding import read_hex
     from sequencer.api.genesis_file import read_genesis
     from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES, Genesis
+    from sequencer.protocol.light import TrustedEpoch
+    from sequencer.sdk.upgrades import fetch_starting_genesis
 
+    _check_pin(genesis_file, pin_genesis)
     with connect(url) as nodes:
         if genesis_file is None:
             data = read_hex(nodes.call("seq_genesis", {})["genesis"], "genesis", MAX_GENESIS_BYTES)
-            genesis = Genesis.from_bytes(data)
+            start = None if trust is None else TrustedEpoch.parse(trust)
+            genesis = nodes.run(fetch_starting_genesis, Genesis.from_bytes(data), genesis_hash=None, trust=start)
         else:
             genesis = read_genesis(genesis_file)
-        with _follow(nodes, genesis, trust, is_node_trusted=genesis_file is None and trust is None) as light:
+        is_node_trusted = genesis_file is None and trust is None
+        with _follow(nodes, genesis, trust, is_node_trusted=is_node_trusted, pin_genesis=pin_genesis) as light:
             yield light
 
 
 @contextmanager
-def _follow(nodes: SyncClient, genesis: Genesis, trust: str | None, *, is_node_trusted: bool) -> Iterator[LightClient]:
+def _follow(
+    nodes: SyncClient, genesis: Genesis, trust: str | None, *, is_node_trusted: bool, pin_genesis: bool
+) -> Iterator[LightClient]:
     """Lock the saved state of a network, and update it. The evidence of a fork is saved."""
     from sequencer.protocol.light import ForkError
 
@@ -145,7 +185,7 @@ def _follow(nodes: SyncClient, genesis: Genesis, trust: str | None, *, is_node_t
     with (directory.parent / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         try:
-            yield _update(nodes, genesis, directory, trust, is_node_trusted=is_node_trusted)
+            yield _update(nodes, genesis, directory, trust, is_node_trusted=is_node_trusted, pin_genesis=pin_genesis)
         except ForkError as error:
             if error.evidence:
                 path = directory.parent / f"fork-{error.evidence[0].number}.json"
@@ -155,7 +195,7 @@ def _follow(nodes: SyncClient, genesis: Genesis, trust: str | None, *, is_node_t
 
 
 def _update(
-    nodes: SyncClient, genesis: Genesis, directory: Path, trust: str | None, *, is_node_trusted: bool
+    nodes: SyncClient, genesis: Genesis, directory: Path, trust: str | None, *, is_node_trusted: bool, pin_genesis: bool
 ) -> LightClient:
     from sequencer.node.store.disk import Disk, Durability
     from sequencer.protocol.chain.directory import list_entries
@@ -165,7 +205,7 @@ def _update(
     from sequencer.protocol.light.trust import is_seeded
     from sequencer.sdk.directory import sync_directory
     from sequencer.sdk.epoch_sync import get_time_ms, sync_epochs
-    from sequencer.sdk.genesis_check import check_genesis
+    from sequencer.sdk.upgrades import UpgradeFollower
 
     archive = open_archive(directory)
     if is_seeded(genesis) and (newest := archive.get(archive.end - 1)) is not None:
@@ -174,16 +214,25 @@ def _update(
         if [change["digest"] for change in page] != ["0x" + newest.commitment.digest.hex()]:
             shutil.rmtree(directory)
             archive = open_archive(directory)
-    client = LightClient(genesis, verify_ed25519, None if trust is None else TrustedEpoch.parse(trust), archive)
+
+    def save_successor(successor: Genesis) -> None:
+        # This write is synced, because the later epoch changes are useless without it.
+        Disk().replace(directory / f"{successor.first_epoch:012d}.genesis", successor.to_bytes())
+
+    *predecessors, current = genesis, *read_saved_successors(genesis)
+    start = None if trust is None else TrustedEpoch.parse(trust)
+    client = LightClient(current, verify_ed25519, start, archive, predecessors=predecessors, on_upgrade=save_successor)
     if is_node_trusted and get_time_ms() >= client.get_expiry(client.epoch):
         client = LightClient(
             genesis, verify_ed25519, is_expiring=False
         )  # The node's word must not be saved as trusted.
 
     async def follow(node: Client) -> None:
-        await check_genesis(genesis, node.endpoints)
-        await sync_epochs(client, node)
-        await sync_directory(client, node)
+        upgrades = UpgradeFollower(client, node.endpoints, pin_genesis=pin_genesis)
+        await upgrades.update()
+        await upgrades.check()
+        await upgrades.verify(lambda: sync_epochs(client, node))
+        await upgrades.verify(lambda: sync_directory(client, node))
 
     nodes.run(follow)
     if client.archive is archive:

@@ -6,6 +6,7 @@ names the kind of proof, followed by the proven facts.
 
 from __future__ import annotations
 
+import math
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -15,7 +16,14 @@ from sequencer.api.encoding import from_json, parse_json, read_hex, to_json
 from sequencer.api.results.common import EncodedObject
 from sequencer.api.transactions import read_rollup
 from sequencer.cli.common import CommandError, read_file
-from sequencer.cli.light import add_saved_directory, format_time, get_state_directory, list_evidence, open_archive
+from sequencer.cli.light import (
+    add_saved_directory,
+    format_time,
+    get_state_directory,
+    list_evidence,
+    open_archive,
+    read_saved_successors,
+)
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, UnknownEpochError, VerificationError
@@ -51,6 +59,7 @@ MAX_FILE_BYTES = 16 << 20
 MAX_EVIDENCE_PER_FILE = 4_096
 _OLD_FILE_REMEDY = "; if you have kept the file since it was recent, pass --allow-unbonded"
 _REMEDIES = {
+    "chain.genesis_hash": "; to follow a planned upgrade, run `sequencer proof sync` with the same --genesis",
     "epoch": "; run `sequencer proof sync`, or pass --epochs",
     "certificate.unbonded": _OLD_FILE_REMEDY,
     "trust.expired": _OLD_FILE_REMEDY,
@@ -107,6 +116,7 @@ class OfflineVerifier:
         max_age_seconds: float | None,
         *,
         allow_unbonded: bool,
+        pin_genesis: bool = False,
     ) -> None:
         if epochs is not None and not epochs.is_dir():
             raise CommandError(f"--epochs {epochs}: not a directory")
@@ -115,10 +125,16 @@ class OfflineVerifier:
                 "--trust requires --epochs; to update the saved state, pass it to `sequencer proof sync`"
             )
         saved = get_state_directory(genesis)
-        genesis = add_saved_directory(genesis)
+        successors = read_saved_successors(genesis) if epochs is None else []
+        self._refused_from = successors[0].first_epoch if pin_genesis and successors else math.inf
+        """The first epoch after a pinned genesis."""
+        *predecessors, genesis = genesis, *successors
+        genesis = add_saved_directory(genesis, saved)
         archive = open_archive(saved) if epochs is None and saved.is_dir() else MemoryArchive(sys.maxsize)
         start = None if trust is None else TrustedEpoch.parse(trust)
-        self.light = LightClient(genesis, verify_ed25519, start, archive, is_expiring=not allow_unbonded)
+        self.light = LightClient(
+            genesis, verify_ed25519, start, archive, is_expiring=not allow_unbonded, predecessors=predecessors
+        )
         self._source = None if epochs is None else open_archive(epochs)
         self._max_age_seconds = max_age_seconds
         # The saved heights of a development network may be those of another run with the same seed.
@@ -134,6 +150,9 @@ class OfflineVerifier:
             self._follow(error.epoch)
             proof = verify_file(data, self.light.genesis, verify_ed25519, self.light)
         if isinstance(proof, VerifiedBlock):
+            if proof.certificate.epoch >= self._refused_from:
+                message = "the file is from after an upgrade; pass the genesis of its time, or omit --pin-genesis"
+                raise VerificationError(message, check="genesis.outdated")
             self._checker.accept(proof.certificate, proof.time_ms, get_time_ms())
         if isinstance(proof, VerifiedState) and self._max_age_seconds is not None:
             check_age(proof, get_time_ms(), self._max_age_seconds)
@@ -189,6 +208,10 @@ def _verify(data: bytes, verifier: OfflineVerifier, absent: Digest | None) -> di
             if not isinstance(proof, VerifiedList):
                 return {"valid": False, "reason": "--absent requires a list proof"}
             verify_not_listed(proof, absent)
+            kind = verifier.light.genesis.item_rules.kinds.get(proof.namespace)
+            if proof.item_ids and kind is not None and kind.is_external_ethereum:
+                problem = "this rollup's list has only the ids of wrappers, any of which may carry that bundle"
+                return {"valid": False, "reason": f"--absent: {problem}; omit the option to see them"}
     except ForkError as error:
         return {"valid": False, "reason": str(error), "evidence": list_evidence(error)}
     except (VerificationError, TrustExpiredError) as error:

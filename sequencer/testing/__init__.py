@@ -16,7 +16,7 @@ on. In pytest, the fixture `devnet` is a running `Devnet` with the arguments of 
 
 The module `behaviours` is public too. These private packages implement the tools:
 
-    devnet        a local network of real processes, with injected faults
+    devnet        a local network of real processes or in virtual time, with injected faults
     chaos         checks a devnet's guarantees under random faults
     load, bench   generate traffic and measure it
     simulation    runs many replicas deterministically in virtual time
@@ -32,6 +32,7 @@ from typing import TYPE_CHECKING
 
 __all__ = [
     "Checker",
+    "ChildProcess",
     "Devnet",
     "DevnetError",
     "Invariant",
@@ -44,6 +45,7 @@ __all__ = [
 
 _MODULES = {
     "Checker": "sequencer.testing.chaos.checker",
+    "ChildProcess": "sequencer.node.executor.process",
     "Devnet": "sequencer.testing.devnet.api",
     "DevnetError": "sequencer.testing.devnet.errors",
     "Invariant": "sequencer.testing.invariants",
@@ -55,6 +57,7 @@ _MODULES = {
 }
 
 if TYPE_CHECKING:
+    from sequencer.node.executor.process import ChildProcess
     from sequencer.testing.chaos.checker import Checker, ViolationError
     from sequencer.testing.devnet.api import Devnet, wait_until
     from sequencer.testing.devnet.errors import DevnetError

@@ -46,7 +46,7 @@ class Marker(NamedTuple):
     """The (rollup, key) of each rollup on which the bundle writes another key instead."""
 
 
-class Decision(NamedTuple):
+class ObservedDecision(NamedTuple):
     """The outcome of a bundle, and the height of the block that decided it."""
 
     height: int
@@ -54,12 +54,12 @@ class Decision(NamedTuple):
     reason: str = ""
 
 
-class Chain:
+class ObservedChain:
     """The blocks after a starting height. Each is taken from the first node to serve it, and the others must agree."""
 
     def __init__(self, height: int) -> None:
         self.height = height
-        self.decisions: dict[str, Decision] = {}
+        self.decisions: dict[str, ObservedDecision] = {}
         self.repeated: set[str] = set()
         """The ids that have committed more than once."""
         self._digests: dict[int, tuple[str, tuple[str, str]]] = {}
@@ -80,7 +80,7 @@ class Chain:
         elif height == self.height + 1:
             self._digests[height] = node, digests
             for outcome in block["outcomes"]:
-                decision = Decision(height, outcome["outcome"] == "COMMIT", outcome["reason"])
+                decision = ObservedDecision(height, outcome["outcome"] == "COMMIT", outcome["reason"])
                 if self.decisions.setdefault(outcome["id"], decision) is not decision and decision.is_committed:
                     self.repeated.add(outcome["id"])
             self.height = height
@@ -130,7 +130,7 @@ def is_partial(present: Iterable[bool], is_committed: bool | None) -> bool:
 
 
 def check_atomicity(
-    sample: Sample, markers: Iterable[Marker], decisions: Mapping[str, Decision]
+    sample: Sample, markers: Iterable[Marker], decisions: Mapping[str, ObservedDecision]
 ) -> Iterator[Violation]:
     """Check that a marker is on all of its rollups if its bundle has committed, and otherwise on none (A8, A11).
 

@@ -27,7 +27,7 @@ from sequencer.cli.common import (
     read_file,
 )
 from sequencer.cli.keyring import is_ethereum_address
-from sequencer.cli.light import Trust, get_state_directory
+from sequencer.cli.light import PinGenesis, Trust, get_payments_directory
 from sequencer.cli.output import print_diagnostic, print_json, print_line
 from sequencer.cli.sending.evm import parse_address, parse_key
 from sequencer.cli.sending.payments import run_payment
@@ -94,6 +94,7 @@ def deposit(
     l1: L1Url = None,
     genesis: GenesisFile = None,
     trust: Trust = None,
+    pin_genesis: PinGenesis = False,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -129,7 +130,8 @@ def deposit(
             record = await bridge.deposit(key, rollup, recipient, gwei, payer=paying)
         return await _follow_entry(bridge, record, wait)
 
-    _run(run, url, l1, genesis, as_json, trust, payment=("deposit", private_key, rollup, gwei, to))
+    payment = ("deposit", private_key, rollup, gwei, to)
+    _run(run, url, l1, genesis, as_json, trust, pin_genesis=pin_genesis, payment=payment)
 
 
 @app.command()
@@ -149,6 +151,7 @@ def withdraw(
     l1: L1Url = None,
     genesis: GenesisFile = None,
     trust: Trust = None,
+    pin_genesis: PinGenesis = False,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -164,11 +167,12 @@ def withdraw(
         raise CommandError("pass both ROLLUP and AMOUNT, or neither")
     if rollup is None and not collect:
         raise CommandError("--no-collect needs ROLLUP and AMOUNT")
+    gwei = None if amount is None else parse_gwei("AMOUNT", amount)
 
     async def run(bridge: Bridge) -> dict[str, object]:
         key = _choose_key(bridge, private_key) if collect or owner is None or to is None else b""
         payee = _choose_payee(to, key)
-        if rollup is not None and amount is not None:
+        if rollup is not None and gwei is not None:
             is_evm = bool(bridge.client.genesis.get_rollup_by_name(rollup).chain_id)
             if is_evm and owner is not None:
                 raise CommandError(f"{rollup} is an EVM rollup. Use --private-key instead of --from.")
@@ -182,7 +186,6 @@ def withdraw(
                 raise CommandError(f"{problem}; fund it or pass --no-collect", "insufficient_funds")
             signer = key if owner is None else wallet.accounts[owner]
             paying = await open_payer(bridge.client, payer, passphrase_file) if payer else None
-            gwei = parse_gwei("AMOUNT", amount)
             height = await bridge.start_withdrawal(signer, rollup, payee, gwei, escape=escape, payer=paying)
             command = f"`sequencer bridge withdraw --to 0x{payee.hex()}`"
             next_step = f"once this epoch's checkpoint is on the L1, collect the ether with {command}"
@@ -197,8 +200,8 @@ def withdraw(
                 return {"status": "pending", "height": height, "next_step": next_step}
         return _describe_payment(payee, await bridge.collect(key, payee))
 
-    gwei = amount and parse_gwei("AMOUNT", amount)
-    _run(run, url, l1, genesis, as_json, trust, payment=("withdraw", private_key, rollup, gwei, owner, to))
+    payment = ("withdraw", private_key, rollup, gwei, owner, to)
+    _run(run, url, l1, genesis, as_json, trust, pin_genesis=pin_genesis, payment=payment)
 
 
 @app.command()
@@ -213,6 +216,7 @@ def force(
     l1: L1Url = None,
     genesis: GenesisFile = None,
     trust: Trust = None,
+    pin_genesis: PinGenesis = False,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -245,7 +249,7 @@ def force(
             await bridge.check_trust()
         return await _follow_entry(bridge, await bridge.force_once(key, "item", partial(read, bridge)), wait)
 
-    _run(run, url, l1, genesis, as_json, trust, payment=("force", private_key, content, keys))
+    _run(run, url, l1, genesis, as_json, trust, pin_genesis=pin_genesis, payment=("force", private_key, content, keys))
 
 
 @app.command()
@@ -486,6 +490,7 @@ def _run(
     genesis_file: Path | None,
     as_json: bool,
     trust: str | None = None,
+    pin_genesis: bool = False,
     payment: tuple[object, ...] = (),
 ) -> None:
     """Run `action` on a `Bridge` and print its result. With a genesis file or a devnet, no node has to answer.
@@ -501,7 +506,7 @@ def _run(
     from sequencer.protocol.light import TrustedEpoch, TrustExpiredError
     from sequencer.sdk.bridge import Bridge, L1Client, PaymentJournal
     from sequencer.sdk.client import Client
-    from sequencer.sdk.errors import ClientError
+    from sequencer.sdk.errors import ClientError, OutdatedGenesisError
 
     ready = _choose_devnet(get_chosen_url(url))
     is_devnet = bool(ready) and get_chosen_url(url) is None
@@ -523,16 +528,17 @@ def _run(
             return await client.fetch_genesis()
 
     async def run(journal: PaymentJournal | None) -> Mapping[str, object]:
-        async with Client(urls, genesis, trust=start) as client, L1Client(l1_urls) as l1:
+        async with Client(urls, genesis, trust=start, pin_genesis=pin_genesis) as client, L1Client(l1_urls) as l1:
             if genesis is None:
                 await client.fetch_genesis()
             else:  # An exit must work without any node.
-                with suppress(ClientError, VerificationError, TrustExpiredError), trio.move_on_after(DIRECTORY_SECONDS):
+                node_faults = (ClientError, VerificationError, TrustExpiredError, OutdatedGenesisError)
+                with suppress(*node_faults), trio.move_on_after(DIRECTORY_SECONDS):
                     await client.sync_rollups()
             return await action(await Bridge.connect(client, l1, journal))
 
     if not payment:
         return print_outcome(trio.run(run, None), as_json)
     known = genesis or trio.run(fetch_genesis)
-    path = get_state_directory(known).with_name("payments") / f"{sha256(repr(payment).encode()).hexdigest()}.json"
+    path = get_payments_directory(known) / f"{sha256(repr(payment).encode()).hexdigest()}.json"
     return run_payment(path, run, as_json)

@@ -29,7 +29,7 @@ from sequencer.cli.common import (
     reject_options,
     require_known,
 )
-from sequencer.cli.light import Trust, TrustedGenesis, make_client
+from sequencer.cli.light import PinGenesis, Trust, TrustedGenesis, make_client
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.sending import evm
 from sequencer.cli.tracing.bundle_trace import (
@@ -122,6 +122,7 @@ def send(
     encrypt: EncryptFlag = False,
     genesis_file: TrustedGenesis = None,
     trust: Trust = None,
+    pin_genesis: PinGenesis = False,
     passphrase_file: PassphraseFile = None,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
@@ -140,6 +141,7 @@ def send(
 
     On other rollups, FILE describes the bundle. Its network id, sequence number, validity window and access sets are
     filled in if omitted. A FILE that precedes --leg options makes a mixed bundle, in which its legs follow theirs.
+    A leg on a client rollup has `gas` and a list of `transactions` in hex, in place of operations and conditions.
 
     A bundle on an external Ethereum rollup goes to a gateway, which pays for its wrapper unless --payer does.
 
@@ -152,7 +154,7 @@ def send(
         unsupported |= {"abort_if_contended": no_wait or None, "no_wait": None if wait else True}
         reject_options("cannot be used with a mixed bundle", **unsupported)
         legs = evm.parse_legs(source[1:], evm.require_key(private_key), gas_limit)
-        client = make_client(url, genesis_file, trust)
+        client = make_client(url, genesis_file, trust, pin_genesis=pin_genesis)
         evm.send_mixed(
             url=url,
             legs=legs,
@@ -178,7 +180,7 @@ def send(
             payer=payer,
             encrypt=encrypt,
             passphrase_file=passphrase_file,
-            trusted=make_client(url, genesis_file, trust),
+            trusted=make_client(url, genesis_file, trust, pin_genesis=pin_genesis),
             as_json=as_json,
         )
         return
@@ -186,7 +188,7 @@ def send(
     if encrypt and preflight:
         raise CommandError("--preflight cannot be used with --encrypt, because a dry run would reveal the bundle")
     draft |= {"no_wait": True} if no_wait else {}
-    client = make_client(url, genesis_file, trust)
+    client = make_client(url, genesis_file, trust, pin_genesis=pin_genesis)
     print_outcome(
         submit_draft(
             url=url,
@@ -253,21 +255,27 @@ def trace(
 
     For Ethereum transactions, also show the calls, events, messages and errors on all chains as one tree.
     """
+    from sequencer.cli.tracing import call_tree
+    from sequencer.cli.tracing.abi_decoder import AbiDecoder, load_decoder
+
     with connect(url) as client:
-        receipt = _find_trace(client, complete_id(client, bundle_id))
-        tree, failures = (
-            _trace_calls(client, receipt, abi or ()) if list_ethereum_legs(receipt) else ([], receipt["failures"])
-        )
+        bundle_id = complete_id(client, bundle_id)
+        receipt = _find_trace(client, bundle_id)
+        legs = client.run(call_tree.fetch_legs, receipt, bundle_id)
+    decoder = load_decoder(abi or ()) if legs else AbiDecoder()
+    tree = call_tree.format_tree(legs, receipt["status"] == "committed", decoder)
     receipt["gossip"] = _fetch_devnet_gossip(url, receipt["id"]) or receipt["gossip"]
-    steps = format_steps({**receipt, "failures": failures})
+    steps = call_tree.name_custom_error(format_steps(receipt), legs, decoder)
     if as_json:
         print_json({**receipt, "explanation": explain(receipt), "steps": steps, "call_tree": tree})
         return
     fields = {name: receipt[name] for name in ("id", "status", "fee", "is_final")}
     if list_ethereum_legs(receipt):
         del fields["fee"]  # These legs pay for gas instead.
+    elif receipt["id"] != bundle_id:
+        fields |= {"id": bundle_id, "wrapper_id": receipt["id"]}
     print_result(fields)
-    for line in (*format_legs(receipt), *steps):
+    for line in (*call_tree.name_custom_error(format_legs(receipt), legs, decoder), *steps):
         print_line(f"  {line}")
     if tree:
         print_line("\n".join(("", *tree)))
@@ -278,10 +286,6 @@ def _find_trace(client: SyncClient, item_id: str) -> dict[str, Any]:
     receipt = _fetch_trace(client, item_id)
     if receipt["status"] != "unknown":
         return receipt
-    with suppress(SequencerError):  # A network without an Ethereum rollup lacks the method.
-        report = client.call("seq_getRawBundle", {"hash": item_id}) or {}
-        if report.get("wrapperId"):
-            receipt = _fetch_trace(client, report["wrapperId"])
     if client.call("seq_getAccount", {"address": item_id})["fee_balance"] != "0":
         raise make_account_error(item_id)
     require_known(client, item_id, receipt["status"])
@@ -303,19 +307,6 @@ def _fetch_devnet_gossip(url: str | None, bundle_id: str) -> list[Mapping[str, A
         with suppress(SequencerError), connect(devnet["control"]) as control:
             return list(control.call("cluster_gossip", {"id": bundle_id}))
     return []
-
-
-def _trace_calls(
-    client: SyncClient, receipt: Mapping[str, Any], abi_paths: Sequence[Path]
-) -> tuple[list[str], list[Mapping[str, Any]]]:
-    """Return the lines of the call tree, and the receipt's failures with their errors decoded."""
-    from sequencer.cli.tracing import call_tree
-    from sequencer.cli.tracing.abi_decoder import load_decoder
-
-    decoder = load_decoder(abi_paths)
-    legs = client.run(call_tree.fetch_legs, receipt)
-    tree = call_tree.format_tree(legs, receipt["status"] == "committed", decoder)
-    return tree, call_tree.name_custom_errors(receipt, legs, decoder)
 
 
 @app.command()
@@ -340,6 +331,9 @@ def cancel(
             receipt = _fetch_trace(client, bundle_id)
         if receipt["status"] != "pending" or receipt["ordered_at"] is not None:
             message = f"cannot cancel {bundle_id}: it is not waiting to be ordered (status: {receipt['status']})"
+            raise CommandError(message, "not_cancellable")
+        if not list_ethereum_legs(receipt) and receipt["id"] != bundle_id.lower():
+            message = f"cannot cancel {bundle_id}: only the payer of its wrapper {receipt['id']} can, with that id"
             raise CommandError(message, "not_cancellable")
         if list_ethereum_legs(receipt):
             message = (

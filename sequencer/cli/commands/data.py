@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 from typer import Argument, Option
 
 from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, list_urls, read_file
-from sequencer.cli.light import Trust
+from sequencer.cli.light import PinGenesis, Trust
 from sequencer.cli.output import print_result
 
 if TYPE_CHECKING:
@@ -62,6 +62,7 @@ def follow(
     until: Annotated[int | None, Option(metavar="HEIGHT", help="Stop after this height.")] = None,
     genesis: Annotated[Path | None, Option(metavar="FILE", help="Genesis to trust. Defaults to the node's.")] = None,
     trust: Trust = None,
+    pin_genesis: PinGenesis = False,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -82,7 +83,7 @@ def follow(
 
     async def run() -> None:
         async with Client(
-            list_urls(url), trusted, trust=None if trust is None else TrustedEpoch.parse(trust)
+            list_urls(url), trusted, trust=None if trust is None else TrustedEpoch.parse(trust), pin_genesis=pin_genesis
         ) as client:
             # This also reports an unreachable node, for which the stream would wait indefinitely.
             await client.fetch_genesis(None if trusted is None else trusted.hash)

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from p2p.addresses import HostPort
     from sequencer.execution.continuation.export import VerifiedExport
     from sequencer.node.genesis.executors import ExecutorConfig
-    from sequencer.node.genesis.network import NetworkConfig, NetworkSpec
+    from sequencer.node.genesis.network import GenesisOptions, NetworkSpec
     from sequencer.node.home.member import Member
     from sequencer.protocol.chain.genesis import Genesis
 
@@ -95,13 +95,13 @@ class _NewNetwork(NamedTuple):
     staking: _StakingOptions
     registration: RegistrationOptions
 
-    def make_config(self) -> NetworkConfig:
-        from sequencer.node.genesis.network import NetworkConfig, draw_chain_ids
+    def make_config(self) -> GenesisOptions:
+        from sequencer.node.genesis.network import GenesisOptions, draw_chain_ids
         from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, parse_rollups
 
         rollups = parse_rollups(DEFAULT_ROLLUPS if self.rollups is None else self.rollups, draw_chain_ids())
         allocations = list(map(resolve_allocation, self.allocations))
-        return NetworkConfig(
+        return GenesisOptions(
             self.name,
             rollups,
             allocations,
@@ -208,15 +208,7 @@ def init(
         Option(
             metavar="LIST",
             rich_help_panel=JOINING_SECTION,
-            help="NAME[=HOST:PUBLIC_PORT] of genesis validators to follow. Defaults to peers.txt beside the genesis.",
-        ),
-    ] = None,
-    seeds: Annotated[
-        str | None,
-        Option(
-            metavar="LIST",
-            rich_help_panel=JOINING_SECTION,
-            help="PEER_ID@HOST:PUBLIC_PORT of other nodes to follow, such as later validators.",
+            help="Nodes to dial first, as /dns/HOST/tcp/PORT/p2p/PEER_ID. Defaults to peers.txt beside the genesis.",
         ),
     ] = None,
     rpc: Annotated[
@@ -324,7 +316,7 @@ def init(
     if mode not in ("validators", "member", "full-node"):
         reject_options(other_mode, name=name)
     if mode not in ("full-node", "candidate"):
-        reject_options("requires --full-node or --candidate", peers=peers, seeds=seeds, rpc=rpc)
+        reject_options("requires --full-node or --candidate", peers=peers, rpc=rpc)
     if mode != "keys":
         reject_options("requires --keys", stake_account=stake_account)
     if mode not in ("keys", "full-node"):
@@ -349,7 +341,6 @@ def init(
             address=address,
             genesis_file=genesis,
             peers=peers,
-            seeds=seeds,
             rpc=rpc,
             overrides=overrides,
             passphrase=passphrase,
@@ -500,7 +491,7 @@ def _write_network(
     from sequencer.node.home.home import GENESIS_FILE
     from sequencer.node.home.member import write_members
 
-    settings = make_settings(members, overrides)
+    settings = make_settings(network.genesis, members, overrides)
 
     def write(network: NetworkSpec) -> dict[str, object]:
         result = {**describe_genesis(network.genesis), "genesis": str(directory / GENESIS_FILE)}
@@ -524,7 +515,6 @@ def _init_node(
     address: HostPort | None,
     genesis_file: Path,
     peers: str | None,
-    seeds: str | None,
     rpc: str | None,
     overrides: Mapping[str, object],
     passphrase: bytes | None,
@@ -549,14 +539,12 @@ def _init_node(
         raise CommandError(f"--name {name}: a validator already has this name")
     rpc_port = FULL_NODE_RPC_PORT if address is None else address.port + PORTS_PER_VALIDATOR - 1
     listen = _parse_address("--rpc", rpc or f"127.0.0.1:{rpc_port}", is_dialed=False)
-    seed_peers = {} if seeds is None else dict(map(_parse_seed, seeds.split(",")))
-    follows = {} if seed_peers and peers is None else select_peers(peers, genesis_file, validators)
-    follows.pop(name, None)  # A genesis validator that returns with a new home does not dial its old one.
-    settings = {"rpc.listen": listen, "p2p.peers": follows, "p2p.seeds": seed_peers, **overrides}
+    # A genesis validator that returns with a new home does not dial its old one.
+    old_hosts = tuple(founder.open for founder in genesis.validators if founder.name == name)
+    follows = tuple(peer for peer in select_peers(peers, genesis_file, genesis) if not peer.endswith(old_hosts))
+    settings = {"rpc.listen": listen, "p2p.peers": follows, **overrides}
     if address is not None:
-        # A validator lists the first port of its peers, and a full node the third.
-        first_ports = {peer: replace(public, port=max(0, public.port - 2)) for peer, public in follows.items()}
-        settings |= {"p2p.listen": choose_listen_address(address), "p2p.advertise": address, "p2p.peers": first_ports}
+        settings |= {"p2p.listen": choose_listen_address(address), "p2p.advertise": address}
     if address is None:
         keys = make_full_node_keys(None, name)
     else:
@@ -581,42 +569,38 @@ def _init_node(
         "network_id": "0x" + genesis.network_id.hex(),
         "home": str(home),
         "peer_id": compute_peer_ids(keys)["open"],
-        "follows": [*follows, *seed_peers],
+        "follows": list(follows),
         "rpc": str(listen),
         **account,
     }
 
 
-def _parse_seed(entry: str) -> tuple[str, HostPort]:
-    from p2p.addresses import is_peer_id
-
-    peer_id, _, address = entry.partition("@")
-    if not is_peer_id(peer_id):
-        raise CommandError(f"--seeds {entry!r}: expected PEER_ID@HOST:PORT with a peer id such as 12D3Koo...")
-    return peer_id, _parse_address(f"--seeds {entry!r}", address)
-
-
-def select_peers(requested: str | None, genesis_file: Path, validators: Sequence[str]) -> dict[str, HostPort]:
-    """Parse `--peers`, and take the addresses that it omits from the list that `init` wrote beside the genesis."""
+def select_peers(requested: str | None, genesis_file: Path, genesis: Genesis) -> tuple[str, ...]:
+    """Return the multiaddresses in `--peers`, or else those in the list that `init` wrote beside the genesis."""
+    from p2p.addresses import HostPort, format_peer_address, parse_peer_address
     from sequencer.node.genesis.files import PEERS_FILE
 
     path = genesis_file.with_name(PEERS_FILE)
-    if path.is_file():
-        lines = read_file(path, MAX_PEERS_FILE_BYTES).decode(errors="replace").split()
+    if requested is not None:
+        entries = requested.split(",")
+    elif path.is_file():
+        entries = read_file(path, MAX_PEERS_FILE_BYTES).decode(errors="replace").split()
     else:
-        lines = []
-    known = dict(line.partition("=")[::2] for line in lines)
-    chosen = list(known or validators) if requested is None else requested.split(",")
-    entries = [entry.partition("=") for entry in chosen]
-    _check_names("--peers", [name for name, _, _ in entries])
-    peers = {}
-    for name, separator, address in entries:
-        if name not in validators:
-            raise CommandError(f"--peers: {name!r} is not a validator; expected one of {', '.join(validators)}")
-        if not separator and name not in known:
-            raise CommandError(f"--peers: the address of {name} is unknown; pass {name}=HOST:PORT or provide {path}")
-        peers[name] = _parse_address("--peers", address) if separator else _parse_address(str(path), known[name])
-    return peers
+        raise CommandError(f"--peers: no address is known; pass /dns/HOST/tcp/PORT/p2p/PEER_ID or provide {path}")
+    founders = {founder.name: founder.open for founder in genesis.validators}
+    peers = []
+    for entry in entries:
+        name, _, address = entry.partition("=")
+        try:
+            # The networks of release 0.3 have published their lists as NAME=HOST:PORT.
+            peer = (
+                format_peer_address(founders[name], HostPort.parse(address)) if name in founders and address else entry
+            )
+            parse_peer_address(peer)
+        except ValueError as error:
+            raise CommandError(f"{path if requested is None else '--peers'}: {error}") from None
+        peers.append(peer)
+    return tuple(peers)
 
 
 def _parse_address(source: str, text: str, port_count: int = 1, *, is_dialed: bool = True) -> HostPort:

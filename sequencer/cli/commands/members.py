@@ -86,7 +86,7 @@ def check_recovery_member(home: Home, genesis: Genesis) -> None:
         )
 
 
-def make_settings(members: Sequence[Member], overrides: Mapping[str, object]) -> list[NodeConfig]:
+def make_settings(genesis: Genesis, members: Sequence[Member], overrides: Mapping[str, object]) -> list[NodeConfig]:
     """Return the settings of the validators, followed by the executors."""
     from p2p.addresses import HostPort
     from sequencer.node.genesis.files import make_member_configs
@@ -101,7 +101,7 @@ def make_settings(members: Sequence[Member], overrides: Mapping[str, object]) ->
     rpc_ports += range(FULL_NODE_RPC_PORT, FULL_NODE_RPC_PORT + len(executors))
     return [
         override(node, {"rpc.listen": HostPort("127.0.0.1", port), **overrides})
-        for node, port in zip(make_member_configs(addresses, executors), rpc_ports, strict=True)
+        for node, port in zip(make_member_configs(genesis, addresses, executors), rpc_ports, strict=True)
     ]
 
 
@@ -150,7 +150,7 @@ def join_genesis(
         result["freeze_delay"] = verify_deployment(genesis, l1)
     elif genesis.l1 is not None and isinstance(own, ValidatorMember):
         raise CommandError(f"{genesis_file} names a contract; pass --l1 with your own endpoint, so that it is checked")
-    config = next(setting for setting in make_settings(members, overrides) if setting.name == own.name)
+    config = next(setting for setting in make_settings(genesis, members, overrides) if setting.name == own.name)
     complete_home(home, config, genesis, snapshot=snapshot)
     return {**result, "home": str(home), "rpc": str(config.rpc.listen)}
 

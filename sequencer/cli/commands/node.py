@@ -99,14 +99,13 @@ def run_node(
         hooks = NodeHooks(
             injector.make_network,
             injector.sync_file,
-            injector.get_time_ns,
             on_block=reports.on_block,
             on_console=reports.on_console,
         )
     if config.devnet.behaviours or config.executor.behaviour:
         from sequencer.testing.byzantine.node_hooks import add_behaviours
 
-        hooks = add_behaviours(hooks, node_home)
+        hooks = add_behaviours(hooks, node_home, None if reports is None else reports.on_action)
     with load_mutant(config.devnet.mutant, "devnet.mutant"):
         status = run_process(
             node_home, announce, is_stdin_watched=stop_when_stdin_closes, hooks=hooks, on_input=on_input

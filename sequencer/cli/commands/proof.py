@@ -18,10 +18,10 @@ from sequencer.cli.common import (
     connect,
     require_known,
 )
-from sequencer.cli.light import Trust, TrustedGenesis, follow_node, sync
+from sequencer.cli.light import PinGenesis, Trust, TrustedGenesis, follow_node, sync
 from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.tracing.bundle_trace import explain_reason
-from sequencer.cli.tracing.ids import complete_id
+from sequencer.cli.tracing.ids import complete_id, find_wrapper_id
 from sequencer.protocol.errors import DecodeError, VerificationError
 
 PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
@@ -51,12 +51,14 @@ def receipt(
     ] = False,
     genesis_file: TrustedGenesis = None,
     trust: Trust = None,
+    pin_genesis: PinGenesis = False,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Verify and save a proof that a transaction committed or aborted."""
     with connect(url) as client:
         bundle_id = complete_id(client, bundle_id)
+        bundle_id = find_wrapper_id(client, bundle_id) or bundle_id
         response = client.call("seq_getTransactionReceipt", {"id": bundle_id})
         require_known(client, bundle_id, response["status"])
     if response["proof"] is None:
@@ -70,18 +72,21 @@ def receipt(
         path=out,
         genesis_file=genesis_file,
         trust=trust,
+        pin_genesis=pin_genesis,
         url=url,
     )
     status = "committed" if proven["outcome"] == "COMMIT" else "aborted"
     details = {name: proven[name] for name in ("height", "index", "reason")}
     if is_anchoring_awaited:
-        _wait_for_anchored(int(str(proven["decided_height"])), genesis_file, trust, url)
+        _wait_for_anchored(int(str(proven["decided_height"])), genesis_file, trust, url, pin_genesis=pin_genesis)
     finality = "anchored" if is_anchoring_awaited else response["finality"]
     result = {"id": proven["id"], "status": status, "finality": finality, **details, **saved}
     print_result(result if as_json else explain_reason(result), as_json)
 
 
-def _wait_for_anchored(height: int, genesis_file: Path | None, trust: str | None, url: str | None) -> None:
+def _wait_for_anchored(
+    height: int, genesis_file: Path | None, trust: str | None, url: str | None, *, pin_genesis: bool
+) -> None:
     """Wait until the node reports that the height is anchored, and then until it proves that (B3)."""
     from sequencer.api.encoding import read_hex
     from sequencer.cli.verification import MAX_FILE_BYTES, verify_response
@@ -93,7 +98,7 @@ def _wait_for_anchored(height: int, genesis_file: Path | None, trust: str | None
             bridge = client.call("seq_bridgeStatus", {})
             if int(bridge["anchored_height"]) >= height:
                 data = read_hex(client.call("seq_getProof", request)["proof"], "proof", MAX_FILE_BYTES)
-                with follow_node(url, genesis_file, trust) as light:
+                with follow_node(url, genesis_file, trust, pin_genesis=pin_genesis) as light:
                     if int(str(verify_response(data, request, light)["value"] or 0)) >= height:
                         return
             elif bridge["is_frozen"]:
@@ -115,6 +120,7 @@ def get(
     epoch: Annotated[int | None, Option(metavar="N", help="Epoch. Defaults to the latest that has ended.")] = None,
     genesis_file: TrustedGenesis = None,
     trust: Trust = None,
+    pin_genesis: PinGenesis = False,
     url: RpcUrl = None,
     as_json: JsonFlag = False,
 ) -> None:
@@ -143,8 +149,10 @@ def get(
             raise CommandError(f"`proof get {kind}` does not accept --{name}")
     request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
     with connect(url) as client:
+        if item_id is not None and kind != "effects":
+            request["id"] = find_wrapper_id(client, item_id) or item_id
         response = client.call("seq_getProof", request)
-    proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url)
+    proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url, pin_genesis=pin_genesis)
     shown = (*response, *{"solvency": ("epoch", "balances", "total"), "effects": ("effects",)}.get(kind, ()))
     result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}
     print_result(result if as_json else explain_reason(result), as_json)
@@ -157,13 +165,15 @@ def _verify_and_save(
     genesis_file: Path | None,
     trust: str | None,
     url: str | None,
+    *,
+    pin_genesis: bool,
 ) -> tuple[dict[str, object], dict[str, object]]:
     """Return the proven facts and a description of the file. Nothing is written if verification fails."""
     from sequencer.api.encoding import read_hex
     from sequencer.cli.verification import MAX_FILE_BYTES, verify_response
 
     data = read_hex(hex_proof, "proof", MAX_FILE_BYTES)
-    with follow_node(url, genesis_file, trust) as light:
+    with follow_node(url, genesis_file, trust, pin_genesis=pin_genesis) as light:
         try:
             proven = verify_response(data, request, light)
         except VerificationError as error:
@@ -197,6 +207,7 @@ def verify(
         Option(metavar="DIR", help="Untrusted epoch changes to follow instead, such as epochs/ in a node's home."),
     ] = None,
     trust: Trust = None,
+    pin_genesis: PinGenesis = False,
     allow_unbonded: Annotated[
         bool, Option("--allow-unbonded", help="Accept signers that may have withdrawn their stake, and so could lie.")
     ] = False,
@@ -213,7 +224,9 @@ def verify(
     from sequencer.api.genesis_file import read_genesis
     from sequencer.cli.verification import OfflineVerifier, verify_path
 
-    verifier = OfflineVerifier(read_genesis(genesis_file), epochs, trust, max_age, allow_unbonded=allow_unbonded)
+    verifier = OfflineVerifier(
+        read_genesis(genesis_file), epochs, trust, max_age, allow_unbonded=allow_unbonded, pin_genesis=pin_genesis
+    )
     try:
         absent_id = None if absent is None else read_hex(absent, "--absent", 32, 32)
     except DecodeError as error:

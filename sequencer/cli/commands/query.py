@@ -54,7 +54,7 @@ def describe_window_clock(clock: Mapping[str, Any]) -> str:
 def describe_rollup(rollup: Mapping[str, Any]) -> str:
     """Summarize a rollup's status. All of its bundles up to the resolved height are decided."""
     if rollup["is_frozen"]:
-        progress = "frozen (the chain committed a bundle that this executor rejected)"
+        progress = "frozen (the chain contradicts this executor's own result)"
     elif rollup["is_executed"]:
         progress = f"resolved height {rollup['resolved_height']}"
     else:

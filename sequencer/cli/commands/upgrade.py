@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
@@ -333,26 +332,24 @@ def _recover(node: Home, genesis_file: Path, export: Path | None, force: bool) -
 
 def _make_recovery_settings(node: Home, genesis: Genesis, genesis_file: Path) -> bytes:
     """Return the node's `config.toml` with the new validators as its peers. Those that stay keep their addresses."""
+    from p2p.addresses import parse_peer_address
     from sequencer.cli.commands.init import select_peers
     from sequencer.node.genesis.files import PEERS_FILE
     from sequencer.node.home.home import replace_peers
 
-    previous_hosts = {founder.name: founder.open for founder in node.genesis.validators}
-    peers = {}
+    departed = {founder.open for founder in node.genesis.validators} - {founder.open for founder in genesis.validators}
+    peers = [peer for peer in node.config.p2p.peers if parse_peer_address(peer)[0] not in departed]
+    known = {parse_peer_address(peer)[0] for peer in peers}
+    published = select_peers(None, genesis_file, genesis) if genesis_file.with_name(PEERS_FILE).is_file() else ()
     for founder in genesis.validators:
-        if founder.name == node.config.name:
+        if founder.name == node.config.name or founder.open in known:
             continue
-        if previous_hosts.get(founder.name) == founder.open and founder.name in node.config.p2p.peers:
-            peers[founder.name] = node.config.p2p.peers[founder.name]
-            continue
-        if not genesis_file.with_name(PEERS_FILE).is_file():
+        addresses = [peer for peer in published if parse_peer_address(peer)[0] == founder.open]
+        if not addresses:
             raise CommandError(
                 f"--genesis: the address of {founder.name} is unknown; put {PEERS_FILE} beside the genesis"
             )
-        address = select_peers(founder.name, genesis_file, [founder.name])[founder.name]
-        if node.keys.is_validator:  # A validator lists the first port of its peers, and the file has the third.
-            address = replace(address, port=address.port - 2)
-        peers[founder.name] = address
+        peers += addresses
     return replace_peers(node.path, genesis, peers)
 
 

@@ -47,7 +47,7 @@ PrivateKey = Annotated[
 ]
 
 
-class Leg(NamedTuple):
+class LegArgument(NamedTuple):
     """A parsed `--leg` option."""
 
     call: Call
@@ -57,7 +57,7 @@ class Leg(NamedTuple):
 
 def send_legs(
     url: str | None,
-    legs: Sequence[Leg],
+    legs: Sequence[LegArgument],
     payer: str | None,
     encrypt: bool,
     passphrase_file: Path | None,
@@ -84,7 +84,7 @@ def send_legs(
 
 def send_mixed(
     url: str | None,
-    legs: Sequence[Leg],
+    legs: Sequence[LegArgument],
     draft: Mapping[str, Any],
     keys: Sequence[str],
     passphrase_file: Path | None,
@@ -114,7 +114,7 @@ def send_mixed(
     _run_and_print(url, calls, send, as_json, trusted, file_legs=draft.get("legs", ()))
 
 
-def simulate_legs(url: str | None, legs: Sequence[Leg], as_json: bool) -> None:
+def simulate_legs(url: str | None, legs: Sequence[LegArgument], as_json: bool) -> None:
     """Print the outcome that a bundle would have on the latest state."""
     calls = [leg.call for leg in legs]
 
@@ -148,13 +148,13 @@ def transfer(
         )
 
     async def send(client: EvmClient) -> Outcome:
-        await _check_targets(client, [Leg(call, token is not None)])
+        await _check_targets(client, [LegArgument(call, token is not None)])
         return await client.transact(call)
 
     _run_and_print(url, [call], send, as_json)
 
 
-async def _check_targets(client: EvmClient, legs: Sequence[Leg]) -> None:
+async def _check_targets(client: EvmClient, legs: Sequence[LegArgument]) -> None:
     """Refuse to call a function of an address without code, because the call would succeed and do nothing."""
     seen = set()
     for index, (call, needs_code) in enumerate(legs):
@@ -192,7 +192,7 @@ def parse_key(option: str, text: str) -> bytes:
     raise CommandError(f"{option}: expected a secp256k1 key of 64 hex digits")
 
 
-def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[Leg]:
+def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[LegArgument]:
     """Parse the words of all `--leg` options, or raise `CommandError`."""
     words = [
         part
@@ -211,7 +211,7 @@ def parse_legs(words: Sequence[str], key: bytes, gas: int | None) -> list[Leg]:
     return legs
 
 
-def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Leg:
+def _parse_leg(words: list[str], key: bytes, gas: int | None) -> LegArgument:
     from sequencer.api.contracts import CREATE2_DEPLOYER
     from sequencer.sdk.abi import parse_argument
     from sequencer.sdk.evm import Call
@@ -245,7 +245,7 @@ def _parse_leg(words: list[str], key: bytes, gas: int | None) -> Leg:
         needs_code = True
     value = options.get("value", 0)
     nonce = options.get("nonce")
-    return Leg(Call(_parse_rollup(rollup), to, data, key=key, value=value, gas=gas, nonce=nonce), needs_code)
+    return LegArgument(Call(_parse_rollup(rollup), to, data, key=key, value=value, gas=gas, nonce=nonce), needs_code)
 
 
 def _parse_rollup(text: str) -> str | int:

@@ -36,6 +36,7 @@ from sequencer.cli.common import CommandError, find_devnet, get_node_urls, list_
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
+from sequencer.protocol.items.bundle import EXECUTE
 from sequencer.protocol.items.item import SignedBundle, check_item, compute_item_id
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
@@ -214,6 +215,8 @@ class Wallet:
     def _complete_leg(self, draft: object, path: str) -> object:
         if not isinstance(draft, dict):
             return draft
+        if "transactions" in draft:
+            draft = _expand_client_leg(draft, path)
         leg = {"conditions": [], "access": None, **draft}
         if isinstance(draft.get("entries"), list):
             leg.setdefault("operations", [])
@@ -274,6 +277,16 @@ class Wallet:
                 return str(self.client.genesis.get_rollup_by_name(name).id)
             case _:
                 return _complete_amount(argument, path)
+
+
+def _expand_client_leg(draft: dict[str, Any], path: str) -> dict[str, Any]:
+    """Replace the `transactions` and the `gas` of a leg on a client rollup with its entries and its operation."""
+    if "gas" not in draft or draft.keys() & {"entries", "operations"}:
+        raise DecodeError(path, "has `transactions`, so it needs `gas` and takes neither `entries` nor `operations`")
+    leg = dict(draft)
+    leg["entries"] = leg.pop("transactions")
+    leg["operations"] = [{"name": EXECUTE, "arguments": [_complete_amount(leg.pop("gas"), f"{path}.gas")]}]
+    return leg
 
 
 def _complete_amount(value: object, path: str) -> object:

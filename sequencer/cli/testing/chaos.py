@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import shutil
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Literal
 
 from typer import Exit, Option
 
@@ -21,6 +21,10 @@ MAX_MINUTES = 120
 def chaos(
     minutes: Annotated[float, Option(metavar="N", help="Length of the fault schedule.")] = 2,
     seed: Annotated[int | None, Option(metavar="N", help="Replay this schedule (default random).")] = None,
+    time: Annotated[
+        Literal["real", "virtual"],
+        Option(help="Run real processes, or use virtual time, which adds power cuts and replays exactly."),
+    ] = "real",
     validators: Annotated[int, Option(metavar="N", help="Number of validators at the start.")] = 4,
     rollups: Annotated[str, Option(metavar="LIST", help="The rollups, as for `sequencer devnet`.")] = DEFAULT_ROLLUPS,
     l1: Annotated[bool, Option("--l1", help="Settle on anvil, use the bridge and inject provider faults.")] = False,
@@ -40,11 +44,11 @@ def chaos(
         raise CommandError(f"--minutes: expected a number between {MIN_MINUTES} and {MAX_MINUTES}, got {minutes:g}")
     if report is not None and (report.is_dir() or not report.parent.is_dir()):
         raise CommandError(f"--report {report}: name a file in an existing directory")
-    if l1 and shutil.which("anvil") is None:
+    if l1 and time == "real" and shutil.which("anvil") is None:
         raise CommandError("--l1: anvil is not on PATH; install it with `npm install -g @foundry-rs/anvil`")
 
     from sequencer.testing.chaos.runner import run_chaos
-    from sequencer.testing.chaos.schedule import Network
+    from sequencer.testing.chaos.schedule import ChaosNetwork
     from sequencer.testing.interrupts import describe_error, ignore_interrupts, interrupt_on_termination
     from sequencer.testing.reports.page import render_page
 
@@ -52,7 +56,10 @@ def chaos(
     print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")
     with interrupt_on_termination():
         result = run_chaos(
-            seed, minutes, Network(validators, rollups, has_l1=l1, has_upgrades=upgrades), print_diagnostic
+            seed,
+            minutes,
+            ChaosNetwork(validators, rollups, has_l1=l1, has_upgrades=upgrades, is_virtual=time == "virtual"),
+            print_diagnostic,
         )
     with ignore_interrupts():
         try:

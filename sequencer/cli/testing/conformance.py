@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import secrets
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, redirect_stdout
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, BinaryIO
 
@@ -17,7 +18,7 @@ from sequencer.cli.output import print_diagnostic, print_json, print_line
 from sequencer.protocol.errors import MissingEngineError
 
 if TYPE_CHECKING:
-    from sequencer.testing.conformance.results import Check, Result
+    from sequencer.testing.conformance.results import Check, Implementation, Result
 
 DEFAULT_TIMEOUT_SECONDS = 20
 DEFAULT_SAVE_DIRECTORY = Path("conformance-failures")
@@ -61,6 +62,28 @@ def _write_junit(file: BinaryIO, outcomes: list[Result], error_type: object, *_:
         file.write(report.format_junit(outcomes))
 
 
+def _append_random_cases(
+    vectors: Iterable[Check], implementation: Implementation, outcomes: list[Result]
+) -> Iterator[Check]:
+    """Yield the vectors, and then random cases for the handlers that `outcomes` has meanwhile shown to be supported."""
+    yield from vectors
+    from sequencer.testing.conformance.random_runner import bind_default_cases
+
+    supported = {outcome.handler for outcome in outcomes if outcome.status == "passed"}
+    yield from bind_default_cases(implementation, supported)
+
+
+def _bind_client(command: str, samples: Path | None) -> list[Check]:
+    from sequencer.testing.conformance.client.checks import bind_client_checks
+    from sequencer.testing.conformance.client.samples import read_samples
+    from sequencer.testing.devnet.user_node import parse_command
+
+    parse_command(command, "--client")
+    if samples is None:
+        raise CommandError("--client: add --samples FILE with transactions of your chain (docs/guides/your-chain.md)")
+    return bind_client_checks(command, read_samples(samples))
+
+
 def conformance(
     command: Annotated[
         str | None, Option(metavar="COMMAND", help="Send the vectors to this shell command as JSON lines.")
@@ -70,6 +93,12 @@ def conformance(
     ] = None,
     peer: Annotated[
         str | None, Option(metavar="COMMAND", help="Start this program as a validator, and test it as its peers.")
+    ] = None,
+    client: Annotated[
+        str | None, Option(metavar="COMMAND", help="Start this program as a rollup's execution client, and test it.")
+    ] = None,
+    samples: Annotated[
+        Path | None, Option(metavar="FILE", help="JSON file with the transactions that --client is tested with.")
     ] = None,
     random: Annotated[
         int | None, Option(metavar="N", min=1, help="Run N random cases instead of the vectors, and shrink a failure.")
@@ -89,6 +118,7 @@ def conformance(
     regression: Annotated[
         bool, Option("--regression", help="Also require this node's free choices, which a conforming node can fail.")
     ] = False,
+    fail_fast: Annotated[bool, Option("--fail-fast", help="Stop at the first failure.")] = False,
     timeout: Annotated[
         int | None,
         Option(metavar="SECONDS", min=1, max=86_400, help="Time limit for each answer or outcome (default 20)."),
@@ -99,11 +129,25 @@ def conformance(
 ) -> None:
     """Check an implementation against the specification.
 
-    Runs the conformance vectors against this node by default. Exits with 1 if a case fails or if none passes.
+    Runs the vectors and a few random cases against this node by default. Exits with 1 if a case fails or none passes.
     """
     from sequencer.testing.conformance import adapter, report, results
     from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
 
+    if client is None:
+        reject_options("requires --client", samples=samples)
+    else:
+        reject_options(
+            "cannot be used with --client",
+            command=command,
+            rpc=rpc,
+            peer=peer,
+            random=random,
+            vectors=vectors,
+            timeout=timeout,
+            regression=regression or None,
+            serve=serve or None,
+        )
     if regression:
         reject_options("cannot be used with --regression", rpc=rpc, peer=peer, random=random, serve=serve or None)
     if random is None:
@@ -113,6 +157,7 @@ def conformance(
     if serve:
         others = {"handler": handler, "rule": rule, "case": case, "vectors": vectors, "timeout": timeout}
         reject_options("cannot be used with --serve", command=command, rpc=rpc, peer=peer, junit=junit, **others)
+        reject_options("cannot be used with --serve", fail_fast=fail_fast or None)
         output = sys.stdout
         with redirect_stdout(sys.stderr):
             adapter.serve(sys.stdin.buffer, output)
@@ -120,7 +165,9 @@ def conformance(
     outcomes: list[Result] = []
     with _keep_failures(outcomes), ExitStack() as stack:
         run_selected = results.run_checks
-        if peer is not None:
+        if client is not None:
+            checks = _bind_client(client, samples)
+        elif peer is not None:
             from sequencer.testing.conformance.peer.runner import PeerRunner
             from sequencer.testing.devnet.user_node import parse_command
 
@@ -130,16 +177,16 @@ def conformance(
             run_selected = runner.run
         elif rpc is not None:
             from sequencer.testing.conformance.rpc.checks import bind_checks
-            from sequencer.testing.conformance.rpc.client import Client
+            from sequencer.testing.conformance.rpc.client import CheckingClient
 
             reject_options("cannot be used with --rpc", command=command, vectors=vectors)
-            checks = bind_checks(Client(resolve_node(rpc), timeout or DEFAULT_TIMEOUT_SECONDS))
+            checks = bind_checks(CheckingClient(resolve_node(rpc), timeout or DEFAULT_TIMEOUT_SECONDS))
         else:
             implementation: results.Implementation = results.call_node_handler
             if command is None:
                 reject_options("requires --command, --rpc or --peer", timeout=timeout)
             else:
-                process = adapter.Adapter(command, timeout or DEFAULT_TIMEOUT_SECONDS)
+                process = adapter.CommandAdapter(command, timeout or DEFAULT_TIMEOUT_SECONDS)
                 implementation = stack.enter_context(closing(process))
             if random is not None:
                 from sequencer.testing.conformance.random_runner import RandomRunner
@@ -175,7 +222,12 @@ def conformance(
         if junit is not None:
             junit_file = stack.enter_context(junit.open("wb"))
             stack.push(partial(_write_junit, junit_file, outcomes))
-        run_selected(selected, outcomes.append)
+        pending: Iterable[Check] = selected
+        if not any((client, peer, rpc, random, vectors, regression, handler, rule, case)):
+            pending = _append_random_cases(selected, implementation, outcomes)
+        if fail_fast:
+            pending = takewhile(lambda _: not outcomes or outcomes[-1].status != "failed", pending)
+        run_selected(pending, outcomes.append)
     if as_json:
         print_json(report.summarize(outcomes))
     else:

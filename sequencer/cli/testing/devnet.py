@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
 import time
-from collections.abc import Callable, Sequence
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from typer import Option
+from typer import Context, Option
 
 from p2p.lazy_imports import defer_imports
 from sequencer.api.mnemonic import MAX_ACCOUNTS
@@ -39,10 +40,16 @@ from sequencer.cli.keyring import is_ethereum_address, resolve_allocation
 from sequencer.cli.output import prepare_standard_streams
 from sequencer.cli.sending.evm import parse_key
 from sequencer.node.genesis.rollups import EVM_ROLLUPS, parse_rollups
-from sequencer.node.signals import defer_signals, run_until_signal
+from sequencer.node.signals import StopFlag, defer_signals, run_until_signal
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MAX_CODE_LIMIT
 from sequencer.protocol.ethereum.transaction import MAX_CODE_BYTES
+
+if TYPE_CHECKING:
+    from sequencer.node.home.home import Home
+    from sequencer.testing.devnet.fault_types import NodeFaults
+    from sequencer.testing.devnet.process import NodeHandle
+    from sequencer.testing.devnet.virtual.launcher import VirtualLauncher
 
 DEFAULT_VALIDATORS = 4
 MAX_ETHER = 10**18
@@ -60,6 +67,7 @@ _RPC_SECTION = "RPC endpoints"
 
 
 def devnet(
+    context: Context,
     validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
     rollups: Rollups = None,
     evm: Annotated[
@@ -262,6 +270,10 @@ def devnet(
             rich_help_panel=TESTING,
         ),
     ] = None,
+    client: Annotated[
+        list[str] | None,
+        Option(metavar="ROLLUP=COMMAND", help="Start this program for each executor of a client rollup. Repeatable."),
+    ] = None,
     node: Annotated[
         list[str] | None,
         Option(
@@ -283,8 +295,13 @@ def devnet(
     network cannot change its --validators, --rollups, --evm, --alloc, --genesis-state, --param, --epoch-seconds, --l1,
     --mnemonic, --accounts, --balance, --base-fee, --code-size-limit, --fork-block, --profile or --seed.
     """
+    from sequencer.testing.devnet.errors import NeedsRealProcessesError
     from sequencer.testing.devnet.temporary import temporary_directory
 
+    launcher: VirtualLauncher | None = context.obj  # It is set if `Devnet` runs this command in virtual time.
+    for option, value in {"--l1": l1, "--fork": fork, "--client": client, "--node": node}.items():
+        if launcher is not None and value:
+            raise NeedsRealProcessesError(option)
     allocations = tuple(map(resolve_allocation, alloc or ()))
     if epoch_seconds is not None:
         param = [*(param or ()), f"epoch_ms={epoch_seconds * 1000:.0f}"]
@@ -310,21 +327,20 @@ def devnet(
     }
     controls = {method: value for method, value in arguments.items() if value is not None}
     started_at = time.monotonic()
-    with defer_signals() as stop, nullcontext(home.absolute()) if home else temporary_directory() as directory:
-        with permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
-            from sequencer.node.process import preload
-
-            preload()  # Import the node and libp2p before forking, so that the children share the cost.
+    with ExitStack() as stack:
+        stop = StopFlag() if launcher else stack.enter_context(_prepare_to_fork())
+        directory = home.absolute() if home else stack.enter_context(temporary_directory())
         import trio
 
         from sequencer.cli.testing.reporters import JsonReporter, TextReporter
-        from sequencer.node.executor.geth_runner import check_geth
+        from sequencer.node.executor.runner import check_client
         from sequencer.node.genesis.files import prepare_directory
         from sequencer.node.genesis.network import NetworkSpec
         from sequencer.node.genesis.settlement import check_settlement
         from sequencer.protocol.native import require_engine
         from sequencer.testing.devnet.accounts import FundedAccounts
         from sequencer.testing.devnet.directory import RunOptions, check_genesis_options, create, is_devnet, resume
+        from sequencer.testing.devnet.fault_types import NodeFaults
         from sequencer.testing.devnet.fork_state import list_edited_addresses
         from sequencer.testing.devnet.forks import parse_fork_options, pin_forks
         from sequencer.testing.devnet.l1.anvil import DEFAULT_PORT
@@ -335,8 +351,7 @@ def devnet(
             choose_default_rollups,
             generate_network,
         )
-        from sequencer.testing.devnet.process import fork_node
-        from sequencer.testing.devnet.supervision.supervisor import Supervisor
+        from sequencer.testing.devnet.supervision.supervisor import DevnetSupervisor
         from sequencer.testing.devnet.user_node import assign_seats, parse_commands
         from sequencer.vm.discovery import load_node_vms
 
@@ -380,9 +395,10 @@ def devnet(
             mutant=mutant or "",
             host=host,
             allowed_origins=tuple(origin.lower().rstrip("/") for origin in allow_origin or ()),
+            clients=tuple(client or ()),
             settings=tuple(settings or ()),
         )
-        load_mutant(options.mutant, "--mutant")  # Report an unknown name once, not for each node.
+        mutation = load_mutant(options.mutant, "--mutant")  # Report an unknown name once, not for each node.
         is_resumed = is_devnet(directory)
         if is_resumed:
             config = check_genesis_options(
@@ -452,27 +468,68 @@ def devnet(
                 homes = create(directory, config, options, network)
             genesis = homes[0].genesis
             load_node_vms(genesis, genesis.item_rules.executor_sets)  # Report a bad plug-in once, not for each node.
+            make_supervisor = partial(
+                DevnetSupervisor,
+                directory=directory,
+                homes=[*homes],
+                ready_file=ready_file,
+                started_at=started_at,
+                is_resumed=is_resumed,
+                l1=access,
+                controls=controls,
+                warn=options.warn,
+            )
+            if launcher is not None:
+                launcher.check_homes(homes)
+                launcher.resources.enter_context(mutation)
+                supervisor = make_supervisor(
+                    children=[launcher.start_node(entry.config.name, entry.path, NodeFaults()) for entry in homes],
+                    reporter=launcher,
+                    start_node=launcher.start_node,
+                    is_published=False,
+                )
+                trio.run(launcher.start, supervisor)
+                return
             for entry in homes:
-                check_geth(entry)
+                check_client(entry)
             assign_seats(homes, commands)
             if not stop.is_set:
-                children = [fork_node(entry.config.name, entry.path, _run_child) for entry in homes]
-                supervisor = Supervisor(
-                    directory=directory,
-                    homes=[*homes],
-                    children=children,
-                    reporter=reporter,
-                    ready_file=ready_file,
-                    started_at=started_at,
-                    is_resumed=is_resumed,
-                    restart_command=RESTART_COMMAND,
-                    l1=access,
-                    controls=controls,
-                    warn=options.warn,
-                )
+                supervisor = make_supervisor(children=_start_processes(homes), reporter=reporter, start_node=_spawn)
                 trio.run(run_until_signal, partial(supervisor.run, stop_when_stdin_closes), supervisor.kill, stop)
 
         start_with_retries(start, directory, port)
+
+
+@contextmanager
+def _prepare_to_fork() -> Iterator[StopFlag]:
+    """Defer the stop signals, and import the node and libp2p, so that the children share that cost."""
+    with defer_signals() as stop:
+        with permanent_allocations(), defer_imports("rich.console", "rich.traceback"):
+            from sequencer.node.process import preload
+
+            preload()
+        yield stop
+
+
+def _start_processes(homes: Sequence[Home]) -> list[NodeHandle]:
+    """Fork the nodes or, if they run a plug-in, start an interpreter for each.
+
+    Forked nodes share their hash seed, their memory layout and whatever a module has drawn on import. They would
+    agree on the results of a plug-in that depends on those, although separate machines would not.
+    """
+    from sequencer.testing.devnet.fault_types import NodeFaults
+    from sequencer.testing.devnet.process import fork_node
+
+    os.environ.pop("PYTHONHASHSEED", None)  # Execution clients must not share it either.
+    if any(rollup.plugin is not None for rollup in homes[0].genesis.rollups):
+        return [_spawn(home.config.name, home.path, NodeFaults()) for home in homes]
+    return [fork_node(home.config.name, home.path, _run_child) for home in homes]
+
+
+def _spawn(name: str, home: Path, faults: NodeFaults) -> NodeHandle:
+    from sequencer.testing.devnet.process import spawn_node
+
+    return spawn_node(name, home, RESTART_COMMAND, faults)
 
 
 def _names_evm_rollups(allocations: Sequence[str], state_files: Sequence[str]) -> bool:

@@ -28,9 +28,9 @@ def kill(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) ->
 
 
 @app.command()
-def kill_geth(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
-    """Crash an executor's geth, which the executor then starts again."""
-    _run("kill_geth", ready_file, as_json, node=node)
+def kill_client(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Crash an executor's geth or other client, which the executor then starts again."""
+    _run("kill_client", ready_file, as_json, node=node)
 
 
 @app.command()
@@ -90,6 +90,12 @@ def clock_skew(node: Node, seconds: float, ready_file: ReadyFile = None, as_json
 def disk_errors(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
     """Make a node's file syncs fail, which stops the node."""
     _run("disk_errors", ready_file, as_json, node=node)
+
+
+@app.command()
+def stall_writes(node: Node, ready_file: ReadyFile = None, as_json: JsonFlag = False) -> None:
+    """Make a node's file syncs hang until it is healed or restarted."""
+    _run("stall_writes", ready_file, as_json, node=node)
 
 
 @app.command(context_settings=_NUMERIC)

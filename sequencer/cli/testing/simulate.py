@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -54,11 +54,11 @@ def simulate(
     optimistic: Annotated[_Selection, _feature("An optimistic rollup with dishonest executors.")] = None,
     validity: Annotated[_Selection, _feature("Validity rollups with simulated proofs.")] = None,
     l1: Annotated[_Selection, _feature("An L1 with deposits and forced transactions.")] = None,
-    geth: Annotated[_Selection, _feature("A rollup with simulated execution clients.")] = None,
+    geth: Annotated[_Selection, _feature("A rollup on a simulated geth.")] = None,
+    client: Annotated[_Selection, _feature("Client rollups, whose executors run ledgers.")] = None,
     executor_recovery: Annotated[_Selection, _feature("Executors that fall behind pruning.")] = None,
     backward_sync: Annotated[_Selection, _feature("A long gap between finalizations.")] = None,
     light_client: Annotated[_Selection, _feature("A light client that verifies receipts.")] = None,
-    upgrades: Annotated[_Selection, _feature("Upgrades and recoveries with work in flight.")] = None,
     stored_states: Annotated[_Selection, _feature("States that are kept in the database.")] = None,
     init_economics: Annotated[_Selection, _feature("The gas budgets and deposits of `init`.")] = None,
     hostile_registrant: Annotated[_Selection, _feature("Rollups that register to harm the others.")] = None,
@@ -83,8 +83,8 @@ def simulate(
 ) -> None:
     """Run deterministic simulations with injected faults.
 
-    Exits with 1 if an invariant is violated or an enabled fault almost never has an effect. Each failing seed gets a
-    replay file and a report in .sequencer/failures, and the first one is shrunk.
+    Exits with 1 if an invariant is violated, your behaviour never acts, or an enabled fault almost never has an effect.
+    Each failing seed gets a replay file and a report in .sequencer/failures, and the first one is shrunk.
     """
     from sequencer.testing.interrupts import interrupt_on_termination
     from sequencer.testing.simulation.features import FEATURES
@@ -250,7 +250,23 @@ def _run_campaign(
         print_result(result.to_json(), as_json)
     elif keep_going or not result.failures:  # The totals of a stopped campaign would only hide its report.
         print_line(summarize(result))
-    return not result.violations and not result.get_ineffective()
+    if result.violations:
+        return False
+    return _check_acted(options.behaviours, result.behaviour_actions) and not result.get_ineffective()
+
+
+def _check_acted(requested: Sequence[str], acted: Collection[str]) -> bool:
+    """Return whether a run has tested the requested behaviours, and report those that it has not."""
+    from sequencer.testing.simulation.byzantine.registry import list_untested
+
+    untested = list_untested(requested, acted)
+    for name in untested:
+        print_diagnostic(
+            f"The run fails because {name} never dropped an event, changed an effect or sent a message. "
+            "Check its conditions, or run more seeds.",
+            "red",
+        )
+    return not untested
 
 
 def _run_with_progress(campaign: Campaign, total: int, on_failure: Callable[[SeedResult], None]) -> CampaignResult:
@@ -317,7 +333,8 @@ def _run_replay(path: Path, shrink_seconds: int, as_json: bool) -> bool:
         "is_same_trace": result.trace_hash == replay.trace_hash,
     }
     print_result(summary, as_json)
-    return not result.violations
+    requested = [name for name in replay.options.behaviours if name in result.behaviours]
+    return not result.violations and _check_acted(requested, result.behaviour_actions)
 
 
 def _run_scenario(mutant: Mutant, as_json: bool) -> bool:
@@ -355,7 +372,7 @@ def _find_mutant(name: str) -> Mutant:
 
     if name not in MUTANTS:
         raise CommandError(f"--mutant: unknown name {name!r}; choose from {', '.join(MUTANTS)}")
-    if MUTANTS[name].external:
+    if MUTANTS[name].log_features is not None:
         raise CommandError(
             f"--mutant: {name} is tested on generated logs without a network; "
             f"run python scripts/mutants.py --only {name}"

@@ -43,12 +43,12 @@ def example(
             "rebalance",
             "fork",
             "mixed",
+            "solana",
             "staking",
             "bridge",
             "frontrun",
             "fraud",
             "validity",
-            "kvstore",
         ],
         Argument(metavar="NAME", help="Example to run."),
     ],
@@ -56,7 +56,12 @@ def example(
     swaps: Annotated[
         int | None, Option(metavar="N", min=1, max=10_000, help="Encrypted swaps that frontrun sends (default 10).")
     ] = None,
-    geth: Annotated[bool, Option("--geth", help="Let geth run the external rollup of mixed.")] = False,
+    geth: Annotated[
+        bool, Option("--geth", help="Let geth run the external rollup of mixed, or add it to solana.")
+    ] = False,
+    wasmd: Annotated[
+        Path | None, Option(metavar="PATH", help="Add a Cosmos chain to solana, which this wasmd binary runs.")
+    ] = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Run an example against a devnet.
@@ -75,29 +80,26 @@ def example(
     rebalance      An agent restores a portfolio's target shares across a restart
     fork           An arbitrage between the forks of two chains (starts its own devnets)
     mixed          One bundle on four kinds of rollup, and each way to abort it (starts its own devnet)
+    solana         A Solana token is swapped for assets on other chains (starts its own devnet)
     staking        A validator joins, and a double voter is slashed (starts its own devnet)
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
     frontrun       A validator sandwiches plain swaps, but not encrypted ones (starts its own devnet)
     fraud          A fraud proof stops a theft by most of a rollup's executors (starts its own devnet and anvil)
     validity       One proof makes two rollups final (starts its own devnet, and compiles the prover)
-    kvstore        CometBFT's unmodified kvstore runs on a data rollup (starts its own devnet, and needs abci-cli)
     """
     # A wheel holds the examples as data. Their directory goes first, because py-libp2p installs a package `examples`.
     packaged = Path(__file__).parent / "data"
     sys.path.insert(0, str(packaged if packaged.is_dir() else Path(__file__).parents[3]))
     if name != "frontrun":
         reject_options("applies only to the example frontrun", swaps=swaps)
-    if name != "mixed":
-        reject_options("applies only to the example mixed", geth=geth or None)
-    if name in ("fork", "mixed", "staking", "bridge", "frontrun", "fraud", "validity", "kvstore"):
+    if name != "solana":
+        reject_options("applies only to the example solana", wasmd=wasmd)
+    if name not in ("mixed", "solana"):
+        reject_options("applies only to the examples mixed and solana", geth=geth or None)
+    if name in ("fork", "mixed", "solana", "staking", "bridge", "frontrun", "fraud", "validity"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
-        options: dict[str, Any]
-        if geth:
-            options = {"uses_geth": True}
-        elif swaps is None:
-            options = {}
-        else:
-            options = {"swaps": swaps}
+        given = {"uses_geth": geth, "wasmd": wasmd, "swaps": swaps}
+        options = {option: value for option, value in given.items() if value}
         raise Exit(import_module(f"examples.{name}").main(as_json, **options))
     urls = list_urls(url)
     module = import_module(f"examples.{name}")

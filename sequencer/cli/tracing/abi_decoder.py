@@ -39,7 +39,7 @@ class AbiDecoder:
     def __init__(self) -> None:
         self._entries: dict[tuple[str, bytes], list[_Entry]] = {}
 
-    def add(self, signatures: Iterable[abis.Signature]) -> None:
+    def add(self, signatures: Iterable[abis.AbiMember]) -> None:
         """Learn signatures. Where several have the same selector, the first that fits the data is used."""
         for signature in signatures:
             entry = _Entry(signature.name, _read_parameters(signature.inputs), _read_parameters(signature.outputs))

@@ -2,72 +2,84 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.api.encoding import to_hex
 from sequencer.cli.tracing.abi_decoder import AbiDecoder, format_bytes
-from sequencer.cli.tracing.bundle_trace import escape, list_ethereum_legs
+from sequencer.cli.tracing.bundle_trace import escape
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS, SENT_TOPIC, TAKEN_TOPIC
+from sequencer.protocol.parameters import MAX_LEGS
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.transport import RpcCaller
 
-TRACER = {"tracer": "callTracer", "tracerConfig": {"withLog": True, "allChains": True}}
 _NAMES = {to_hex(MAILBOX_ADDRESS): "Mailbox", to_hex(CALLS_ADDRESS): "Calls"}
+_CUSTOM_ERROR = re.compile("execution reverted: custom error 0x[0-9a-f]+")
 _Frame: TypeAlias = Mapping[str, Any]
 """A call in the format of geth's `callTracer`."""
 
 
 class TracedLeg(NamedTuple):
-    """A leg that is included in a block."""
+    """An Ethereum transaction of a decided bundle."""
 
+    position: int
+    """The index of its leg among all legs of the bundle."""
     rollup: str
-    sender: str
-    status: str
-    """`succeeded`, `failed` or `skipped`, as in `seq_getRawBundle`."""
+    sender: str | None
+    report: Mapping[str, Any]
+    """Its entry in the result of `seq_getRawBundle`."""
     calls: _Frame | None
     problem: str = ""
     """Why the node could not trace a leg that ran."""
 
 
-async def fetch_legs(node: RpcCaller, receipt: Mapping[str, Any]) -> list[TracedLeg]:
-    """Trace the legs in a `seq_getBundleReceipt` response. There are none unless they ran on embedded EVM rollups."""
-    legs = list_ethereum_legs(receipt)
-    if not legs or receipt["status"] not in ("committed", "aborted"):
+async def fetch_legs(node: RpcCaller, receipt: Mapping[str, Any], digest: str) -> list[TracedLeg]:
+    """Trace the Ethereum transactions in a `seq_getBundleReceipt` response.
+
+    `digest` is the id that the user has asked for. In a wrapper of plain transactions, it can select one of them.
+    """
+    if receipt["status"] not in ("committed", "aborted"):
         return []
-    report = await node.call("seq_getRawBundle", [receipt["id"]])
+    rollups = (await node.call("seq_status", {}))["rollups"]
+    kinds = {rollup["name"]: rollup["kind"] for rollup in rollups if rollup.get("evm_chain_id")}
+    legs = [leg for leg in receipt["legs"] or () if leg["rollup"] in kinds]
+    report = await node.call("seq_getRawBundle", [digest]) if legs else None
     traced = []
-    for leg, outcome in zip(legs, report["legs"] if report else (), strict=False):
+    for index, outcome in enumerate(report["legs"][:MAX_LEGS] if report else ()):
+        leg = legs[index if len(legs) > 1 else 0]  # Plain transactions share one leg.
         calls = None
         problem = ""
-        if outcome["status"] != "skipped":
+        if outcome["status"] != "skipped" and "call" not in outcome:
+            config = {"withLog": True} | ({"allChains": True} if kinds[leg["rollup"]] == "embedded" else {})
+            parameters = [outcome["hash"], {"tracer": "callTracer", "tracerConfig": config}]
             try:
-                calls = await node.call("debug_traceTransaction", [leg["leg_hash"], TRACER], f"evm/{leg['rollup']}")
+                calls = await node.call("debug_traceTransaction", parameters, f"evm/{leg['rollup']}")
             except ResponseError as error:
                 problem = error.message
-        traced.append(TracedLeg(leg["rollup"], leg["signer"], outcome["status"], calls, problem))
+        if leg["leg_hash"] == outcome["hash"]:
+            sender = leg["signer"]
+        else:  # The signer of a wrapper's leg is its payer.
+            sender = calls["from"] if calls else outcome.get("call", {}).get("sender")
+        traced.append(TracedLeg(leg["index"], leg["rollup"], sender, outcome, calls, problem))
     return traced
 
 
-def name_custom_errors(
-    receipt: Mapping[str, Any], legs: Sequence[TracedLeg], decoder: AbiDecoder
-) -> list[Mapping[str, Any]]:
-    """Return the receipt's failures, with a custom error decoded. The node knows no ABIs, so it reports hex."""
-    output = next((_read_hex(leg.calls, "output") for leg in legs if leg.calls and leg.status == "failed"), b"")
-    decoded = {"actual": f"execution reverted with {decoder.describe_error(output)}"}
-    is_custom = "execution reverted: custom error"
-    return [
-        failure | decoded if output and failure["actual"].startswith(is_custom) else failure
-        for failure in receipt["failures"]
-    ]
+def name_custom_error(lines: Sequence[str], legs: Sequence[TracedLeg], decoder: AbiDecoder) -> list[str]:
+    """Decode the failed leg's custom error in the lines of a trace. The node knows no ABIs, so it reports hex."""
+    for leg in legs:
+        if _CUSTOM_ERROR.fullmatch(error := leg.report.get("error", "")):
+            decoded = escape(f"execution reverted with {decoder.describe_error(_read_hex(leg.report, 'revertData'))}")
+            return [line.replace(error, decoded) for line in lines]
+    return list(lines)
 
 
 def format_tree(legs: Sequence[TracedLeg], is_committed: bool, decoder: AbiDecoder) -> list[str]:
     """Return the lines of the tree."""
     builder = _TreeBuilder(decoder)
-    roots = [builder.add_leg(index, leg, is_committed) for index, leg in enumerate(legs)]
+    roots = [builder.add_leg(leg, is_committed) for leg in legs]
     if all(leg.calls for leg in legs):
         builder.mark_untaken()
     return [escape(line) for root in roots for line in _draw(root)]
@@ -97,14 +109,19 @@ class _TreeBuilder:
         self._sent = 0
         self._leg = ""
 
-    def add_leg(self, index: int, leg: TracedLeg, is_committed: bool) -> _Node:
-        self._leg = f"leg {index} on {leg.rollup}"
+    def add_leg(self, leg: TracedLeg, is_committed: bool) -> _Node:
+        self._leg = f"leg {leg.position} on {leg.rollup}"
+        has_no_block = "call" in leg.report
         endings = {
             "succeeded": "succeeded" if is_committed else "succeeded, but was undone when the bundle aborted",
-            "failed": "made the bundle abort",
-            "skipped": "did not run, because the bundle had already aborted",
+            "failed": "failed" if is_committed else "made the bundle abort",
+            "skipped": "had no effect" if has_no_block else "did not run, because the bundle had already aborted",
+            None: "was ordered",
         }
-        root = _Node(f"Leg {index} on {leg.rollup} from {leg.sender} {endings[leg.status]}.")
+        sender = f" from {leg.sender}" if leg.sender else ""
+        root = _Node(f"Leg {leg.position} on {leg.rollup}{sender} {endings[leg.report['status']]}.")
+        if has_no_block:
+            root.children.append(self._describe_attempt(leg.report))
         if leg.problem:
             root.children.append(_Node(f"The node cannot trace it: {leg.problem}."))
         if leg.calls and leg.calls.get("undoneLogsOmitted"):
@@ -129,6 +146,17 @@ class _TreeBuilder:
         for message in self._open.values():
             message.node.text += ", which no later leg takes"
 
+    def _describe_attempt(self, report: Mapping[str, Any]) -> _Node:
+        """Return the outermost call and the error of a transaction in an aborted wrapper, which has no trace."""
+        call = report["call"]
+        target = {"type": "CALL"} if call["to"] else {"type": "CREATE", "to": "a contract"}
+        node = _Node(self._describe_call(call | target))
+        if revert_data := _read_hex(report, "revertData"):
+            node.children.append(_Node(f"reverts with {self._decoder.describe_error(revert_data)}"))
+        elif "error" in report:
+            node.children.append(_Node(report["error"]))
+        return node
+
     def _list_steps(self, frame: _Frame) -> list[_Frame]:
         """Return a frame's logs, calls and ending in order. A log's position is the number of calls before it."""
         steps = [(int(log["position"], 16), log) for log in frame.get("logs", ())]
@@ -149,7 +177,8 @@ class _TreeBuilder:
         else:
             text = f"{kind} {target}" + (f" with the data {format_bytes(data)}" if data else "")
         payment = f", paying {value} wei" if value and kind != "delegatecall" else ""
-        return f"{text}{payment} [{int(frame['gasUsed'], 16)} gas]"
+        gas = f" [{int(frame['gasUsed'], 16)} gas]" if "gasUsed" in frame else ""
+        return text + payment + gas
 
     def _describe_ending(self, frame: _Frame) -> str:
         error = frame.get("error")

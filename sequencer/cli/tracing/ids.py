@@ -36,6 +36,33 @@ def complete_id(client: SyncClient, text: str) -> str:
     raise CommandError(f"{text} is unknown: {explain_unknown_id(oldest_height)}", "unknown")
 
 
+def find_wrapper_id(client: SyncClient, item_id: str) -> str | None:
+    """Return the id of the wrapper that proves the outcome of an Ethereum bundle or transaction, if it has one.
+
+    Raises:
+        VerificationError: The node names a wrapper that does not carry it.
+    """
+    from sequencer.api.encoding import from_json, read_hex, to_hex
+    from sequencer.api.errors import ErrorCode
+    from sequencer.sdk.errors import ResponseError
+    from sequencer.sdk.evm.types import BundleReport
+    from sequencer.sdk.evm.wrappers import identify_wrapper
+
+    digest = read_hex(item_id, "id", 32, 32)
+    try:
+        report = client.call("seq_getRawBundle", [item_id])
+    except ResponseError as error:
+        if error.code != ErrorCode.METHOD_NOT_FOUND:  # A node need not serve Ethereum rollups.
+            raise
+        return None
+    if report is None or report.get("wrapperId", item_id) == item_id:
+        return None
+    encoded = from_json(report, BundleReport).wrapper
+    if encoded is None or report["status"] == "pending":
+        raise CommandError(f"no proof is available for {item_id} (status: {report['status']})", report["status"])
+    return to_hex(identify_wrapper(encoded, digest, client.fetch_genesis()))
+
+
 def make_account_error(address: str) -> CommandError:
     """Return the error for an address that was given in place of an id."""
     return CommandError(f"{address} is an account; see `sequencer account balance {address}`", "invalid_id")

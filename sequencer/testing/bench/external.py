@@ -20,7 +20,7 @@ from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, Failures
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
-from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
+from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
 SINK = (0x51A4).to_bytes(20)
@@ -74,7 +74,7 @@ class OrderingTraffic:
     def __init__(self, genesis: Genesis, keys: Sequence[bytes]) -> None:
         self._rollups = genesis.rollups
         self._keys = keys
-        self._signer = Signer(genesis)
+        self._signer = TrafficSigner(genesis)
         sender = EthereumSender(keys[0], MAX_FEE_PER_GAS)
         self._transactions = {
             rollup.id: [sender.sign_plain(erc20.make_transfer(rollup, SINK, 1)) for _ in range(ORDERING_WRAPPER_SIZE)]
@@ -85,7 +85,7 @@ class OrderingTraffic:
         sequence, index = divmod(number, len(self._keys))
         rollup = self._rollups[number % len(self._rollups)]
         transactions = self._transactions[rollup.id][:max_weight]
-        wrapper = self._signer.wrap_plain(rollup, transactions, Payer(Account(self._keys[index]), 0, sequence))
+        wrapper = self._signer.wrap_plain(rollup, transactions, TrafficPayer(Account(self._keys[index]), 0, sequence))
         return LoadTx.from_signed(number, wrapper, len(transactions))
 
 
@@ -101,12 +101,12 @@ class WrapperTraffic:
         self._failing_legs = failures.draw_legs()
         self._rollups = rollups
         self._keys = keys
-        self._signer = Signer(genesis)
+        self._signer = TrafficSigner(genesis)
         self._senders = cycle([EthereumSender(key, MAX_FEE_PER_GAS) for key in keys])
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         sequence, index = divmod(number, len(self._keys))
-        payer = Payer(Account(self._keys[index]), 0, sequence)
+        payer = TrafficPayer(Account(self._keys[index]), 0, sequence)
         first, *others = self._rollups
         if not others:
             transfer = erc20.make_transfer(first, SINK, 1)

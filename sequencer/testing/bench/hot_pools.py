@@ -14,7 +14,7 @@ from sequencer.testing.bench.failures import Failures
 from sequencer.testing.devnet.accounts import LOAD_ASSET
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.legs import OTHER_ASSET
-from sequencer.testing.devnet.traffic.signer import Payer, Signer
+from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx, Traffic
 from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
 
@@ -62,14 +62,14 @@ class HotPoolTraffic:
         self._pools = [_Pool(rollup) for rollup in rollups]
         self._accounts = accounts
         self._failing_legs = failures.draw_legs()
-        self._signer = Signer(genesis)
+        self._signer = TrafficSigner(genesis)
 
     def make(self, number: int, max_weight: int) -> LoadTx:
         sequence, index = divmod(number, len(self._accounts))
         payer = self._accounts[index]
         failing_leg = next(self._failing_legs)
         legs = [pool.make_swap(payer.address, must_fail=leg == failing_leg) for leg, pool in enumerate(self._pools)]
-        item = self._signer.sign(legs, Payer(payer, 0, sequence)).item
+        item = self._signer.sign(legs, TrafficPayer(payer, 0, sequence)).item
         if failing_leg is not None:
             return LoadTx.from_signed(number, item, expected=Status.ABORT)
         for pool in self._pools:

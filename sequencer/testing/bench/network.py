@@ -23,7 +23,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_with_libsodium
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.host.peer_messages import Stream
+from sequencer.protocol.host.peer_messages import StreamKind
 from sequencer.protocol.native import require_engine
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.client import Client
@@ -32,7 +32,7 @@ from sequencer.testing.bench.bare_vm import BareVm
 from sequencer.testing.bench.erc20 import TOKEN_ADDRESS
 from sequencer.testing.bench.external import SINK
 from sequencer.testing.bench.idle_rollups import add_idle_rollups
-from sequencer.testing.bench.workloads import WORKLOADS, Workload
+from sequencer.testing.bench.workloads import WORKLOADS, BenchWorkload
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.process import (
@@ -57,7 +57,7 @@ YOUNG_GC_THRESHOLDS = (700, 10, 10**9)
 
 
 @dataclass(frozen=True, slots=True)
-class Activity:
+class ValidatorActivity:
     """What the first validator has done during a period."""
 
     seconds: float
@@ -68,8 +68,8 @@ class Activity:
     stolen_seconds: float
     """The mean time per core that a hypervisor has given to other machines."""
 
-    def __sub__(self, earlier: Activity) -> Activity:
-        return Activity(*map(operator.sub, astuple(self), astuple(earlier)))
+    def __sub__(self, earlier: ValidatorActivity) -> ValidatorActivity:
+        return ValidatorActivity(*map(operator.sub, astuple(self), astuple(earlier)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +87,7 @@ class BenchReport:
     """The CPU time per transaction of the EVM without a node, if the workload consists of Ethereum transactions."""
     executed_per_s: float | None = None
     """For plain wrappers, whose commit only publishes: the transactions in blocks, over the time until the last."""
-    activity: Activity | None = None
+    activity: ValidatorActivity | None = None
 
     @property
     def verify_us(self) -> float:
@@ -155,16 +155,16 @@ class BenchNetwork:
         """Return the resident memory of the largest validator."""
         return round(max(int(process.memory_info().rss) for process in self._get_processes()) / 1e6, 1)
 
-    def read_activity(self) -> Activity:
+    def read_activity(self) -> ValidatorActivity:
         """Return the first validator's totals since it started, with the time of the monotonic clock."""
         text = send(f"{self.nodes[0].rpc}/metrics", "", FINAL_SECONDS, method="GET")[1].decode()
         samples = (sample for family in text_string_to_metric_families(text) for sample in family.samples)
         values = {sample.labels.get("event", sample.name): sample.value for sample in samples}
-        messages = sum(values.get(f"{stream.value}_received", 0) for stream in Stream)
+        messages = sum(values.get(f"{stream.value}_received", 0) for stream in StreamKind)
         blocks = values["sequencer_executed_height"]
         syncs = values["sequencer_store_syncs_total"]
         stolen = statistics.fmean(getattr(core, "steal", 0.0) for core in psutil.cpu_times(percpu=True))
-        return Activity(time.monotonic(), blocks, messages, syncs, stolen)
+        return ValidatorActivity(time.monotonic(), blocks, messages, syncs, stolen)
 
     def _get_processes(self) -> list[psutil.Process]:
         require_running(self.nodes)
@@ -237,7 +237,7 @@ def _without_full_collections() -> Iterator[None]:
 
 @contextmanager
 def bench_network(
-    workload: str | Workload = "transfer",
+    workload: str | BenchWorkload = "transfer",
     accounts: int = DEFAULT_ACCOUNTS,
     validators: int = 4,
     *,
@@ -272,7 +272,7 @@ def bench_network(
             homes = homes[:busy_count]
         nodes = [fork_node(home.config.name, home.path, run_node or exec_node) for home in homes]
         try:
-            bare_vm = BareVm(genesis, traffic) if genesis.item_rules.evm_rollups else None
+            bare_vm = BareVm(genesis, traffic) if genesis.item_rules.embedded_evm_by_chain_id else None
             trio.run(wait_until_ready, nodes, validators - 1)
             generator = LoadGenerator(traffic, ACCEPT_SECONDS)
             busy_executors = nodes[validators:busy_count]

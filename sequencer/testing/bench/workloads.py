@@ -9,14 +9,14 @@ from functools import partial
 
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
+from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND, MAX_GETH_GAS_PER_SECOND
 from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20, external
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, Failures
 from sequencer.testing.bench.idle_rollups import generate_funded_network, list_busy_rollups
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import Legs
-from sequencer.testing.devnet.traffic.signer import Payer, Signer
+from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
 MAX_ACCOUNTS = 100_000
@@ -31,7 +31,7 @@ def _prepare_builtin(config: DevnetConfig, keys: Sequence[bytes]) -> tuple[Netwo
 
 
 @dataclass(frozen=True, slots=True)
-class Workload:
+class BenchWorkload:
     """A set of rollups. Except in `ordering`, each transaction has one leg on every rollup."""
 
     rollups: str
@@ -47,9 +47,11 @@ class Workload:
         return self.prepare is _prepare_builtin
 
 
-def make_bundle_workload(vm: str, failures: Failures = DEFAULT_FAILURES, gas_per_second: int | None = None) -> Workload:
+def make_bundle_workload(
+    vm: str, failures: Failures = DEFAULT_FAILURES, gas_per_second: int | None = None
+) -> BenchWorkload:
     """Return the workload of token transfers on two external Ethereum rollups."""
-    return Workload(
+    return BenchWorkload(
         rollups=external.describe_rollups(vm, 2, gas_per_second),
         unit="Two-rollup bundles",
         default_rate=40,
@@ -58,22 +60,22 @@ def make_bundle_workload(vm: str, failures: Failures = DEFAULT_FAILURES, gas_per
     )
 
 
-def _make_plain_workload(vm: str) -> Workload:
-    rollups = external.describe_rollups(vm, 1, MAX_GAS_PER_SECOND)
-    return Workload(rollups, "ERC-20 transfers", 200, external.prepare, erc20.MAX_ACCOUNTS)
+def _make_plain_workload(vm: str, gas_per_second: int) -> BenchWorkload:
+    rollups = external.describe_rollups(vm, 1, gas_per_second)
+    return BenchWorkload(rollups, "ERC-20 transfers", 200, external.prepare, erc20.MAX_ACCOUNTS)
 
 
 WORKLOADS = {
-    "transfer": Workload("alpha:transfer", "Transfers", 500),
-    "bundle": Workload("alpha:transfer,beta:transfer", "Two-leg bundles", 500),
-    "data": Workload("alpha:data", "512-byte entries", 5_000),
-    "erc20": Workload("evm-a:evm", "ERC-20 transfers", 200, erc20.prepare, erc20.MAX_ACCOUNTS),
-    "ordering": Workload(
+    "transfer": BenchWorkload("alpha:transfer", "Transfers", 500),
+    "bundle": BenchWorkload("alpha:transfer,beta:transfer", "Two-leg bundles", 500),
+    "data": BenchWorkload("alpha:data", "512-byte entries", 5_000),
+    "erc20": BenchWorkload("evm-a:evm", "ERC-20 transfers", 200, erc20.prepare, erc20.MAX_ACCOUNTS),
+    "ordering": BenchWorkload(
         external.ORDERING_ROLLUPS, "Plain transactions", 10_000, external.prepare_ordering, runs_executors=False
     ),
-    "external-erc20": _make_plain_workload("evm"),
+    "external-erc20": _make_plain_workload("evm", MAX_GAS_PER_SECOND),
     "external-bundle": make_bundle_workload("evm"),
-    "geth-erc20": _make_plain_workload("geth"),
+    "geth-erc20": _make_plain_workload("geth", MAX_GETH_GAS_PER_SECOND),
     "geth-bundle": make_bundle_workload("geth"),
 }
 
@@ -83,7 +85,7 @@ class BenchTraffic:
 
     def __init__(self, genesis: Genesis, accounts: Sequence[Account]) -> None:
         self._legs = Legs(genesis)
-        self._signer = Signer(genesis)
+        self._signer = TrafficSigner(genesis)
         self._rollups = list_busy_rollups(genesis)
         self._accounts = accounts
         self._random = random.Random(0)
@@ -100,4 +102,6 @@ class BenchTraffic:
             else:
                 recipient = self._accounts[index - self._random.randrange(1, len(self._accounts))]
             drafts.append(self._legs.make_plain(rollup, payer.address, recipient.address, number, entries))
-        return LoadTx.from_signed(number, self._signer.sign(drafts, Payer(payer, 0, sequence)).item, len(entries) or 1)
+        return LoadTx.from_signed(
+            number, self._signer.sign(drafts, TrafficPayer(payer, 0, sequence)).item, len(entries) or 1
+        )

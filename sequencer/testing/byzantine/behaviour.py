@@ -1,8 +1,8 @@
 """The base class of Byzantine behaviours.
 
-A replica consumes events and returns effects. A `Host` passes both through its behaviours, which may drop events
-and replace effects. A behaviour *fires* when it affects a correct validator. The host counts this in order to
-detect behaviours that have stopped testing anything.
+A replica consumes events and returns effects. A `BehaviourHost` passes both through its behaviours, which may drop
+events and replace effects. A behaviour *acts* when it drops an event, changes an effect or sends a message, and it
+*fires* when it affects a correct validator. The host counts both in order to detect behaviours that test nothing.
 
 Behaviours name peers by id and lanes by index. They act only in the epochs in which their node is a validator.
 """
@@ -24,7 +24,7 @@ from sequencer.protocol.host.events import Event, MessageReceived
 from sequencer.protocol.host.peer_messages import PeerMessage, get_message_epoch
 from sequencer.protocol.primitives import Digest, Instant, Position, ValidatorId, ValidatorIndex, View
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
-from sequencer.testing.byzantine.host import BoundedDict, Host
+from sequencer.testing.byzantine.host import BehaviourHost, BoundedDict
 
 MessageT = TypeVar("MessageT", bound=PeerMessage)
 
@@ -50,7 +50,7 @@ class Behaviour:
     is_member_only = True
     """If false, it also acts outside the committee and sees the messages of other epochs."""
 
-    def __init__(self, node: Host, rng: random.Random) -> None:
+    def __init__(self, node: BehaviourHost, rng: random.Random) -> None:
         self.node = node
         self.rng = rng
         self.committee = node.config.genesis.committee
@@ -105,7 +105,7 @@ class Behaviour:
 
     def record_fired(self) -> None:
         """Count one occasion on which this behaviour affected a correct validator."""
-        self.node.adversary.fired[self.name] += 1
+        self.node.adversary.record_fired(self.name)
 
     def track(self, message: MessageT) -> MessageT:
         """Return `message`, and count the behaviour as fired whenever a correct validator receives it."""
@@ -115,10 +115,13 @@ class Behaviour:
     def send(self, peer: ValidatorId, message: PeerMessage, delay_us: int = 0) -> None:
         """Send a tracked message without involving the replica."""
         self.track(message)
+        self.node.adversary.record_action(self.name)
         self.node.call_later(delay_us, self.node.send, peer, message)
 
     def repeat(self, interval_us: int, action: Callable[[], None]) -> None:
         """Call `action` now and then at random intervals of at most `interval_us`, except while it cannot act."""
+        if interval_us < 1:
+            raise ValueError(f"interval_us: expected at least 1, got {interval_us}")
         if self.node.is_running and self.is_active:
             action()
         self.node.call_later(self.rng.randint(interval_us // 2, interval_us), self.repeat, interval_us, action)
@@ -235,7 +238,7 @@ def filter_event(behaviours: Sequence[Behaviour], event: Event) -> bool:
     """Show an event to every behaviour, and return whether all of them let the replica receive it."""
     epoch = get_message_epoch(event.message) if isinstance(event, MessageReceived) else None
     verdicts = [
-        behaviour.on_event(event)
+        _call_on_event(behaviour, event)
         for behaviour in behaviours
         if not behaviour.is_member_only or (behaviour.is_active and epoch in (None, behaviour.committee.epoch))
     ]
@@ -249,9 +252,26 @@ def rewrite_effects(behaviours: Sequence[Behaviour], effects: tuple[Effect, ...]
         for effect in effects:
             if isinstance(effect, UpdateMembership):
                 behaviour.enter_epoch(effect.membership.committee)
-            result: object = behaviour.on_effect(effect) if behaviour.is_active else (effect,)
-            if not isinstance(result, Iterable):
-                raise TypeError(f"{type(behaviour).__name__}.on_effect must return effects, such as (effect,)")
-            rewritten.extend(result)
+            rewritten.extend(_call_on_effect(behaviour, effect) if behaviour.is_active else (effect,))
         effects = tuple(rewritten)
+    return effects
+
+
+def _call_on_event(behaviour: Behaviour, event: Event) -> bool:
+    is_passed: object = behaviour.on_event(event)
+    if not isinstance(is_passed, bool):
+        raise TypeError(f"{type(behaviour).__name__}.on_event must return True or False")
+    if not is_passed:
+        behaviour.node.adversary.record_action(behaviour.name)
+    return is_passed
+
+
+def _call_on_effect(behaviour: Behaviour, effect: Effect) -> tuple[Effect, ...]:
+    result: object = behaviour.on_effect(effect)
+    effects = tuple(result) if isinstance(result, Iterable) else None
+    if effects == (effect,):
+        return effects
+    if effects is None or not all(isinstance(returned, Effect) for returned in effects):
+        raise TypeError(f"{type(behaviour).__name__}.on_effect must return effects, such as (effect,)")
+    behaviour.node.adversary.record_action(behaviour.name)
     return effects

@@ -22,20 +22,27 @@ from sequencer.testing.byzantine.host import MILLISECOND, Adversary
 
 
 class ByzantineCore:
-    """The `Host` of a real validator. It cannot see what arrives, so a tracked message counts when it is sent."""
+    """A real validator's `BehaviourHost`. It cannot see what arrives, so a tracked message counts when it is sent."""
 
     is_running = True
     _now: Instant
 
     def __init__(
-        self, replica: Replica, behaviours: Sequence[type[Behaviour]], accomplices: frozenset[ValidatorId]
+        self,
+        replica: Replica,
+        behaviours: Sequence[type[Behaviour]],
+        accomplices: frozenset[ValidatorId],
+        on_action: Callable[[str], None] | None = None,
     ) -> None:
-        """Apply `behaviours` in order. They treat all validators other than `accomplices` as correct."""
+        """Apply `behaviours` in order. They treat all validators other than `accomplices` as correct.
+
+        `on_action` receives the name of each behaviour when it first acts.
+        """
         config = replica.config
         own_key = config.keys[0].signer.public_key.hex() if config.keys else ""
         self.replica = replica
         self.config = config
-        self.adversary = Adversary(accomplices)
+        self.adversary = Adversary(accomplices, on_action)
         self.behaviours = tuple(
             make(self, random.Random(f"{config.genesis.hash.hex()}/{own_key}/{position}"))
             for position, make in enumerate(behaviours)

@@ -34,7 +34,11 @@ class BoundedDict(OrderedDict[_Key, _Value]):
 class Adversary:
     """The state that behaviours share. A simulation has one for all its nodes, and a real process has its own."""
 
-    def __init__(self, members: frozenset[ValidatorId]) -> None:
+    def __init__(self, members: frozenset[ValidatorId], on_action: Callable[[str], None] | None = None) -> None:
+        """Create the state. `on_action` receives the name of each behaviour when it first acts."""
+        self._on_action = on_action
+        self.actions: Counter[str] = Counter()
+        """How often each behaviour deviated from the protocol, whether or not that affected anybody."""
         self.members = members
         """The Byzantine validators."""
         self.proposal_recipients: dict[tuple[Epoch, View], dict[Digest, set[ValidatorId]]] = BoundedDict()
@@ -43,6 +47,18 @@ class Adversary:
         """How often each behaviour affected a correct validator."""
         self.tracked: dict[int, tuple[PeerMessage, str]] = BoundedDict()
 
+    def record_action(self, name: str) -> None:
+        """Count one action of the behaviour `name`."""
+        self.actions[name] += 1
+        if self.actions[name] == 1 and self._on_action is not None:
+            self._on_action(name)
+
+    def record_fired(self, name: str) -> None:
+        """Count that a behaviour affected a correct validator. It has then acted, even if no hook has shown that."""
+        self.fired[name] += 1
+        if name not in self.actions:
+            self.record_action(name)
+
     def track(self, message: PeerMessage, name: str) -> None:
         """Attribute this message object to the behaviour `name`."""
         self.tracked[id(message)] = (message, name)  # Holding a reference prevents reuse of the id.
@@ -50,10 +66,10 @@ class Adversary:
     def record_delivery(self, message: PeerMessage) -> None:
         """Count a message to a correct validator as a firing of the behaviour that tracks it, if any."""
         if entry := self.tracked.get(id(message)):
-            self.fired[entry[1]] += 1
+            self.record_fired(entry[1])
 
 
-class Host(Protocol):
+class BehaviourHost(Protocol):
     """A validator that passes its replica's events and effects through behaviours."""
 
     @property

@@ -70,7 +70,8 @@ class StallingLeader(RewritingLeader):
         time_ms = parent.time_ms + 1
         if self._dates_ahead:
             time_ms = max(time_ms, self.now.wall_ms + self._delay_ms + parameters.max_clock_drift_ms)
-        closing_time_ms = self.node.replica.engine.get_epoch_start(header.epoch).time_ms + parameters.epoch_ms
+        # Another behaviour may have changed the header's epoch.
+        closing_time_ms = self.node.replica.engine.get_epoch_start(self.committee.epoch).time_ms + parameters.epoch_ms
         return replace(
             header,
             time_ms=time_ms,

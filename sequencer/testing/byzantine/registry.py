@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import sys
 from collections.abc import Mapping
+from difflib import get_close_matches
 from functools import cache
 from pathlib import Path
 
@@ -29,6 +30,8 @@ from sequencer.testing.byzantine.shares import FalseShares, FloodingShares, Forg
 from sequencer.testing.byzantine.stale_replayer import StaleReplayer
 from sequencer.testing.byzantine.voters import ConflictingVoter, EchoingVoter, SelectiveFinalizer
 
+HOOKS = ("start", "on_epoch", "on_event", "on_effect", "rewrite")
+"""The methods that a subclass of `Behaviour` or `RewritingLeader` overrides."""
 VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
     behaviour.name: behaviour
     for behaviour in (
@@ -64,7 +67,7 @@ def find_behaviour(name: str, known: Mapping[str, type[Behaviour]] = VALIDATOR_B
     """Return a known behaviour, or import a user's `module:Class`. The module may be in the working directory.
 
     Raises:
-        LocalError: The name is unknown, the import fails, or the class is not a `Behaviour`.
+        LocalError: The name is unknown, the import fails, the class is not a `Behaviour`, or a hook is misspelt.
     """
     if name in known:
         return known[name]
@@ -84,6 +87,21 @@ def _import_behaviour(name: str) -> type[Behaviour]:
         raise LocalError(f"{name}: {error}; name a module in the working directory or on PYTHONPATH") from error
     except Exception as error:
         raise LocalError(f"{name}: the import raised {type(error).__name__}: {error}") from error
+    if found is None:
+        raise LocalError(f"{name}: the module has no {attribute!r}; name a subclass of Behaviour")
     if not (isinstance(found, type) and issubclass(found, Behaviour)):
         raise LocalError(f"{name}: expected {attribute!r} to be a subclass of {Behaviour.__module__}.Behaviour")
+    _check_hooks(name, found)
     return type(found.__name__, (found,), {"name": name})  # Counters and reports use the name that the user gave.
+
+
+def _check_hooks(name: str, behaviour: type[Behaviour]) -> None:
+    """Raise `LocalError` if a public method looks like a hook but is none, so that no host would call it."""
+    hooks = [hook for hook in HOOKS if hasattr(behaviour, hook)]
+    for method in dir(behaviour):
+        if method in hooks or method.startswith("_") or not callable(getattr(behaviour, method)):
+            continue
+        if method.startswith("on_") or get_close_matches(method.lower(), hooks, cutoff=0.8):
+            raise LocalError(
+                f"{name}: {method} is not a hook; use one of {', '.join(hooks)}, or name a helper _{method}"
+            )

@@ -15,7 +15,7 @@ from sequencer.protocol.host.events import Event, MessageReceived
 from sequencer.protocol.host.peer_messages import Hello, PeerMessage
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.host import MILLISECOND, Host
+from sequencer.testing.byzantine.host import MILLISECOND, BehaviourHost
 
 MAX_RECORDED_MESSAGES = 400
 INTERVAL_US = 400 * MILLISECOND
@@ -26,7 +26,7 @@ class StaleReplayer(Behaviour):
 
     name = "stale_replayer"
 
-    def __init__(self, node: Host, rng: random.Random) -> None:
+    def __init__(self, node: BehaviourHost, rng: random.Random) -> None:
         super().__init__(node, rng)
         self._recorded: deque[PeerMessage] = deque(maxlen=MAX_RECORDED_MESSAGES)
         self._earlier: tuple[PeerMessage, ...] = ()

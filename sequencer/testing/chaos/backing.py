@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from sequencer.api.encoding import to_hex
-from sequencer.node.executor.geth_genesis import COURIER_BALANCE
+from sequencer.node.executor.geth.genesis import COURIER_BALANCE
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import sum_balances

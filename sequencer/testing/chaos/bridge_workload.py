@@ -17,7 +17,6 @@ from typing import Any
 import trio
 
 from sequencer.api.encoding import to_hex
-from sequencer.api.genesis_file import read_genesis
 from sequencer.api.keys import read_key
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import SequencerError
@@ -44,7 +43,6 @@ class BridgeWorkload:
 
     def __init__(self, ready: Mapping[str, Any], genesis: Genesis, urls: Sequence[str]) -> None:
         self._genesis = genesis
-        self._genesis_file = Path(ready["genesis"])
         self._urls = urls
         self._provider = ready["l1"]["provider"]
         self._key = secrets.token_bytes(32)
@@ -83,8 +81,6 @@ class BridgeWorkload:
     async def _attempt(self, client: Client, operation: Callable[[], Awaitable[object]]) -> None:
         try:
             with trio.fail_after(OPERATION_SECONDS):
-                if read_genesis(self._genesis_file).hash != client.genesis.hash:
-                    await client.fetch_genesis()  # The network has been upgraded, and these nodes are honest.
                 await operation()
         except (SequencerError, trio.TooSlowError) as error:
             self.last_error = repr(error)

@@ -9,12 +9,15 @@ The checker verifies five invariants on all honest nodes:
 
 - Agreement: they have the same block and execution result at every height, and the same committee in every epoch. None
   raises a safety alarm or is slashed.
-- Durability: every bundle that an honest validator accepted is decided, although it is never sent again.
+- Durability: every bundle that an honest node accepted or held is decided, although it is never sent again.
 - Atomicity: a bundle takes effect on all of its rollups if it commits, and otherwise on none.
 - Conservation: the supplies of all assets, of the fee token and of each EVM rollup's ether are constant. Stakes and
   burned fees count towards them.
 - Progress: no node exits or stops signing, and after healing, all catch up and new bundles commit on all rollups.
   A light client that starts from the genesis can verify their receipts. A scheduled upgrade completes on every node.
+  An SDK client with all URLs gets its bundles committed too. Once nothing is owed, every node's queues are empty.
+
+All five also apply across upgrades (I30).
 
 With an L1, the supply of ether must equal the contract's deposits, and the contract must anchor the nodes' results and
 pay no more than was withdrawn. After healing, every inbox entry must run, every ended epoch must be anchored, and the
@@ -24,17 +27,19 @@ Nodes that are added during the run are checked from the next wait on.
 Every block is compared, whereas the state is sampled about once a second and read from every node at the end. On an
 external Ethereum rollup, conservation covers only the checker's own accounts, and the executors must agree on the block
 hashes. A data rollup gets load but has no state to check. A plug-in gets load only if it has the built-in `set`
-operation, and otherwise only agreement and conservation cover it.
+operation, and otherwise only agreement and conservation cover it. The clients of a client rollup must agree on their
+heads, in which no bundle may have failed. Such a rollup gets load only if it runs `sequencer.testing.ledger`.
 """
 
 from __future__ import annotations
 
 import itertools
+import math
 import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, nullcontext
 from functools import partial
@@ -43,30 +48,29 @@ from typing import Self
 
 import trio
 
-from sequencer.api.genesis_file import read_genesis
-from sequencer.node.home.home import GENESIS_FILE
-from sequencer.node.home.upgrades import read_predecessors
-from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 from sequencer.protocol.items.inbox import ETHER, INBOX_COUNT_KEY
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.client import Client
+from sequencer.testing.chaos.application import Application
 from sequencer.testing.chaos.backing import BackingAudit
 from sequencer.testing.chaos.bridge_workload import BridgeWorkload
+from sequencer.testing.chaos.client_rollups import HeadAudit, read_ledger
 from sequencer.testing.chaos.committees import CommitteeHistory
 from sequencer.testing.chaos.explanation import explain
 from sequencer.testing.chaos.external_state import ExternalStateReader, read_markers
+from sequencer.testing.chaos.leaks import read_undrained_queues
 from sequencer.testing.chaos.settlement import SettlementAudit
 from sequencer.testing.chaos.vote_audit import VoteAudit
-from sequencer.testing.chaos.workload import Workload
+from sequencer.testing.chaos.workload import ChaosBundle, ChaosWorkload
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.comparison import find_disagreement, read_state
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.interrupts import describe_error, ignore_interrupts, interrupt_on_termination
 from sequencer.testing.invariants import (
-    Chain,
     Invariant,
+    ObservedChain,
     Sample,
     State,
     Violation,
@@ -138,6 +142,7 @@ class Checker:
             if not devnet.is_responding(name):
                 byzantine.add(name)
                 self.notes.append(f"{name} was not checked, because it served no RPC.")
+                devnet.unchecked.append(f"the blocks of {name}, which served no RPC")
         self._byzantine = byzantine
         nodes = (*ready["validators"], *ready["executors"], *ready["full_nodes"])
         self._urls: dict[str, str] = {node["name"]: node["rpc"] for node in nodes if node["name"] not in byzantine}
@@ -147,12 +152,21 @@ class Checker:
             if node["name"] in self._urls:
                 self._executors.setdefault(node["rollup"], []).append(node["name"])
         url = self._urls[self._validators[0]]
-        self.workload = Workload(ready, url)
+        self.workload = ChaosWorkload(ready, url)
         for rollup in self.workload.skipped_rollups:
             note = f"{rollup.name} gets no bundles, because its VM lacks `set` or this process cannot import it."
+            if rollup.is_client:
+                note = f"{rollup.name} gets no bundles, because its transactions are unknown. Send your own."
             self.notes.append(note)
             sys.stderr.write(f"warning: {note}\n")
-        self.chain = Chain(max(0, call(url, "seq_status")["height"] - 1))
+            devnet.unchecked.append(f"atomicity and progress on {rollup.name}, which got none of the checker's bundles")
+        loaded = [rollup for rollup in self.workload.genesis.rollups if rollup not in self.workload.skipped_rollups]
+        self.application = Application(ready, loaded, list(self._urls.values()), self.fail)
+        if not self.application.rollups:
+            devnet.unchecked.append("the SDK, which needs an embedded rollup with the operation `set`")
+        self._recipients = [*self._validators, *(node for node in devnet.full_nodes if node in self._urls)]
+        """The nodes that get the workload's bundles."""
+        self.chain = ObservedChain(max(0, call(url, "seq_status")["height"] - 1))
         self._heights = dict.fromkeys(self._urls, self.chain.height)
         self._first_height = self.chain.height
         self._epoch = 0
@@ -164,6 +178,7 @@ class Checker:
         self.backing = BackingAudit(genesis) if self.bridge else None
         self._errors: dict[str, str] = {}
         """Why the blocks of a node could not be read, which explains a lack of progress."""
+        self._sample_error = "an executor did not answer"
         self._is_pruned = False
         """Whether a node has lacked some of the run's blocks."""
         self._inbox_count = 0
@@ -174,6 +189,7 @@ class Checker:
         self._clients = {
             rollup.name: ExternalStateReader(self.workload.evm_senders) for rollup in self.workload.external_chains
         }
+        self._head_audits = {name: HeadAudit() for name in self.workload.client_commands if name in self._executors}
         self._lock = threading.Lock()
         self._sample_lock = threading.Lock()
         self._reported: set[str] = set()
@@ -192,7 +208,9 @@ class Checker:
         except BaseException as error:
             self._finish(error)
             raise
-        self._tasks += [self._pool.submit(self._send, node) for node in self._validators]
+        self._tasks += [self._pool.submit(self._send, node) for node in self._recipients]
+        if self.application.rollups:
+            self._tasks.append(self._pool.submit(self.application.run, self._draining))
         self._tasks.append(self._pool.submit(self._sample))
         if self.bridge is not None and self.bridge.rollups:
             self._tasks.append(self._pool.submit(self.bridge.run, self._draining, self._stopped))
@@ -206,6 +224,12 @@ class Checker:
             self._finish(later)
             raise
         self._finish(error)
+        outcomes = self.count_outcomes()
+        self._devnet.checked.append(
+            f"agreement, durability, atomicity, conservation and progress on {len(self._urls)} nodes, with "
+            f"{outcomes['committed']} committed bundles, {outcomes.total() - outcomes['committed']} aborted ones "
+            f"and {self.application.commits} more through the SDK"
+        )
 
     def _finish(self, error: BaseException | None) -> None:
         """Stop the threads, and raise `ViolationError` if there is a violation, whatever else has gone wrong."""
@@ -248,16 +272,35 @@ class Checker:
         return report
 
     def heal(self) -> None:
-        """Heal the devnet, and wait until all nodes have caught up and new bundles commit.
+        """Heal the devnet, and wait until all nodes have caught up, earlier bundles are decided and new ones commit.
 
         Unlike `Devnet.heal`, this reports a node that has exited by itself or cannot restart as a violation. It also
         waits for an upgrade that `Devnet.schedule_upgrade` has scheduled.
         """
         self.inject(self._devnet.heal)
-        self._require(self._list_upgrading_nodes, "the upgrade did not complete on")
+        healed_at = time.monotonic()
+        self.require(self._list_upgrading_nodes, "the upgrade did not complete on")
         self.wait_for_commits()
         self.wait_for_nodes()
+        self._wait_for_decisions(healed_at)
         self._check_backing()
+
+    def _wait_for_decisions(self, sent_before: float) -> None:
+        """Wait until the bundles from before a time are decided, and record a violation for each that is not."""
+
+        def list_undecided() -> list[ChaosBundle]:
+            return [submission for submission in self.workload.pending if submission.sent_at < sent_before]
+
+        self.workload.hurry()
+        if self._wait(lambda: not list_undecided()) or self.violations:
+            return
+        for submission in list_undecided():
+            bundle = f"bundle {submission.marker.bundle_id}"
+            if submission.accepted_by:
+                verb = "held" if submission.is_held else "accepted"
+                self.fail("durability", f"{submission.accepted_by} {verb} {bundle}, but it was never decided")
+            else:
+                self.fail("progress", f"no node accepts {bundle}")
 
     def inject(self, action: Callable[[], object]) -> None:
         """Call `action`, which may restart nodes, unless there has been a violation.
@@ -273,9 +316,9 @@ class Checker:
         except DevnetError as error:
             if error.reason not in ("node_failed", "staking_failed"):
                 raise
-            self._fail("progress", str(error))
+            self.fail("progress", str(error))
         except TimeoutError as error:
-            self._fail("progress", str(error))
+            self.fail("progress", str(error))
 
     def wait_for_commits(self, rollups: Collection[str] | None = None) -> None:
         """Wait until bundles sent from now on have committed on the given rollups, by default on all.
@@ -284,6 +327,7 @@ class Checker:
         waits return at once after any violation.
         """
         first = len(self.workload.submissions)
+        started = time.monotonic()
         wanted = {rollup.name for group in self.workload.groups.values() for rollup in group}
         if rollups is not None and not wanted.issuperset(rollups):
             raise ValueError(
@@ -300,7 +344,14 @@ class Checker:
             missing = set(rollups or wanted).difference(*(sent.marker.rollups for sent in committed))
             return sorted(name for name in missing if not self.workload.is_finished(name))
 
-        self._require(find_missing, "no new bundle committed on")
+        self.require(find_missing, "no new bundle committed on")
+        if self.application.rollups and set(rollups or wanted).issuperset(self.application.rollups):
+            self.require(partial(self._find_sdk_problem, started), "the SDK got no bundle committed")
+
+    def _find_sdk_problem(self, since: float) -> list[str]:
+        if self.application.last_commit_sent_at >= since:
+            return []
+        return [f"(last error: {self.application.last_error})"]
 
     def wait_for_nodes(self) -> None:
         """Wait until every honest node has a block that does not exist yet, or record a violation of progress.
@@ -314,7 +365,7 @@ class Checker:
 
         height = self.chain.height
         while not self.violations and (lowest := min(self._heights.values())) <= height:
-            self._require(partial(find_nodes, lowest), "no new block on")
+            self.require(partial(find_nodes, lowest), "no new block on")
 
     def wait_for_settlement(self) -> None:
         """Wait until the L1's entries have run, and the epochs that have ended are anchored.
@@ -327,7 +378,7 @@ class Checker:
         epoch = self._epoch
 
         def require(find_missing: Callable[[], list[str]], problem: str) -> None:
-            self._require(lambda: [] if audit.is_frozen else find_missing(), problem)
+            self.require(lambda: [] if audit.is_frozen else find_missing(), problem)
 
         require(lambda: [f"entry {self._inbox_count}"] * (self._inbox_count < count), "the network did not execute")
         require(lambda: audit.find_undecided(self.chain, count), "there was no receipt for")
@@ -348,7 +399,7 @@ class Checker:
         for validator in self._validators:
             audit.read_vote_log(validator, self._devnet.get_home(validator))
         for validator, kind, number in audit.find_equivocations():
-            self._fail("agreement", f"{validator} signed conflicting messages: {kind.name} {number}")
+            self.fail("agreement", f"{validator} signed conflicting messages: {kind.name} {number}")
 
     def count_events(self) -> dict[str, int]:
         """Count the epochs crossed, the changes of the committee and, with an L1, the operations of the bridge."""
@@ -389,7 +440,7 @@ class Checker:
 
         if not self._wait(is_backed) and not self.violations:
             for invariant, detail in problems:
-                self._fail(invariant, detail)
+                self.fail(invariant, detail)
 
     def _check_processes(self) -> None:
         """Start observing new nodes, and report any node that has died without a fault.
@@ -397,12 +448,14 @@ class Checker:
         Only the scenario's thread may call this, because a node is briefly dead without a fault during a restart.
         """
         listing = self._devnet.control("fault_list")
-        stopped = [fault["nodes"][0] for fault in listing["faults"] if fault["kind"] in ("kill", "disk_errors")]
+        stopped = [
+            fault["nodes"][0] for fault in listing["faults"] if fault["kind"] in ("kill", "power_cut", "disk_errors")
+        ]
         for node in listing["nodes"]:
             if node["name"] not in self._urls and node["name"] not in self._byzantine:
                 self._add_node(node["name"], node["rpc"], node["role"] == "validator")
             if node["state"] == "dead" and node["name"] in self._urls and node["name"] not in stopped:
-                self._fail("progress", f"a node exited by itself. {self._devnet.describe(node['name'])}")
+                self.fail("progress", f"a node exited by itself. {self._devnet.describe(node['name'])}")
 
     def _add_node(self, node: str, url: str, is_validator: bool) -> None:
         self._heights[node] = self._first_height
@@ -410,59 +463,57 @@ class Checker:
         self._tasks.append(self._pool.submit(self._follow, node))
         if is_validator:
             self._validators.append(node)
+            self._recipients.append(node)
             self._tasks.append(self._pool.submit(self._send, node))
 
     def _check_recovery(self) -> None:
         self.heal()
         self._draining.set()
-        if not self._wait(lambda: not self.workload.pending) and not self.violations:
-            for submission in self.workload.pending:
-                bundle = f"bundle {submission.marker.bundle_id}"
-                if submission.accepted_by:
-                    self._fail("durability", f"{submission.accepted_by} accepted {bundle}, but it was never decided")
-                else:
-                    self._fail("progress", f"no validator accepts {bundle}")
+        self._wait_for_decisions(math.inf)
         self.wait_for_settlement()
         self._check_backing()
-        self._require(lambda: trio.run(self._find_unverified), "a light client could not verify the commit of")
+        self.require(lambda: trio.run(self._find_unverified), "a light client could not verify the commit of")
         self.wait_for_nodes()
         # The turns rotate through the nodes, so these read the final state of every one.
         unread = list(range(max(map(len, [self._urls, *self._executors.values()]))))
 
         def find_unread() -> list[str]:
             unread[:] = [turn for turn in unread if not self._check_state(turn)]
-            return [list(self._urls)[turn] for turn in unread]
+            return [f"{list(self._urls)[turn]} ({self._sample_error})" for turn in unread]
 
-        self._require(find_unread, "the state of some rollups was unreadable through")
+        self.require(find_unread, "the state of some rollups was unreadable through")
+        for node in list(self._urls):
+            self._check_queues(node)
+
+    def _check_queues(self, node: str) -> None:
+        """Wait until each of a node's queues has been empty once. Nothing is owed now, so any other has leaked."""
+        undrained: dict[str, int] | None = None
+
+        def find_leaks() -> list[str]:
+            nonlocal undrained
+            try:
+                undrained = read_undrained_queues(self._urls[node], among=undrained)
+            except CallError as error:
+                return [f"its queues ({error})"]
+            if undrained is None:
+                self._devnet.unchecked.append(f"the queues of {node}, which has no metric for them")
+            return [f"{name} (size {size})" for name, size in (undrained or {}).items()]
+
+        self.require(find_leaks, f"although nothing was owed, {node} did not empty")
 
     async def _find_unverified(self) -> list[str]:
         """Verify the receipts of a sample of the committed bundles, and describe the first that fails, if any.
 
-        The sample spans the run, so that it covers different committees.
+        The sample spans the run, so that it covers different committees and upgrades.
         """
         if self.violations:
             return []
-        committed = {
-            submission.marker.bundle_id: submission.decision.height
+        bundle_ids = [
+            submission.marker.bundle_id
             for submission in self.workload.submissions
             if submission.decision and submission.decision.is_committed
-        }
-        home = self._devnet.get_home(self._validators[0])
-        newest = read_genesis(home / GENESIS_FILE)
-        # A proof verifies only against the genesis under which its block was made.
-        last_height = self.chain.height
-        for genesis in (newest, *read_predecessors(home, newest)):
-            bundle_ids = [
-                bundle_id for bundle_id, height in committed.items() if genesis.header.height < height <= last_height
-            ]
-            if unverified := await self._verify_receipts(genesis, bundle_ids):
-                return unverified
-            last_height = genesis.header.height
-        return []
-
-    async def _verify_receipts(self, genesis: Genesis, bundle_ids: Sequence[str]) -> list[str]:
-        """Verify a sample of the bundles that committed under one genesis, and describe the first that fails."""
-        async with Client(list(self._urls.values()), genesis) as client:
+        ]
+        async with Client(list(self._urls.values()), self.workload.genesis) as client:
             for bundle_id in bundle_ids[:: -(len(bundle_ids) // VERIFIED_RECEIPTS + 1)]:
                 try:
                     if (await client.get_receipt(bytes.fromhex(bundle_id[2:]))).status == "unknown" and self._is_pruned:
@@ -471,12 +522,13 @@ class Checker:
                 except SequencerError as error:
                     return [f"bundle {bundle_id} ({error})"]
                 if receipt.status is not Status.COMMIT:
-                    self._fail("agreement", f"bundle {bundle_id} committed, but its receipt says {receipt.reason}")
+                    self.fail("agreement", f"bundle {bundle_id} committed, but its receipt says {receipt.reason}")
         return []
 
-    def _require(self, find_missing: Callable[[], list[str]], problem: str) -> None:
+    def require(self, find_missing: Callable[[], list[str]], problem: str) -> None:
+        """Wait until `find_missing` returns nothing, or record `problem` and its result as a violation of progress."""
         if not self._wait(lambda: not find_missing()) and not self.violations and (missing := find_missing()):
-            self._fail("progress", f"{problem} {', '.join(missing)} within {self.recovery_seconds:g} s")
+            self.fail("progress", f"{problem} {', '.join(missing)} within {self.recovery_seconds:g} s")
 
     def _wait(self, condition: Callable[[], bool]) -> bool:
         deadline = time.monotonic() + self.recovery_seconds
@@ -491,12 +543,14 @@ class Checker:
         return True
 
     def _stop(self) -> None:
+        self._draining.set()
         self._stopped.set()
         self._pool.shutdown()
         for task in self._tasks:
             task.result()
 
-    def _fail(self, invariant: Invariant, detail: str) -> None:
+    def fail(self, invariant: Invariant, detail: str) -> None:
+        """Record a violation that a check of your own has found."""
         self._report([Violation(invariant, self.chain.height, detail)])
 
     def _report(self, violations: Iterable[Violation], node: str = "") -> None:
@@ -521,20 +575,20 @@ class Checker:
                 self._reported.add(found.detail)
                 self.violations.insert(0, Violation("agreement", found.height, found.detail, found.node, found.values))
 
-    def _send(self, validator: str) -> None:
-        """Send the workload's transactions to one validator until the checker stops.
+    def _send(self, node: str) -> None:
+        """Send the workload's transactions to one node until the checker stops.
 
-        Each validator has its own thread, so that one that hangs does not delay the load on the others.
+        Each node has its own thread, so that one that hangs does not delay the load on the others.
         """
-        url = self._urls[validator]
-        interval = len(self._validators) / self._rate
-        delay = interval * self._validators.index(validator) / len(self._validators)
+        url = self._urls[node]
+        interval = len(self._recipients) / self._rate
+        delay = self._recipients.index(node) / self._rate
         while not self._stopped.wait(delay):
             started = time.monotonic()
             try:
                 if not self._draining.is_set():
-                    self.workload.send_next(validator, url)
-                self.workload.resend(validator, url)
+                    self.workload.send_next(node, url)
+                self.workload.resend(node, url)
                 delay = started + interval - time.monotonic()
             except CallError:
                 delay = max(interval, BACKOFF_SECONDS)
@@ -546,9 +600,9 @@ class Checker:
             try:
                 status = call(url, "seq_status")
                 if status["alarm"]:
-                    self._fail("agreement", f"{node} raised an alarm: {status['alarm']}")
+                    self.fail("agreement", f"{node} raised an alarm: {status['alarm']}")
                 if status["observer_reason"]:  # The other validators would conceal this by making progress.
-                    self._fail("progress", f"{node} has stopped signing: {status['observer_reason']}")
+                    self.fail("progress", f"{node} has stopped signing: {status['observer_reason']}")
                 if status["epoch"] != epoch:
                     self._check_committee(node, status["height"])
                     epoch = status["epoch"]
@@ -591,10 +645,12 @@ class Checker:
         with self._sample_lock:
             try:
                 sample = self._read_sample(turn)
-            except CallError:
+            except CallError as error:
+                self._sample_error = str(error)
                 return False
             markers = [submission.marker for submission in self.workload.submissions]
             self._report(check_atomicity(sample, markers, self.chain.decisions), sample.node)
+            self.application.check_state(sample)
             self._report(check_conservation(sample, self._totals), sample.node)
             if self.settlement is not None:
                 self._report(self.settlement.check(sample, self.chain), sample.node)
@@ -640,29 +696,60 @@ class Checker:
                 )
             except CallError:
                 sample.is_complete = False
+        for name in self._head_audits:
+            try:
+                self._check_heads(name)
+                if name in self.workload.ledgers:
+                    sample.external_chains[name], sample.external_wei[name] = self._read_ledger(
+                        executors[name], name, height
+                    )
+            except CallError:
+                sample.is_complete = False
         return sample
+
+    def _check_heads(self, rollup: str) -> None:
+        for executor in self._executors[rollup]:
+            head = self._devnet.call_client(executor, "execution_head", max_seconds=CALL_SECONDS)
+            if problem := self._head_audits[rollup].check(executor, head):
+                self.fail(*problem)
+
+    def _list_last_commits(self, rollup: str, height: int) -> list[ChaosBundle]:
+        """Return the bundles that have committed last on a rollup, up to a height.
+
+        A client's blocks follow the order of commits. If these bundles never appear, the final check finds no state.
+        """
+        by_height: dict[int, list[ChaosBundle]] = {0: []}
+        for submission in list(self.workload.submissions):
+            decision = self.chain.decisions.get(submission.marker.bundle_id)
+            if rollup in submission.marker.rollups and decision and decision.is_committed and decision.height <= height:
+                by_height.setdefault(decision.height, []).append(submission)
+        return by_height[max(by_height)]
+
+    def _read_ledger(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
+        """Read the test ledger once it includes every bundle that had committed at `height`."""
+        awaited = {submission.marker.key for submission in self._list_last_commits(rollup, height)}
+        deadline = time.monotonic() + SEAL_SECONDS
+        while time.monotonic() < deadline:
+            balances = self._devnet.call_client(executor, "ledger_getBalances", max_seconds=CALL_SECONDS)
+            markers, growth = read_ledger(balances)
+            if awaited <= markers.keys():
+                return markers, growth
+            time.sleep(POLL_SECONDS)
+        raise CallError(f"the client of {executor} lacks a committed bundle")
 
     def _read_external_chain(self, executor: str, rollup: str, height: int) -> tuple[State, int]:
         """Read an external Ethereum rollup at a block that includes every bundle that had committed at `height`."""
         url = f"{self._urls[executor]}/evm/{rollup}"
-        decisions = self.chain.decisions
-        committed = [
-            (decision.height, submission.hashes[rollup])
-            for submission in list(self.workload.submissions)
-            if rollup in submission.hashes and (decision := decisions.get(submission.marker.bundle_id))
-            if decision.is_committed and decision.height <= height
-        ]
-        # Blocks follow the order of commits. If the last bundles never appear, the final check finds no state to read.
-        last = max(committed, default=(0, ""))[0]
         deadline = time.monotonic() + SEAL_SECONDS
-        for digest in (digest for decided, digest in committed if decided == last):
+        for submission in self._list_last_commits(rollup, height):
+            digest = submission.hashes[rollup]
             while call(url, "eth_getTransactionReceipt", digest) is None:
                 if time.monotonic() > deadline:
                     raise CallError(f"{executor} has no block with {digest}")
                 time.sleep(POLL_SECONDS)
         number = int(call(url, "eth_blockNumber"), 16)
         if (fork := self._clients[rollup].find_fork(url, number)) is not None:
-            self._fail("agreement", f"{executor} and another executor disagree on block {fork} of {rollup}")
+            self.fail("agreement", f"{executor} and another executor disagree on block {fork} of {rollup}")
         # The recipients are listed after the block is chosen, so that none who was paid in it is missing.
         return self._clients[rollup].read(url, number, list(self.workload.geth_recipients))
 

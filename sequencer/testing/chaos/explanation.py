@@ -6,12 +6,12 @@ import time
 from collections.abc import Iterator, Sequence
 
 from sequencer.api.errors import explain_abort
-from sequencer.testing.chaos.workload import Submission
+from sequencer.testing.chaos.workload import ChaosBundle
 from sequencer.testing.invariants import Violation
 from sequencer.testing.reports.model import Finding, Latency, Report, Value
 
 
-def explain(report: Report, violations: Sequence[Violation], submissions: Sequence[Submission]) -> None:
+def explain(report: Report, violations: Sequence[Violation], submissions: Sequence[ChaosBundle]) -> None:
     """Fill in the findings, the latencies, and the history of the first bundle that a violation names."""
     started_at = time.monotonic() - report.seconds
     report.findings = [
@@ -25,7 +25,7 @@ def explain(report: Report, violations: Sequence[Violation], submissions: Sequen
     report.latencies = [
         Latency(submission.group, submission.sent_at - started_at, submission.decided_at - submission.sent_at)
         for submission in submissions
-        if submission.decided_at is not None
+        if submission.decided_at is not None and not submission.has_gap
     ]
     report.values = [Value(*value) for violation in violations[:1] for value in violation.values]
     for violation in violations:
@@ -38,7 +38,7 @@ def explain(report: Report, violations: Sequence[Violation], submissions: Sequen
             return
 
 
-def _list_steps(submission: Submission, started_at: float) -> Iterator[str]:
+def _list_steps(submission: ChaosBundle, started_at: float) -> Iterator[str]:
     marker = submission.marker
     decision = submission.decision
     failing = ", and one of them always fails" * marker.must_abort

@@ -9,20 +9,23 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from sequencer.node.executor.geth_process import find_geth
+from sequencer.node.executor.geth.process import find_geth
 from sequencer.protocol.chain.kinds import GETH_VM
+from sequencer.testing import ledger
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.explanation import explain
 from sequencer.testing.chaos.schedule import (
+    BEHAVIOURS,
     EPOCH_SECONDS,
     FULL_NODES,
     JAIL_MIN_VIEWS,
+    ChaosNetwork,
+    DevnetCall,
     Episode,
-    Fault,
-    Network,
-    Step,
+    ScheduledFault,
     draw_schedule,
 )
+from sequencer.testing.chaos.service_audit import ServiceAudit
 from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -30,6 +33,15 @@ from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.interrupts import describe_error, ignore_interrupts
 from sequencer.testing.invariants import Violation
 from sequencer.testing.reports.model import Finding, Report
+
+SHORT_HISTORY_OPTIONS = (
+    *("--retain", "250"),
+    *("--set", "storage.retain_empty_heights=0"),
+    *("--param", "snapshot_interval_heights=50"),
+)
+"""In virtual time, nodes prune after half a minute, so that those that join or return late need state sync."""
+VIRTUAL_RATE = 4
+"""The bundles per second in virtual time, where one core runs all nodes and is better spent on further faults."""
 
 
 @dataclass(slots=True)
@@ -42,7 +54,7 @@ class ChaosResult:
     height: int = 0
     events: dict[str, int] = field(default_factory=dict)
     """The result of `Checker.count_events`."""
-    faults: list[Fault] = field(default_factory=list)
+    faults: list[ScheduledFault] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)
     outcomes: Counter[str] = field(default_factory=Counter)
     report: Report = field(default_factory=lambda: Report("The run on a devnet", 0))
@@ -64,7 +76,7 @@ class ChaosResult:
         }
 
 
-def run_chaos(seed: int, minutes: float, network: Network, on_progress: Callable[[str], None]) -> ChaosResult:
+def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Callable[[str], None]) -> ChaosResult:
     """Inject the faults of `draw_schedule`, and stop early at a violation.
 
     An episode begins only when the network has recovered from the previous one. A slow machine therefore takes longer
@@ -74,21 +86,36 @@ def run_chaos(seed: int, minutes: float, network: Network, on_progress: Callable
         LocalError: The network is invalid, has no rollup that the checker supports, or needs a missing geth.
     """
     # A devnet that does not start is an exception with its log, so mistakes in the options are found here.
-    Legs(generate_network(DevnetConfig(network.validators, network.rollups, None)).genesis)
-    if network.list_executors(GETH_VM):
+    genesis = generate_network(DevnetConfig(network.validators, network.rollups, None)).genesis
+    clients = {rollup.name: ledger.COMMAND for rollup in genesis.rollups if rollup.is_client}
+    Legs(genesis, clients)
+    if network.list_executors(GETH_VM) and not network.is_virtual:
         find_geth()
     result = ChaosResult(seed)
     options = ["--epoch-seconds", str(EPOCH_SECONDS), "--param", f"jail_min_views={JAIL_MIN_VIEWS}"]
     options += ["--l1", "anvil"] * network.has_l1
-    devnet = Devnet(validators=network.validators, rollups=network.rollups, full_nodes=len(FULL_NODES), options=options)
+    if network.is_virtual:
+        options += SHORT_HISTORY_OPTIONS
+    devnet = Devnet(
+        validators=network.validators,
+        rollups=network.rollups,
+        full_nodes=len(FULL_NODES),
+        options=options,
+        clients=clients,
+        time="virtual" if network.is_virtual else "real",
+        seed=seed if network.is_virtual else None,
+    )
+    command = f"sequencer chaos --minutes {minutes:g} --seed {seed} {network}"
+    if network.is_virtual:
+        devnet.replay_command = command
+        devnet.allows_missed_power_cuts = True
     checker = None
     try:
         with devnet:
-            checker = Checker(devnet)
+            checker = Checker(devnet, rate=VIRTUAL_RATE) if network.is_virtual else Checker(devnet)
             started = time.monotonic()
-            checker.notes.append(
-                f"Repeat its faults with: sequencer chaos --minutes {minutes:g} --seed {seed} {network}"
-            )
+            if not network.is_virtual:
+                checker.notes.append(f"Repeat its faults with: {command}")
             result.violations = checker.violations
             episodes = draw_schedule(seed, 60 * minutes, network)
             try:
@@ -126,6 +153,7 @@ def _run_episodes(
     on_progress: Callable[[str], None],
 ) -> None:
     audit = VoteAudit(checker.workload.genesis)
+    service_audit = ServiceAudit(devnet, checker, result.seed)
     for number, episode in enumerate(episodes, start=1):
         time.sleep(max(0.0, started + episode.start - time.monotonic()))
         start = time.monotonic() - started
@@ -136,13 +164,17 @@ def _run_episodes(
         result.faults += episode.faults
         _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
         checker.heal()
+        for fault in episode.faults:
+            if fault.kind in BEHAVIOURS:
+                service_audit.attackers.add(str(fault.steps[0].arguments[0]))
+        checker.inject(service_audit.run)
         checker.inject(lambda: devnet.unjail_validators(*devnet.get_jailed()))
         checker.audit_votes(audit)
         if checker.violations:
             return
 
 
-def _run_steps(devnet: Devnet, checker: Checker, steps: Sequence[Step]) -> None:
+def _run_steps(devnet: Devnet, checker: Checker, steps: Sequence[DevnetCall]) -> None:
     for step in steps:
         options = {"one_way": True} if step.is_one_way else {}
         checker.inject(partial(getattr(devnet, step.verb), *step.arguments, **options))

@@ -22,7 +22,7 @@ from dataclasses import dataclass
 
 from sequencer.node.genesis.executors import make_default_executors
 from sequencer.node.genesis.rollups import parse_rollups
-from sequencer.protocol.chain.kinds import GETH_VM
+from sequencer.protocol.chain.kinds import CLIENT_VM, GETH_VM
 from sequencer.testing.devnet.upgrades import STAGES
 
 MIN_TOLERANT_VALIDATORS = 4
@@ -42,7 +42,7 @@ DISRUPTIONS = (
     "kill_quorum",
     "kill_all",
     "kill_executor",
-    "kill_geth",
+    "kill_client",
     "kill_full_node",
     "restart",
     "pause",
@@ -55,12 +55,14 @@ DISRUPTIONS = (
     "disk_errors",
     *BEHAVIOURS,
 )
+VIRTUAL_DISRUPTIONS = ("power_cut", "power_cut_at_sync", "power_cut_all", "stall_writes")
+"""The further disruptions in virtual time. Stalled writes end with a power cut, to expose early acknowledgements."""
 EXECUTOR_FAULTS = {
-    "kill_executor": ("kill", None),
-    "pause_executor": ("pause", None),
-    "kill_geth": ("kill_geth", GETH_VM),
+    "kill_executor": ("kill", ()),
+    "pause_executor": ("pause", ()),
+    "kill_client": ("kill_client", (GETH_VM, CLIENT_VM)),
 }
-"""For each fault of an executor, the `Devnet` method that injects it and the VM that it requires, if any."""
+"""For each fault of an executor, the `Devnet` method that injects it and the VMs to which it is limited, if any."""
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
 CHANGES = ("join", "rotate_keys", "long_outage", "leave", "rotate_keys")
 """The changes to the committee.
@@ -71,7 +73,7 @@ PROVIDER_FAULTS = ("l1_errors", "l1_log_limit", "l1_loss", "l1_lag", "l1_outage"
 OUTAGE_SECONDS = 2.5 * EPOCH_SECONDS
 """The length of `long_outage`, which replaces its episode's disruption. It covers a whole epoch."""
 UPGRADE_PERIOD = 4
-UPGRADE_KILLS = ("kill", "kill_quorum", "kill_all", "kill_executor", "kill_full_node")
+UPGRADE_KILLS = ("kill", "kill_quorum", "kill_all", "kill_executor", "kill_full_node", "power_cut", "power_cut_all")
 UPGRADE_PARAMETERS = {"fee_base": (500, 1_500), "pace_ms": (100, 150), "snapshot_interval_heights": (100, 1_000)}
 """The range from which an upgrade draws each of its parameters."""
 UPGRADE_SECONDS = 1.5 * EPOCH_SECONDS
@@ -82,7 +84,7 @@ REST_SECONDS = (5.0, 7.0)
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class DevnetCall:
     """A call of a `Devnet` method."""
 
     verb: str
@@ -95,12 +97,12 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class Fault:
+class ScheduledFault:
     """A fault and the calls that inject it."""
 
     kind: str
-    steps: tuple[Step, ...]
-    undo_steps: tuple[Step, ...] = ()
+    steps: tuple[DevnetCall, ...]
+    undo_steps: tuple[DevnetCall, ...] = ()
     """The calls that end a fault that `Devnet.heal` does not know about."""
 
     def __str__(self) -> str:
@@ -113,33 +115,36 @@ class Episode:
 
     start: float
     seconds: float
-    faults: tuple[Fault, ...]
+    faults: tuple[ScheduledFault, ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Network:
-    """The devnet of a run: the options `--validators`, `--rollups`, `--l1` and `--upgrades`."""
+class ChaosNetwork:
+    """The devnet of a run: the options `--validators`, `--rollups`, `--l1`, `--upgrades` and `--time`."""
 
     validators: int
     rollups: str
     has_l1: bool = False
     has_upgrades: bool = False
+    is_virtual: bool = False
 
     def __str__(self) -> str:
-        flags = " --l1" * self.has_l1 + " --upgrades" * self.has_upgrades
+        flags = " --l1" * self.has_l1 + " --upgrades" * self.has_upgrades + " --time virtual" * self.is_virtual
         return f"--validators {self.validators} --rollups {self.rollups}{flags}"
 
-    def list_executors(self, vm: str | None = None) -> list[str]:
-        """Name the executors of all rollups, or of those with one VM. Raise `LocalError` if `rollups` is invalid."""
-        rollups = (rollup for rollup in parse_rollups(self.rollups) if vm in (None, rollup.vm))
+    def list_executors(self, *vms: str) -> list[str]:
+        """Name the executors of all rollups, or of those with these VMs. Raise `LocalError` if `rollups` is invalid."""
+        rollups = (rollup for rollup in parse_rollups(self.rollups) if not vms or rollup.vm in vms)
         return [executor.name for rollup in rollups for executor in make_default_executors(rollup)]
 
     def allows(self, kind: str) -> bool:
         """Return whether the network has the nodes for a kind of fault, and promises to survive it."""
         if kind in (*BEHAVIOURS, "long_outage"):
             return self.validators >= MIN_TOLERANT_VALIDATORS
+        if kind in VIRTUAL_DISRUPTIONS:
+            return self.is_virtual
         if kind in EXECUTOR_FAULTS:
-            return bool(self.list_executors(EXECUTOR_FAULTS[kind][1]))
+            return bool(self.list_executors(*EXECUTOR_FAULTS[kind][1]))
         if kind == "clock_ahead" and self.has_upgrades:
             return self.validators > 1  # A lone validator would postpone the end of its epoch by up to an hour.
         if kind == "partition_around_hub":
@@ -147,13 +152,13 @@ class Network:
         return self.validators > 1 or not kind.startswith("partition")
 
 
-def draw_schedule(seed: int, seconds: float, network: Network) -> list[Episode]:
+def draw_schedule(seed: int, seconds: float, network: ChaosNetwork) -> list[Episode]:
     """Return the episodes that end within `seconds`, which only an upgrade may exceed.
 
     There are about ten faults per minute.
     """
     generator = random.Random(str(seed))  # An integer seed would lose its sign.
-    disruptions = _draw_kinds(generator, list(filter(network.allows, DISRUPTIONS)))
+    disruptions = _draw_kinds(generator, list(filter(network.allows, (*DISRUPTIONS, *VIRTUAL_DISRUPTIONS))))
     degradations = _draw_kinds(generator, list(filter(network.allows, DEGRADATIONS)))
     episodes: list[Episode] = []
     start = WARM_UP_SECONDS
@@ -191,21 +196,21 @@ def draw_schedule(seed: int, seconds: float, network: Network) -> list[Episode]:
 
 
 def _draw_upgrade(
-    generator: random.Random, start: float, stage: str, kill: Fault, dispensable: Sequence[str]
+    generator: random.Random, start: float, stage: str, kill: ScheduledFault, dispensable: Sequence[str]
 ) -> Episode:
     """Draw an episode that changes some parameters, and injects `kill` once a node has reached `stage`.
 
     Half of the episodes first isolate one of the `dispensable` validators, without which the others have a quorum.
     """
     parameters = tuple(f"{name}={generator.randint(*limits)}" for name, limits in UPGRADE_PARAMETERS.items())
-    steps = [Step("schedule_upgrade", parameters)]
+    steps = [DevnetCall("schedule_upgrade", parameters)]
     isolates = generator.choice((True, False))
     if dispensable and isolates:
         # An isolated validator accepts bundles that no block orders before the halt, and must not lose them.
-        steps.append(Step("wait_for_upgrade_stage", ("last_epoch",)))
-        steps.append(Step("partition", (generator.choice(dispensable),)))
-    steps.append(Step("wait_for_upgrade_stage", (stage,)))
-    upgrade = Fault("upgrade", tuple(steps))
+        steps.append(DevnetCall("wait_for_upgrade_stage", ("last_epoch",)))
+        steps.append(DevnetCall("partition", (generator.choice(dispensable),)))
+    steps.append(DevnetCall("wait_for_upgrade_stage", (stage,)))
+    upgrade = ScheduledFault("upgrade", tuple(steps))
     duration = UPGRADE_SECONDS if stage == "last_epoch" else round(generator.uniform(*FAULT_SECONDS), 1)
     return Episode(start, duration, (upgrade, kill))
 
@@ -214,53 +219,68 @@ def _draw_kinds(generator: random.Random, kinds: Sequence[str]) -> Iterator[str]
     return itertools.chain.from_iterable(generator.sample(kinds, len(kinds)) for _ in itertools.count())
 
 
-def _draw_fault(generator: random.Random, kind: str, network: Network, staked: list[str], retired: list[str]) -> Fault:
+def _draw_fault(
+    generator: random.Random, kind: str, network: ChaosNetwork, staked: list[str], retired: list[str]
+) -> ScheduledFault:
     """Draw the nodes and amounts of a fault. A join or a departure updates `staked` and `retired`."""
     order = (*generator.sample(staked, len(staked)), *retired)
     victim = order[0]
     skew = generator.choice((2, 30, 3_600))
     if kind == "join":
         staked.append(retired.pop() if retired else f"val{network.validators}")
-        return Fault(kind, (Step("add_validators", (staked[-1],)),))
+        return ScheduledFault(kind, (DevnetCall("add_validators", (staked[-1],)), *_cycle_power(network, staked[-1])))
     if kind == "leave":
         staked.remove(victim)
         retired.append(victim)
-        return Fault(kind, (Step("retire_validators", (victim,)),))
+        return ScheduledFault(kind, (DevnetCall("retire_validators", (victim,)),))
     if kind in BEHAVIOURS:
-        return Fault(kind, _restart_with(victim, (kind,)), _restart_with(victim, ()))
+        return ScheduledFault(kind, _restart_with(victim, (kind,)), _restart_with(victim, ()))
     if kind in EXECUTOR_FAULTS:
-        verb, vm = EXECUTOR_FAULTS[kind]
-        return Fault(kind, (Step(verb, (generator.choice(network.list_executors(vm)),)),))
+        verb, vms = EXECUTOR_FAULTS[kind]
+        return ScheduledFault(kind, (DevnetCall(verb, (generator.choice(network.list_executors(*vms)),)),))
+    if kind == "stall_writes":
+        return ScheduledFault(kind, (DevnetCall("stall_writes", (victim,)),), (DevnetCall("power_cut", (victim,)),))
+    if kind == "power_cut_at_sync":
+        return ScheduledFault(kind, (DevnetCall("power_cut", (victim, generator.randint(1, 20))),))
     third = -(-len(staked) // 3)
     half = len(staked) // 2
     steps = {
-        "kill": [Step("kill", (victim,))],
-        "kill_quorum": [Step("kill", (node,)) for node in order[:third]],
-        "kill_all": [Step("kill", (node,)) for node in order],
-        "kill_full_node": [Step("kill", (generator.choice(FULL_NODES),))],
-        "restart": [Step("restart", (victim,))],
-        "pause": [Step("pause", (victim,))],
-        "pause_quorum": [Step("pause", (node,)) for node in order[:third]],
-        "partition_one": [Step("partition", (order[:1], order[1:]))],
-        "partition_halves": [Step("partition", (order[:half], order[half:]))],
-        "partition_one_way": [Step("partition", (order[:1], order[1:]), is_one_way=True)],
-        "partition_around_hub": [Step("partition", tuple((node,) for node in order[1:]))],
-        "disk_errors": [Step("disk_errors", (victim,))],
-        "delay": [Step("delay", (victim, generator.choice((50, 200, 800))))],
-        "loss": [Step("loss", (victim, generator.choice((0.05, 0.2, 0.5))))],
-        "bandwidth": [Step("bandwidth", (victim, generator.choice((5_000, 20_000, 100_000))))],
-        "clock_ahead": [Step("clock_skew", (victim, skew))],
-        "clock_behind": [Step("clock_skew", (victim, -skew))],
-        "rotate_keys": [Step("rotate_keys", (victim,))],
-        "long_outage": [Step("kill", (victim,))],
-        "l1_errors": [Step("l1_errors", (generator.choice((0.05, 0.2, 0.5)),))],
-        "l1_log_limit": [Step("l1_log_limit", (generator.choice((1, 10)),))],
-        "l1_loss": [Step("l1_loss", (generator.choice((0.05, 0.2, 0.5)),))],
-        "l1_lag": [Step("l1_lag", (generator.choice((2, 10)),))],
-        "l1_outage": [Step("l1_outage", ())],
+        "kill": [DevnetCall("kill", (victim,))],
+        "kill_quorum": [DevnetCall("kill", (node,)) for node in order[:third]],
+        "kill_all": [DevnetCall("kill", (node,)) for node in order],
+        "kill_full_node": [DevnetCall("kill", (generator.choice(FULL_NODES),))],
+        "power_cut": [DevnetCall("power_cut", (victim,))],
+        "power_cut_all": [
+            DevnetCall("power_cut", (node,)) for node in (*order, *network.list_executors(), *FULL_NODES)
+        ],
+        "restart": [DevnetCall("restart", (victim,))],
+        "pause": [DevnetCall("pause", (victim,))],
+        "pause_quorum": [DevnetCall("pause", (node,)) for node in order[:third]],
+        "partition_one": [DevnetCall("partition", (order[:1], order[1:]))],
+        "partition_halves": [DevnetCall("partition", (order[:half], order[half:]))],
+        "partition_one_way": [DevnetCall("partition", (order[:1], order[1:]), is_one_way=True)],
+        "partition_around_hub": [DevnetCall("partition", tuple((node,) for node in order[1:]))],
+        "disk_errors": [DevnetCall("disk_errors", (victim,))],
+        "delay": [DevnetCall("delay", (victim, generator.choice((50, 200, 800))))],
+        "loss": [DevnetCall("loss", (victim, generator.choice((0.05, 0.2, 0.5))))],
+        "bandwidth": [DevnetCall("bandwidth", (victim, generator.choice((5_000, 20_000, 100_000))))],
+        "clock_ahead": [DevnetCall("clock_skew", (victim, skew))],
+        "clock_behind": [DevnetCall("clock_skew", (victim, -skew))],
+        "rotate_keys": [DevnetCall("rotate_keys", (victim,)), *_cycle_power(network, victim)],
+        "long_outage": [DevnetCall("kill", (victim,))],
+        "l1_errors": [DevnetCall("l1_errors", (generator.choice((0.05, 0.2, 0.5)),))],
+        "l1_log_limit": [DevnetCall("l1_log_limit", (generator.choice((1, 10)),))],
+        "l1_loss": [DevnetCall("l1_loss", (generator.choice((0.05, 0.2, 0.5)),))],
+        "l1_lag": [DevnetCall("l1_lag", (generator.choice((2, 10)),))],
+        "l1_outage": [DevnetCall("l1_outage", ())],
     }
-    return Fault(kind, tuple(steps[kind]))
+    return ScheduledFault(kind, tuple(steps[kind]))
 
 
-def _restart_with(node: str, behaviours: tuple[str, ...]) -> tuple[Step, ...]:
-    return Step("change_setting", (node, "devnet.behaviours", behaviours)), Step("restart", (node,))
+def _cycle_power(network: ChaosNetwork, node: str) -> tuple[DevnetCall, ...]:
+    """Return the steps that show whether the files which an operator's command has just written are durable."""
+    return (DevnetCall("power_cut", (node,)), DevnetCall("restart", (node,))) if network.is_virtual else ()
+
+
+def _restart_with(node: str, behaviours: tuple[str, ...]) -> tuple[DevnetCall, ...]:
+    return DevnetCall("change_setting", (node, "devnet.behaviours", behaviours)), DevnetCall("restart", (node,))

@@ -23,7 +23,7 @@ from sequencer.protocol.items.inbox import (
     compute_entry_id,
     decode_entry,
 )
-from sequencer.testing.invariants import Chain, Deposits, Sample, State, Violation, sum_withdrawals
+from sequencer.testing.invariants import Deposits, ObservedChain, Sample, State, Violation, sum_withdrawals
 from sequencer.testing.rpc import CallError, call
 
 MAX_LOG_BLOCKS = 500
@@ -31,7 +31,7 @@ CHECKPOINT_TOPIC = keccak(b"CheckpointAccepted(uint64,uint64,bytes32)")
 PAYMENT_TOPIC = keccak(b"ClaimPaid(bytes32,address,uint128)")
 
 
-class Payment(NamedTuple):
+class PaidWithdrawal(NamedTuple):
     """A withdrawal that the contract paid to a hex address against the checkpoint of `height`."""
 
     payee: str
@@ -47,7 +47,7 @@ class SettlementAudit:
         self.entries: list[Entry] = []
         self.checkpoints: list[tuple[int, str]] = []
         """The height and the commitment of each anchored epoch."""
-        self.payments: list[Payment] = []
+        self.payments: list[PaidWithdrawal] = []
         self.is_frozen = False
         self._url = url
         self._contract = to_hex(genesis.l1.contract)
@@ -91,7 +91,7 @@ class SettlementAudit:
                 totals[None if entry.evm_address is None else self._evm_rollups.get(entry.rollup)] += entry.gwei
         return Deposits({name: totals[name] for name in self._evm_rollups.values()}, totals[None])
 
-    def check(self, sample: Sample, chain: Chain) -> Iterator[Violation]:
+    def check(self, sample: Sample, chain: ObservedChain) -> Iterator[Violation]:
         """Check the checkpoints (B2), the receipts of deposits (B5) and the payments (B6)."""
         for height, commitment in self.checkpoints:
             if chain.get_commitment(height) not in (None, commitment):
@@ -116,7 +116,7 @@ class SettlementAudit:
                 totals[payment.payee] += payment.gwei
         return totals
 
-    def find_undecided(self, chain: Chain, count: int) -> list[str]:
+    def find_undecided(self, chain: ObservedChain, count: int) -> list[str]:
         """Name the deposits among the first `count` entries that have no receipt yet."""
         return [f"deposit {index}" for index, deposit in self._list_deposits(count) if deposit not in chain.decisions]
 
@@ -145,4 +145,4 @@ class SettlementAudit:
         elif topic == CHECKPOINT_TOPIC:
             self.checkpoints.append((int.from_bytes(data[:32]), to_hex(data[32:])))
         elif topic == PAYMENT_TOPIC and not self.is_frozen:  # A frozen contract also pays balances (B10).
-            self.payments.append(Payment(log["topics"][2][-40:], int.from_bytes(data), self.anchored_height))
+            self.payments.append(PaidWithdrawal(log["topics"][2][-40:], int.from_bytes(data), self.anchored_height))

@@ -2,8 +2,8 @@
 
 The workload covers every kind of rollup and mixed bundles, and one bundle in four is designed to abort. One in three is
 encrypted, except for wrappers. The workload spends from the devnet's `load` accounts and from `LOAD_KEYS`.
-Each sequence of an account has at most one undecided bundle, so a lost bundle cannot hide behind another, and a
-stalled chain bounds the backlog.
+Each sequence of an account has one undecided bundle, or a pair that is sent in the wrong order, so a stalled chain
+bounds the backlog.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import cycle
 from pathlib import Path
 from typing import Any
@@ -23,22 +23,25 @@ from sequencer.api.contracts import compute_create2_address
 from sequencer.api.encoding import to_hex
 from sequencer.api.keys import read_key
 from sequencer.execution.security.segments import MAX_UNPROVEN_STEPS
+from sequencer.ordering.mempool.queues import MAX_AGE_MS
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.codec import decode
 from sequencer.protocol.committee import Committee, Validators, make_committee
 from sequencer.protocol.crypto.pvss import Recipients
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
-from sequencer.protocol.items.bundle import Operation
+from sequencer.protocol.items.bundle import Leg, Operation
 from sequencer.protocol.items.encrypted_bundle import make_encrypted_bundle
 from sequencer.protocol.primitives import Address
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import Account, operation, sign_bundle
+from sequencer.testing import ledger
+from sequencer.testing.chaos.client_rollups import read_commands
 from sequencer.testing.chaos.external_state import MARKERS_PER_RECIPIENT, make_marker_key
 from sequencer.testing.devnet.accounts import LOAD_ASSET, LOAD_KEYS
 from sequencer.testing.devnet.traffic.legs import Draft, Legs, Mark, make_creations, takes_one_payment
-from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
-from sequencer.testing.invariants import Decision, Marker
+from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
+from sequencer.testing.invariants import Marker, ObservedDecision
 from sequencer.testing.rpc import CallError, call
 
 ABORT_PERIOD = 4
@@ -48,43 +51,55 @@ MAX_PENDING_PAYMENTS = 4
 MAX_PAYMENTS = 3 * MAX_UNPROVEN_STEPS // 4
 """All bundles of a run on a validity rollup, which stops admitting them if nobody runs a prover."""
 RESEND_SECONDS = 2.0
+GAP_PERIOD = 6
+GAP_SECONDS = 5.0
+"""In one of `GAP_PERIOD` turns, a bundle overtakes its predecessor by this long, so that a node must hold it."""
+MAX_HELD_SECONDS = MAX_AGE_MS / 1_000 / 2
+"""Half of the time for which a node holds a bundle. The other half is left for the recovery."""
 GETH_START_SECONDS = 30.0
 
 
 @dataclass(slots=True)
-class Submission:
+class ChaosBundle:
     """A signed bundle and what became of it. Times are values of `time.monotonic`."""
 
     group: str
     """The rollups that the bundle touches, such as "alpha+beta"."""
     marker: Marker
     item: bytes
-    release: Callable[[Decision], None]
+    release: Callable[[ObservedDecision], None]
     """Makes the payer's next sequence number available."""
     encrypted_id: str | None = None
     """Set if `item` is an encrypted bundle. The marker then belongs to its plaintext."""
     hashes: dict[str, str] = field(default_factory=dict)
     """For a wrapper, the hash of a transaction on each of its Ethereum rollups."""
+    has_gap: bool = False
+    """Whether it belongs to a pair that is sent in the wrong order, so that its latency means nothing."""
     sent_at: float = 0.0
     resend_at: float = 0.0
     accepted_by: str | None = None
+    is_held: bool = False
+    """Whether that node only held it."""
     decided_at: float | None = None
-    decision: Decision | None = None
+    decision: ObservedDecision | None = None
 
 
-class Workload:
+class ChaosWorkload:
     """The bundles of one run. Its methods may be called from several threads."""
 
     def __init__(self, ready: Mapping[str, Any], url: str) -> None:
         """Continue from the sequence numbers at `url`. Raise `LocalError` if no rollup has a supported VM."""
         self.genesis = Genesis.from_bytes(Path(ready["genesis"]).read_bytes())
-        self.submissions: list[Submission] = []
-        self._pending: dict[str, Submission] = {}
+        self.submissions: list[ChaosBundle] = []
+        self._pending: dict[str, ChaosBundle] = {}
         self._payments: Counter[str] = Counter()
         self._lock = threading.Lock()
-        self._legs = Legs(self.genesis)
+        self.client_commands = read_commands(ready)
+        self.ledgers = [name for name, command in self.client_commands.items() if command.endswith(ledger.__name__)]
+        """The client rollups that run the test ledger, whose transactions are known."""
+        self._legs = Legs(self.genesis, self.ledgers)
         self.skipped_rollups = [rollup for rollup in self.genesis.rollups if rollup not in self._legs.rollups]
-        """The plug-ins for which no legs can be made."""
+        """The plug-ins and client rollups for which no legs can be made."""
         self.native_rollups = [rollup for rollup in self.genesis.rollups if rollup.has_operations]
         """The rollups with named operations, including plug-ins without load, to which users can move assets."""
         self.evm_rollups = [rollup for rollup in self.genesis.rollups if rollup.is_embedded_evm]
@@ -97,14 +112,14 @@ class Workload:
         """The recipients of encrypted bundles in the current and the next epoch, by epoch."""
         self._add_recipients(self.genesis.committee)
         self._refresh_at = 0.0
-        self._signer = Signer(self.genesis, call(url, "seq_status")["height"])
-        self._nonce_keys: deque[Payer] = deque()
+        self._signer = TrafficSigner(self.genesis, call(url, "seq_status")["height"])
+        self._nonce_keys: deque[TrafficPayer] = deque()
         for entry in ready["accounts"]:
             if entry["name"].startswith("load"):
                 payer = Account(read_key(Path(entry["key_file"])))
                 sequences = call(url, "seq_getAccount", address=entry["address"])["pending_sequences"]
                 self._nonce_keys += [
-                    Payer(payer, nonce_key, int(sequence)) for nonce_key, sequence in enumerate(sequences)
+                    TrafficPayer(payer, nonce_key, int(sequence)) for nonce_key, sequence in enumerate(sequences)
                 ]
         self._senders = deque(map(EthereumSender, LOAD_KEYS))
         self.evm_senders = [to_hex(sender.address) for sender in self._senders]
@@ -115,7 +130,7 @@ class Workload:
                 sender.nonces[rollup.chain_id] = _read_nonce(endpoint, to_hex(sender.address))
 
     @property
-    def pending(self) -> list[Submission]:
+    def pending(self) -> list[ChaosBundle]:
         """The bundles that have been sent and are not decided."""
         with self._lock:
             return list(self._pending.values())
@@ -124,7 +139,7 @@ class Workload:
         """Return whether a rollup gets no further bundles."""
         return self._payments[rollup] >= MAX_PAYMENTS
 
-    def send_next(self, validator: str, url: str) -> None:
+    def send_next(self, node: str, url: str) -> None:
         """Sign and submit a bundle for the next group of rollups. Raise `CallError` if the submission fails.
 
         The group's turn is skipped if no payer or sender is free, or if its validity rollup has reached a limit.
@@ -139,21 +154,39 @@ class Workload:
                 if backlog >= MAX_PENDING_PAYMENTS or self.is_finished(last.name):
                     return
                 self._payments[last.name] += 1
+            is_embedded = all(rollup.has_operations and not rollup.executors for rollup in self.groups[group])
+            has_gap = is_embedded and number % GAP_PERIOD == 2
+            if has_gap:
+                payer = self._nonce_keys[0]
+                predecessor = replace(self._sign(group, number), release=lambda decision: None, has_gap=True)
+                self._add(predecessor, GAP_SECONDS)
+                self._nonce_keys.appendleft(payer.advance())
             submission = self._sign(group, number)
-            submission.sent_at = time.monotonic()
-            submission.resend_at = submission.sent_at + RESEND_SECONDS
-            self.submissions.append(submission)
-            self._pending[submission.marker.bundle_id] = submission
-        _submit(submission, validator, url)
+            submission.has_gap = has_gap
+            self._add(submission, RESEND_SECONDS)
+        _submit(submission, node, url)
 
-    def resend(self, validator: str, url: str) -> None:
-        """Submit the bundles that no validator has accepted. Resending an accepted one would conceal its loss."""
+    def _add(self, submission: ChaosBundle, resend_seconds: float) -> None:
+        submission.sent_at = time.monotonic()
+        submission.resend_at = submission.sent_at + resend_seconds
+        self.submissions.append(submission)
+        self._pending[submission.marker.bundle_id] = submission
+
+    def resend(self, node: str, url: str) -> None:
+        """Submit the bundles that no node has acknowledged. Resending any other would conceal its loss."""
         for submission in self.pending:
             if submission.accepted_by is None and submission.resend_at <= time.monotonic():
                 submission.resend_at = time.monotonic() + RESEND_SECONDS
-                _submit(submission, validator, url)
+                _submit(submission, node, url)
 
-    def record(self, decisions: Mapping[str, Decision]) -> None:
+    def hurry(self) -> None:
+        """Close the gaps now, and resend the held bundles that a long fault may have caused to expire (O5)."""
+        for submission in self.pending:
+            submission.resend_at = 0.0
+            if submission.is_held and time.monotonic() - submission.sent_at > MAX_HELD_SECONDS:
+                submission.accepted_by = None
+
+    def record(self, decisions: Mapping[str, ObservedDecision]) -> None:
         """Note the outcomes of pending bundles."""
         with self._lock:
             for bundle_id, submission in list(self._pending.items()):
@@ -180,7 +213,7 @@ class Workload:
                 self._recipients[committee.epoch] = allocation.recipients
                 self._recipients = {epoch: self._recipients[epoch] for epoch in sorted(self._recipients)[-2:]}
 
-    def _encrypt(self, submission: Submission, payer: Payer, gas: int) -> None:
+    def _encrypt(self, submission: ChaosBundle, payer: TrafficPayer, gas: int) -> None:
         header = self._signer.make_header(payer)
         first, *others = self._recipients.values()
         recipients = [first, *(other for other in others if other != first)]
@@ -188,7 +221,7 @@ class Workload:
         submission.item = sign_bundle(bundle, [payer.account]).item_bytes
         submission.encrypted_id = to_hex(bundle.id)
 
-    def _sign(self, group: str, number: int) -> Submission:
+    def _sign(self, group: str, number: int) -> ChaosBundle:
         """Sign the next bundle of the workload for a group of rollups.
 
         A `load` account also pays for wrappers, because a gateway does not say whether a validator accepted one.
@@ -205,10 +238,11 @@ class Workload:
         mark = self._take_balance_bit() if is_wrapper else Mark.draw()
         key, drafts = self._make_marked_legs(rollups, payer.account.address, mark, turn, is_wrapper)
         if must_abort:  # The last leg fails, so that the earlier ones have effects to undo.
-            drafts = self._legs.add_failure(drafts, (chains or rollups)[-1], payer.account.address)
+            failing = rollups[-1] if rollups[-1].is_client or not chains else chains[-1]
+            drafts = self._legs.add_failure(drafts, failing, payer.account.address)
         signed = self._signer.sign(drafts, payer, sender, is_encrypted=encrypt)
 
-        def release(decision: Decision) -> None:
+        def release(decision: ObservedDecision) -> None:
             self._nonce_keys.append(payer if is_evm and not encrypt else payer.advance())
             if sender is not None:
                 if not encrypt or decision.is_committed or decision.reason.startswith("NO:"):
@@ -217,12 +251,13 @@ class Workload:
 
         others = tuple((rollup.name, mark.get_state_key(rollup)) for rollup in rollups if takes_one_payment(rollup))
         marker = Marker(to_hex(signed.item.id), key, tuple(rollup.name for rollup in rollups), must_abort, others)
-        submission = Submission(group, marker, signed.item.item_bytes, release)
+        submission = ChaosBundle(group, marker, signed.item.item_bytes, release)
         if is_wrapper:
             pairs = zip(chains, signed.transactions, strict=False)
             submission.hashes = {rollup.name: to_hex(leg.hash) for rollup, leg in pairs}
         if encrypt:
-            self._encrypt(submission, payer, sum(leg.gas for leg in signed.transactions))
+            client_gas = sum(draft.client_gas for draft in drafts if isinstance(draft, Leg))
+            self._encrypt(submission, payer, client_gas + sum(leg.gas for leg in signed.transactions))
         return submission
 
     def _make_marked_legs(
@@ -272,8 +307,8 @@ def _read_nonce(url: str, address: str) -> int:
         time.sleep(RESEND_SECONDS)
 
 
-def _submit(submission: Submission, validator: str, url: str) -> None:
-    """Send a submission to a validator and record whether that accepted it, or raise `CallError`.
+def _submit(submission: ChaosBundle, node: str, url: str) -> None:
+    """Send a submission to a node and record whether that acknowledged it, or raise `CallError`.
 
     Ethereum bundles also use `seq_sendTransactions`, because `seq_sendRawBundle` does not tell `accepted` from `held`.
     """
@@ -282,5 +317,8 @@ def _submit(submission: Submission, validator: str, url: str) -> None:
     except CallError:
         submission.resend_at = 0.0  # Another validator may take it at once.
         raise
-    if response["results"][0]["status"] == "accepted":
-        submission.accepted_by = validator
+    status = response["results"][0]["status"]
+    # An encrypted bundle that is held for long may lose its committee.
+    if status == "accepted" or (status == "held" and submission.encrypted_id is None):
+        submission.accepted_by = node
+        submission.is_held = status == "held"

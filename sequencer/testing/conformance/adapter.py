@@ -50,7 +50,7 @@ class _ProtocolError(Exception):
     """The adapter exited or wrote something other than the response."""
 
 
-class Adapter:
+class CommandAdapter:
     """Runs a shell command as an `Implementation`. The caller must call `close`.
 
     After a crash or a malformed response, the case fails and the next one gets a new process. After a timeout or

@@ -19,7 +19,7 @@ def select_binding(binding: Binding, expected: Json, actual: Json) -> tuple[Json
     actual = _remove_ignored(actual, binding.ignored)
     pairs = [
         (wanted, result)
-        for wanted, result in zip(_list_results(expected), _list_results(actual), strict=False)
+        for wanted, result in zip(list_results(expected), list_results(actual), strict=False)
         if isinstance(wanted, dict) and isinstance(result, dict)
     ]
     earlier: list[Json] = []
@@ -35,7 +35,8 @@ def select_binding(binding: Binding, expected: Json, actual: Json) -> tuple[Json
     return expected, actual
 
 
-def _list_results(output: Json) -> list[Json]:
+def list_results(output: Json) -> list[Json]:
+    """Return the result of the startup, if the output has one, and those of the steps."""
     if isinstance(output, dict) and isinstance(output.get("steps"), list):
         return [output.get("start"), *output["steps"]]
     return output if isinstance(output, list) else [output]

@@ -5,15 +5,15 @@ from __future__ import annotations
 import json
 import shlex
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from itertools import count
 from pathlib import Path
 
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.conformance.results import Check, Implementation, Result, bind_vector, run_check
+from sequencer.testing.conformance.results import CaseFailed, Check, Implementation, Result, bind_vector, run_check
 from sequencer.testing.conformance.shrinking import shrink
 from sequencer.testing.conformance.vectors import VectorCase
 from sequencer_spec.draws.catalogue import DRAWS, Draw
@@ -22,6 +22,10 @@ from sequencer_spec.generators.case import Case, render_vectors
 from sequencer_spec.generators.discovery import find_handlers
 
 PROGRESS_SECONDS = 10
+DEFAULT_SEED = 1
+"""The seed of the random cases in the default run."""
+
+_find_handlers = cache(find_handlers)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +56,6 @@ class RandomRunner:
     report_progress: Callable[[str], None]
 
     def __post_init__(self) -> None:
-        self._handlers = find_handlers()
         self._draws = {
             Check(draw.handler, draw.name, draw.rules, partial(self._run_first, draw)): draw for draw in DRAWS
         }
@@ -88,24 +91,12 @@ class RandomRunner:
                 self.report_progress(f"{passed} of {self.case_count} cases passed")
 
     def _run_first(self, draw: Draw) -> None:
-        case, _ = self._make_case(draw, 0, frozenset())
+        case, _ = _make_case(draw, self.seed, 0, frozenset())
         bind_vector(draw.handler, case, self.implementation).run()
 
     def _try(self, draw: Draw, number: int, omitted: frozenset[PartId]) -> _Trial:
-        case, parts = self._make_case(draw, number, omitted)
+        case, parts = _make_case(draw, self.seed, number, omitted)
         return _Trial(case, parts, run_check(bind_vector(draw.handler, case, self.implementation)))
-
-    def _make_case(self, draw: Draw, number: int, omitted: frozenset[PartId]) -> tuple[VectorCase, list[PartId]]:
-        name = f"{draw.name}, case {number} of seed {self.seed}"
-        sampler = Sampler(f"{draw.handler}: {name}", omitted)
-        try:
-            given = json.loads(json.dumps(draw.make_input(sampler)))
-            expected = json.loads(json.dumps(self._handlers[draw.handler].run(given)))
-        except Exception as error:
-            problem = f'the executable specification raised {error!r} in {draw.handler}, "{name}"'
-            raise LocalError(f"{problem}; report this bug, and choose another --seed") from error
-        case = VectorCase(name=name, rules=draw.rules, negative=False, input=given, expected=expected)
-        return case, sampler.drawn_parts
 
     def _shrink_and_save(self, draw: Draw, number: int, failure: _Trial) -> Result:
         directory = self.directory / f"{draw.handler}-{self.seed}-{number}"
@@ -134,9 +125,45 @@ class RandomRunner:
 
     def _save(self, draw: Draw, case: VectorCase, directory: Path) -> None:
         cases = [Case(case.name, " ".join(case.rules), case.input)]
-        handler = replace(self._handlers[draw.handler], list_cases=lambda: cases)
+        handler = replace(_find_handlers()[draw.handler], list_cases=lambda: cases)
         directory.mkdir(parents=True, exist_ok=True)
         (directory / f"{draw.handler}.json").write_text(render_vectors(handler))
+
+
+def bind_default_cases(implementation: Implementation, handlers: Container[str]) -> Iterator[Check]:
+    """Yield the random cases of the default run for these handlers. A failure names the options that shrink it."""
+
+    def run(draw: Draw, number: int) -> None:
+        case, _ = _make_case(draw, DEFAULT_SEED, number, frozenset())
+        try:
+            bind_vector(draw.handler, case, implementation).run()
+        except CaseFailed as failure:
+            filters = shlex.join(["--handler", draw.handler, "--case", draw.name])
+            advice = f"shrink and save the input with --random {number + 1} --seed {DEFAULT_SEED} {filters}"
+            raise CaseFailed(f"{advice}\n{failure}", failure.difference) from None
+
+    for draw in DRAWS:
+        if draw.is_default and draw.handler in handlers:
+            for number in range(draw.weight):
+                name = _name_case(draw, DEFAULT_SEED, number)
+                yield Check(draw.handler, name, draw.rules, partial(run, draw, number))
+
+
+def _name_case(draw: Draw, seed: int, number: int) -> str:
+    return f"{draw.name}, case {number} of seed {seed}"
+
+
+def _make_case(draw: Draw, seed: int, number: int, omitted: frozenset[PartId]) -> tuple[VectorCase, list[PartId]]:
+    name = _name_case(draw, seed, number)
+    sampler = Sampler(f"{draw.handler}: {name}", omitted)
+    try:
+        given = json.loads(json.dumps(draw.make_input(sampler)))
+        expected = json.loads(json.dumps(_find_handlers()[draw.handler].run(given)))
+    except Exception as error:
+        problem = f'the executable specification raised {error!r} in {draw.handler}, "{name}"'
+        raise LocalError(f"{problem}; report this bug, and choose another --seed") from error
+    case = VectorCase(name=name, rules=draw.rules, negative=False, input=given, expected=expected)
+    return case, sampler.drawn_parts
 
 
 def _take_turns(draws: Sequence[Draw]) -> Iterator[tuple[Draw, int]]:

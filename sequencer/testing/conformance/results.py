@@ -14,6 +14,7 @@ from sequencer.protocol.errors import MissingEngineError
 from sequencer.testing.conformance.binding import select_binding
 from sequencer.testing.conformance.comparison import Difference, find_difference
 from sequencer.testing.conformance.handlers import find_handlers
+from sequencer.testing.conformance.obligations import find_unmet_obligation
 from sequencer.testing.conformance.state_changes import explain_changes
 from sequencer.testing.conformance.vectors import Json, VectorCase, VectorFile
 
@@ -77,15 +78,22 @@ def bind_vector(handler: str, case: VectorCase, implementation: Implementation) 
 
 
 def bind_requirements(handler: str, case: VectorCase, implementation: Implementation) -> Check:
-    """Return a check that compares only the binding part of the output. The case must not be a regression case."""
+    """Return a check of a case's obligations, and of the part of its output that binds every implementation."""
     binding = case.binding
-    if binding is None:
+    if binding is None and not case.obligations:
         return bind_vector(handler, case, implementation)
 
     def run() -> None:
-        require_equal("output", *select_binding(binding, case.expected, implementation(handler, case.input)))
+        output = implementation(handler, case.input)
+        if unmet := find_unmet_obligation(case.obligations, output):
+            obligation, difference = unmet
+            raise CaseFailed(f"unmet obligation ({' '.join(obligation.rules)})", difference)
+        if binding is not None:
+            require_equal("output", *select_binding(binding, case.expected, output))
 
-    return Check(handler, case.name, binding.rules, run)
+    rules = [] if binding is None else list(binding.rules)
+    rules += [rule for obligation in case.obligations for rule in obligation.rules]
+    return Check(handler, case.name, tuple(dict.fromkeys(rules)), run)
 
 
 def bind_files(files: Iterable[VectorFile], implementation: Implementation, *, is_regression: bool) -> list[Check]:
@@ -93,7 +101,11 @@ def bind_files(files: Iterable[VectorFile], implementation: Implementation, *, i
     cases = [(file.handler, case) for file in files for case in file.cases]
     if is_regression:
         return [bind_vector(handler, case, implementation) for handler, case in cases]
-    return [bind_requirements(handler, case, implementation) for handler, case in cases if case.choice is None]
+    return [
+        bind_requirements(handler, case, implementation)
+        for handler, case in cases
+        if case.choice is None or case.obligations
+    ]
 
 
 _find_handlers = cache(find_handlers)

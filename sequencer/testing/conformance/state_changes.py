@@ -8,7 +8,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
 from sequencer.testing.conformance.vectors import Json, VectorCase, from_hex
-from sequencer.testing.divergence import SPECIFICATION, Execution, find_divergence
+from sequencer.testing.divergence import SPECIFICATION, BlockExecution, find_divergence
 
 
 def explain_changes(case: VectorCase, output: Json, path: str) -> str | None:
@@ -21,12 +21,12 @@ def explain_changes(case: VectorCase, output: Json, path: str) -> str | None:
         genesis = Genesis.from_bytes(from_hex(case.input["genesis"]))
         names = {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in genesis.rollups}
 
-        def read(party: str, own: Json, other: Json) -> Execution:
+        def read(party: str, own: Json, other: Json) -> BlockExecution:
             states = {
                 namespace: dict.fromkeys(other.get(name, ()), "the previous value") | own.get(name, {})
                 for namespace, name in names.items()
             }
-            return Execution(party, states)
+            return BlockExecution(party, states)
 
         wanted = read(SPECIFICATION, expected["changes"], actual["changes"])
         found = read("the implementation", actual["changes"], expected["changes"])

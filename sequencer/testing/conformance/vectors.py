@@ -28,6 +28,18 @@ class Binding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """If this is not empty, all other fields of the results are ignored."""
 
 
+class Obligation(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An outcome that every implementation owes: one of the results from `first` to `last` matches the pattern."""
+
+    rules: tuple[str, ...]
+    first: int
+    """The number of a result. That of the startup is 0."""
+    last: int
+    forbidden: bool
+    """Whether none of those results may match instead."""
+    pattern: Json
+
+
 class VectorCase(msgspec.Struct, frozen=True, omit_defaults=True):
     """An input, and the output that the specification computes for it."""
 
@@ -38,9 +50,10 @@ class VectorCase(msgspec.Struct, frozen=True, omit_defaults=True):
     input: Json
     expected: Json
     choice: str | None = None
-    """For a regression case, the free choice on which it relies. A conforming node can fail such a case."""
+    """For a regression case, the free choice on which it relies. Only its obligations bind other nodes."""
     binding: Binding | None = None
     """Set if only a part of the output binds other implementations."""
+    obligations: tuple[Obligation, ...] = ()
 
 
 class VectorFile(msgspec.Struct, frozen=True):

@@ -6,6 +6,7 @@ module sends JSON-RPC with the standard library, so that a bug in the SDK cannot
 
 from __future__ import annotations
 
+import io
 import json
 import math
 import os
@@ -13,9 +14,11 @@ import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, redirect_stdout, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Self
 
@@ -25,8 +28,10 @@ from sequencer.api.discovery import read_published
 from sequencer.node.cargo import NO_BUILD_VARIABLE, build_engine
 from sequencer.protocol.errors import MissingEngineError
 from sequencer.testing.devnet.comparison import find_disagreement
-from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.errors import DevnetError, NeedsRealProcessesError
+from sequencer.testing.devnet.replay import choose_seed, make_replay_command
 from sequencer.testing.devnet.temporary import temporary_directory
+from sequencer.testing.devnet.virtual.scheduler import current
 from sequencer.testing.interrupts import describe_error
 from sequencer.testing.reports.model import Finding, NodeHistory, Report
 from sequencer.testing.reports.storage import make_failure_directory, write_report
@@ -35,6 +40,7 @@ from sequencer.testing.rpc import CallError, call, call_batch, send
 if TYPE_CHECKING:
     from sequencer.sdk.blocking import SyncClient
     from sequencer.testing.devnet.upgrades import ScheduledUpgrade
+    from sequencer.testing.devnet.virtual.launcher import VirtualLauncher
 
 MAX_READY_SECONDS = 60.0
 MAX_CONTROL_SECONDS = 130.0
@@ -49,6 +55,10 @@ class Devnet:
         with Devnet(validators=4) as devnet:
             devnet.partition(["val0", "val1"], ["val2", "val3"])
             devnet.heal()
+
+    With `time="virtual"`, the same nodes run inside the calling process, and `seed` determines the whole run. Within
+    the block, `time.sleep`, threads, sockets and `trio.run` then belong to that virtual network. Only this mode has
+    power cuts. It raises `DevnetError` for whatever needs another program, such as geth, or a VM plug-in.
 
     If the block raises an exception, the logs and the stores are kept in `.sequencer/failures`, with a report.
 
@@ -78,6 +88,10 @@ class Devnet:
         balance: int | None = None,
         evm_port: int | None = None,
         commands: Mapping[str, str] | None = None,
+        clients: Mapping[str, str] | None = None,
+        time: Literal["real", "virtual"] | None = None,
+        seed: int | None = None,
+        strict: bool = True,
     ) -> None:
         """Describe the network. Entering the `with` block starts it, or raises `DevnetError`.
 
@@ -95,7 +109,17 @@ class Devnet:
             balance: The ether that each of them has on each chain.
             evm_port: The value of `--evm-port`.
             commands: The program that takes the seat of each of these validators, as for `--node`.
+            clients: The command that starts the client of each of these rollups, as for `--client`.
+            time: Whether the nodes are real processes, or run in virtual time. The default is `$SEQUENCER_TIME` or
+                else "real".
+            seed: Determines a run in virtual time. The default is `$SEQUENCER_SEED` or else a random one.
+            strict: Whether leaving the block raises `DevnetError` if a node, plug-in or client has crashed, or if a
+                behaviour, program, plug-in or client was never used. A passing run then prints its summary to stderr.
         """
+        self.seed = choose_seed(time, seed)
+        """The seed of the run, or None on real processes."""
+        self.replay_command = None if self.seed is None else make_replay_command(self.seed)
+        """The shell command that repeats a run in virtual time. A failure prints it."""
         if not isinstance(rollups, str | None):
             raise DevnetError(f"rollups: expected one string such as 'alpha,beta:amm', got {rollups!r}", "usage")
         self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes), "--profile", profile]
@@ -111,15 +135,28 @@ class Devnet:
                 self._arguments += [f"--{name}", str(value)]
         if evm:
             self._arguments.append("--evm")
-        if profile == "development":
+        if profile == "development" and self.seed is None:
             self._arguments += ["--durability", "os"]  # The home is temporary, which the command cannot know.
         self.byzantine = dict(byzantine or {})
         for name, behaviour in self.byzantine.items():
             self._arguments += ["--misbehave", f"{name}={behaviour}"]
         for name, command in (commands or {}).items():
             self._arguments += ["--node", f"{name}={command}"]
+        for name, command in (clients or {}).items():
+            self._arguments += ["--client", f"{name}={command}"]
         self._arguments += options
         self._resources = ExitStack()
+        self._running = ExitStack()
+        """Stops the nodes, ahead of the other resources."""
+        self._launcher: VirtualLauncher | None = None
+        self._is_strict = strict
+        self.allows_missed_power_cuts = False
+        """Whether a strict run passes if the sync of a `power_cut` never came, as a random schedule needs."""
+        self._thread_errors: list[str] = []
+        self.checked: list[str] = []
+        """Phrases for the summary of the run, to which `Checker` and scripts add what they have verified."""
+        self.unchecked: list[str] = []
+        """Phrases for what they could not verify."""
         self._is_attached = False
         self._kept: Path | None = None
         self._devnet: subprocess.Popen[bytes] | None = None
@@ -137,21 +174,28 @@ class Devnet:
             raise DevnetError("the devnet has not started; use `with Devnet() as devnet:`", "no_devnet")
         return self._ready
 
+    @property
+    def trace_hash(self) -> str:
+        """A hash of a virtual run so far: of all blocks, and of the time and size of all traffic between nodes."""
+        if self._launcher is None:
+            raise DevnetError('trace_hash: only a started Devnet(time="virtual") has one', "needs_virtual_time")
+        return self._launcher.world.trace_hash
+
     @classmethod
-    def attach(cls, ready_file: Path | None = None) -> Self:
+    def attach(cls, ready_file: Path | str | None = None) -> Self:
         """Connect to a running devnet, by default the user's latest. Leaving a `with` block does not stop it.
 
         Raises:
             DevnetError: No devnet is running.
         """
         try:
-            ready = read_published() if ready_file is None else json.loads(ready_file.read_text())
+            ready = read_published() if ready_file is None else json.loads(Path(ready_file).read_text())
         except ValueError:
             ready = None
         if not isinstance(ready, dict) or "control" not in ready:
             problem = "no devnet is running" if ready_file is None else f"{ready_file} is not a ready file"
             raise DevnetError(f"{problem}; start one with `sequencer devnet`", "no_devnet")
-        devnet = cls()
+        devnet = cls(time="real")
         devnet._ready = ready
         devnet.directory = Path(str(ready["genesis"])).parent
         devnet._is_attached = True
@@ -161,10 +205,11 @@ class Devnet:
     def __enter__(self) -> Self:
         if self._is_attached:
             return self
+        self.directory = self._resources.enter_context(temporary_directory())
         try:
             self._start()
         except BaseException as error:
-            if self._devnet is not None and any(self.directory.glob("home/*/node.log")):
+            if any(self.directory.glob("home/*/node.log")):
                 self._keep_after(error)
             self._stop()
             raise
@@ -173,7 +218,8 @@ class Devnet:
     def __exit__(self, error_type: type[BaseException] | None, error: BaseException | None, traceback: object) -> None:
         """Shut the devnet down.
 
-        Raise `RuntimeError` if the devnet does not shut down cleanly, unless the block has already failed.
+        Unless the block has already failed, raise `DevnetError` if the run has tested nothing (see `strict`), and
+        `RuntimeError` if the devnet does not shut down cleanly.
         """
         try:
             self._shut_down(error)
@@ -185,15 +231,56 @@ class Devnet:
     def _shut_down(self, error: BaseException | None) -> None:
         try:
             self._keep_after(error)
+            if error is None and self._is_strict and self._kept is None and not self._is_attached:
+                self._check_activity()
             if self._devnet is not None and (status := _terminate(self._devnet)) and error is None:
                 self._keep_after(failure := RuntimeError(f"the devnet exited with status {status}"))
                 raise failure
         finally:
             self._stop()
 
+    def _read_activity(self) -> dict[str, list[str]]:
+        (reply,) = call_batch(f"{self.ready['control']}/activity", "activity", [{}], MAX_CONTROL_SECONDS)
+        return dict(reply["result"])
+
+    def _check_activity(self) -> None:
+        """Print what the run has exercised, or raise `DevnetError` if the user's own code crashed or never ran."""
+        if self._devnet is not None and self._devnet.poll() is not None:
+            return  # The caller reports the supervisor's exit status.
+        activity = self._read_activity()
+        activity["crashes"] += self._thread_errors
+        if not self.allows_missed_power_cuts:
+            for missed in activity["missed_power_cuts"]:
+                activity["unused"].append(f"there is {missed}; run longer, or lower at_sync")
+        if problems := activity["crashes"] or activity["unused"]:
+            message = "\n".join(
+                ["this run does not count as a test (pass strict=False if that is intended):", *problems]
+            )
+            failure = DevnetError(message, "crashed" if activity["crashes"] else "nothing_tested")
+            self._keep_after(failure)
+            raise failure
+        unchecked = [*activity["missed_power_cuts"], *self.unchecked]
+        if not self.checked:
+            unchecked.append("the guarantees, because no Checker ran")
+        if self.seed is None:
+            mode = "real processes"
+            unchecked.append("the loss of unsynced data, which needs virtual time")
+        else:
+            mode = f"virtual time with seed {self.seed} and trace hash {self.trace_hash}"
+            unchecked.append("CPU limits and races between threads, which need real processes")
+        summary = {"Exercised": [mode, *activity["exercised"]], "Checked": self.checked, "Not checked": unchecked}
+        for title, phrases in summary.items():
+            if phrases:
+                sys.stderr.write(f"{title}: {'; '.join(dict.fromkeys(phrases))}.\n")
+
     def _keep_after(self, error: BaseException | None) -> None:
         if isinstance(error, Exception) and not self._is_attached and f"{self._kept}/report" not in str(error):
             error.add_note(self.report_error(error))
+        elif isinstance(error, KeyboardInterrupt) and self.replay_command is not None:
+            with suppress(OSError, KeyError, DevnetError):
+                for crash in self._read_activity()["crashes"]:  # The interrupt ends a node that is in an endless loop.
+                    error.add_note(crash)
+            error.add_note(f"Replay it with: {self.replay_command}")
 
     def make_report(self) -> Report:
         """Return a report with the heights and the faults of each node so far, unless the devnet does not respond."""
@@ -214,6 +301,10 @@ class Devnet:
         """Write a report, keep the devnet's files beside it once it stops, and return the report's summary."""
         self._kept = self._kept or make_failure_directory("devnet")
         report.notes.append(f"The logs and the stores are in {self.directory if self._is_attached else self._kept}")
+        with suppress(OSError, KeyError, DevnetError):
+            report.notes += self._read_activity()["crashes"]  # The failure may only be a consequence.
+        if self.replay_command is not None:
+            report.notes.append(f"Replay it with: {self.replay_command}")
         earlier = len(list(self._kept.glob("report*.html")))
         return write_report(report, self._kept / f"report{earlier or ''}.html")
 
@@ -222,7 +313,8 @@ class Devnet:
         if self._kept is not None:
             return f"The devnet is kept in {self._kept}"
         report = self.make_report()
-        report.findings = [Finding("The scenario", "", f"{type(error).__name__}: {str(error)[:2_000]}")]
+        summary = str(error).partition("; last log lines")[0][:2_000]
+        report.findings = [Finding("The scenario", "", f"{type(error).__name__}: {summary}")]
         with suppress(OSError, KeyError, DevnetError):
             running = [node for node in self.control("fault_list")["nodes"] if node["state"] not in ("dead", "paused")]
             if found := find_disagreement(
@@ -267,9 +359,18 @@ class Devnet:
         """Crash a node with SIGKILL and wait for it to exit."""
         self.control("fault_kill", node=node)
 
-    def kill_geth(self, node: str) -> None:
-        """Crash an executor's geth with SIGKILL. The executor starts it again."""
-        self.control("fault_kill_geth", node=node)
+    def power_cut(self, node: str, at_sync: int | None = None) -> None:
+        """Crash a node, and lose or tear what it has not synced. This needs virtual time.
+
+        With `at_sync`, return at once, and cut the power just before the node's `at_sync`-th sync of a file or a
+        directory from now, counting from 1. `states` then shows it as dead. `heal` withdraws a cut that has not come.
+        A strict run fails if the cut never happens.
+        """
+        self.control("fault_power_cut", node=node, at_sync=at_sync)
+
+    def kill_client(self, node: str) -> None:
+        """Crash an executor's geth or other execution client with SIGKILL. The executor starts it again."""
+        self.control("fault_kill_client", node=node)
 
     def restart(self, node: str) -> None:
         """Start a node again, killing it first if necessary. On return it serves RPC, but may not have caught up."""
@@ -306,12 +407,16 @@ class Devnet:
         self.control("fault_bandwidth", node=node, bytes_per_second=bytes_per_second)
 
     def clock_skew(self, node: str, seconds: float) -> None:
-        """Set the wall clock of a node's replica ahead, or behind if `seconds` is negative. Timers are unaffected."""
+        """Set a node's wall clock ahead, or behind if `seconds` is negative. Timers are unaffected."""
         self.control("fault_clock_skew", node=node, seconds=seconds)
 
     def disk_errors(self, node: str) -> None:
         """Make a node's file syncs fail with EIO. It stops at its next sync (D2), and cannot run again until `heal`."""
         self.control("fault_disk_errors", node=node)
+
+    def stall_writes(self, node: str) -> None:
+        """Make a node's file syncs hang, until `heal` or its restart. It must acknowledge nothing meanwhile."""
+        self.control("fault_stall_writes", node=node)
 
     def l1_errors(self, fraction: float) -> None:
         """Make the L1 provider refuse a fraction of all calls as over its rate limit."""
@@ -385,6 +490,8 @@ class Devnet:
 
     def get_pid(self, name: str) -> int:
         """Return the id of the node's current process."""
+        if self.seed is not None:
+            raise NeedsRealProcessesError("get_pid")
         return int({node["name"]: node["pid"] for node in self.control("fault_list")["nodes"]}[name])
 
     def call(self, name: str, method: str, max_seconds: float = 5.0, **parameters: object) -> Any:
@@ -405,6 +512,15 @@ class Devnet:
             if "error" in reply:
                 raise RuntimeError(f"{method} on {name}: {reply['error']}")
         return [reply["result"] for reply in replies]
+
+    def call_client(self, executor: str, method: str, *parameters: object, max_seconds: float = 20.0) -> Any:
+        """Call a method of the client that an executor of a client rollup has started, or raise `CallError`.
+
+        A client gets a block shortly after its bundles have committed, so wait for the state that you expect.
+        """
+        from sequencer.testing.devnet.clients import call_client
+
+        return call_client(self.get_home(executor), method, parameters, max_seconds)
 
     def get_metrics(self, name: str) -> dict[str, float]:
         """Return a node's Prometheus samples, keyed as `metric{label="value"}`."""
@@ -455,7 +571,10 @@ class Devnet:
 
     def wait_for_height(self, names: Sequence[str], height: int, max_seconds: float = 60.0) -> float:
         """Wait until all the named nodes have reached a height, and return the elapsed seconds."""
-        return wait_until(lambda: min(map(self.get_height, names)) >= height, max_seconds, f"height {height}")
+        names = [names] if isinstance(names, str) else names
+        return wait_until(
+            lambda: all(self.get_height(name) >= height for name in names), max_seconds, f"height {height}"
+        )
 
     def get_blocks(self, name: str, first: int, end: int) -> list[dict[str, Any]]:
         """Return the node's blocks from height `first` up to but excluding `end`."""
@@ -484,15 +603,19 @@ class Devnet:
 
         It first follows the genesis validators or, if `seeds` is not empty, the nodes with those names.
         """
-        from sequencer.testing.devnet.candidates import assign_p2p_port, describe_seed
+        from sequencer.node.home.home import get_peer_address, read_home
+        from sequencer.testing.devnet.candidates import assign_p2p_port, share_accounts
+        from sequencer.testing.devnet.virtual.launcher import run_command
 
         home = self.get_home(self.validators[0]).parent / name
-        command = [sys.executable, "-m", "sequencer", "init", "--full-node", "--genesis", str(self.ready["genesis"])]
+        command = ["init", "--full-node", "--genesis", str(self.ready["genesis"])]
         command += ["--home", str(home), "--name", name, "--rpc", f"127.0.0.1:{port}"]
         if seeds:
-            command += ["--seeds", ",".join(describe_seed(self.get_home(seed)) for seed in seeds)]
-        subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=True)
+            command += ["--peers", ",".join(get_peer_address(read_home(self.get_home(seed))) for seed in seeds)]
+        with redirect_stdout(io.StringIO()):
+            run_command(command)
         assign_p2p_port(home)
+        share_accounts(self.get_home(self.validators[0]), home)
         self._add_node(home)
 
     def _add_node(self, home: Path) -> None:
@@ -569,7 +692,7 @@ class Devnet:
         raise DevnetError("no validator responds; restart one", "no_validator")
 
     def schedule_upgrade(self, *parameters: str) -> None:
-        """Give all nodes, including dead ones, the plan of an upgrade that sets parameters such as "fee_base=500".
+        """Give all validators, even dead ones, the plan of an upgrade that sets parameters such as "fee_base=500".
 
         The nodes upgrade at the end of the next epoch at the earliest, so use `--epoch-seconds`. The file
         `ready["genesis"]` then changes to the new genesis.
@@ -634,20 +757,45 @@ class Devnet:
         change_setting(self.get_home(name), setting, json.dumps(value))
 
     def _start(self) -> None:
-        self.directory = self._resources.enter_context(temporary_directory())
+        if current.scheduler is not None:
+            raise DevnetError("time: no other devnet can start inside one in virtual time; stop that first", "usage")
+        self._resources.callback(setattr, threading, "excepthook", threading.excepthook)
+        threading.excepthook = partial(self._on_thread_error, threading.excepthook)
         try:
             self._run_command()
         except MissingEngineError as error:
             if os.environ.get(NO_BUILD_VARIABLE):
                 raise
+            self._running.close()
             # This process compiles it, so that the user sees the progress and the time to start has not yet begun.
             build_engine(error.user)
             self._run_command()
 
+    def _on_thread_error(self, report: Callable[[Any], object], details: threading.ExceptHookArgs) -> None:
+        if isinstance(details.exc_value, Exception) and not self._thread_errors:
+            self._thread_errors.append(f"a thread of the script crashed with {describe_error(details.exc_value)}")
+        report(details)
+
     def _run_command(self) -> None:
         ready_file = self.directory / "ready.json"
-        command = [sys.executable, "-m", "sequencer", "devnet", "--port", "0"]
-        command += ["--home", str(self.directory / "home"), "--ready-file", str(ready_file), *self._arguments]
+        home = self.directory / "home"
+        arguments = ["devnet", "--port", "0", "--home", str(home), "--ready-file", str(ready_file), *self._arguments]
+        if self.seed is None:
+            self._start_process(arguments, ready_file)
+        else:
+            self._start_world(arguments, self.seed)
+        self._ready = json.loads(ready_file.read_text())
+
+    def _start_world(self, arguments: Sequence[str], seed: int) -> None:
+        from sequencer.testing.devnet.virtual.launcher import VirtualLauncher, run_command
+        from sequencer.testing.devnet.virtual.world import open_world
+
+        world = self._running.enter_context(open_world(seed, self.directory))
+        self._launcher = VirtualLauncher(world, self.directory / "devnet.log", self._running)
+        run_command(arguments, self._launcher)
+
+    def _start_process(self, arguments: Sequence[str], ready_file: Path) -> None:
+        command = [sys.executable, "-m", "sequencer", *arguments]
         command.append("--stop-when-stdin-closes")  # The pipe closes when this process exits, even by SIGKILL.
         environment = {**os.environ, NO_BUILD_VARIABLE: "1"}
         if any(":" in behaviour for behaviour in self.byzantine.values()):
@@ -659,6 +807,7 @@ class Devnet:
             )
         assert process.stdin is not None
         self._resources.enter_context(process.stdin)
+        self._running.callback(_terminate, process)
         self._devnet = process
         wait_until(lambda: ready_file.exists() or process.poll() is not None, MAX_READY_SECONDS, "the devnet to start")
         if not ready_file.exists():
@@ -666,17 +815,15 @@ class Devnet:
             if f"{MissingEngineError.SUMMARY}, but it has not been compiled" in output:
                 raise MissingEngineError("this devnet")
             raise DevnetError(f"the devnet did not start:\n{output}", "failed")
-        self._ready = json.loads(ready_file.read_text())
 
     def _stop(self) -> None:
         with self._resources:
-            if self._devnet is not None:
-                _terminate(self._devnet)
-                if self._kept is not None and self.directory != self._kept:
-                    for entry in self.directory.iterdir():
-                        with suppress(shutil.Error):  # A socket cannot be copied to another file system.
-                            shutil.move(entry, self._kept)
-                    self.directory = self._kept
+            self._running.close()
+            if self._kept is not None and self.directory != self._kept and not self._is_attached:
+                for entry in self.directory.iterdir():
+                    with suppress(shutil.Error):  # A socket cannot be copied to another file system.
+                        shutil.move(entry, self._kept)
+                self.directory = self._kept
 
 
 def _terminate(process: subprocess.Popen[bytes]) -> int:

@@ -20,14 +20,15 @@ from sequencer.node.genesis.network import make_validator_keys
 from sequencer.node.home.config import DevnetFaultsConfig, ValidatorConfig
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import (
+    ACCOUNTS_FILE,
     VALIDATOR_HOSTS,
     Home,
-    compute_peer_ids,
-    get_p2p_addresses,
+    get_peer_address,
     read_home,
     write_config,
 )
 from sequencer.node.home.registration import make_home_registration, rotate_keys
+from sequencer.node.store.disk import Disk
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.light import VerifiedReceipt
@@ -44,19 +45,17 @@ def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home
     """Create a candidate's home and stake account in a devnet's directory.
 
     `others` are the homes of the other validators, genesis validators first. The candidate gets the settings of the
-    first, and the later validators as seed peers.
+    first, and the addresses of all.
     """
     if not NAME_PATTERN.match(name) or (directory / name).exists():
         raise DevnetError(f"name: expected an unused name from [a-z0-9-], got {name!r}", "usage")
     homes = [read_home(path) for path in others]
     template = homes[0]
-    count = len(homes[0].genesis.validators)
     (address,) = find_free_addresses(1, len(VALIDATOR_HOSTS) + 1)
     settings = {
         "p2p.listen": address,
         "p2p.advertise": address,
-        "p2p.peers": {home.config.name: home.config.p2p.advertise for home in homes[:count]},
-        "p2p.seeds": {compute_peer_ids(home.keys)["open"]: get_p2p_addresses(home)["open"] for home in homes[count:]},
+        "p2p.peers": tuple(get_peer_address(home) for home in homes),
         "rpc.listen": HostPort(address.host, address.port + len(VALIDATOR_HOSTS)),
         "rpc.evm_ports": {},
     }
@@ -68,15 +67,14 @@ def create_candidate(directory: Path, name: str, others: Sequence[Path]) -> Home
 
 
 def assign_p2p_port(path: Path) -> None:
-    """Give the full node with this home a fixed port, so that other nodes can list it as a seed."""
+    """Give the full node with this home a fixed port, so that other nodes can dial it."""
     (address,) = find_free_addresses(1)
-    write_config(path, override(read_home(path).config, {"p2p.listen": address}))
+    write_config(path, override(read_home(path).config, {"p2p.listen": address, "p2p.advertise": address}))
 
 
-def describe_seed(path: Path) -> str:
-    """Return the entry of `sequencer init --seeds` for the node with this home."""
-    home = read_home(path)
-    return f"{compute_peer_ids(home.keys)['open']}@{get_p2p_addresses(home)['open']}"
+def share_accounts(source: Path, target: Path) -> None:
+    """Give a new home the devnet's accounts, so that its node serves the `dev_` methods which the checker needs."""
+    Disk().replace(target / ACCOUNTS_FILE, (source / ACCOUNTS_FILE).read_bytes())
 
 
 def bond_candidates(paths: Sequence[Path], urls: Sequence[str]) -> None:

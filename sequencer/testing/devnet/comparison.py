@@ -15,7 +15,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Height, RollupId
-from sequencer.testing.divergence import Execution, find_divergence, format_values, name_namespace
+from sequencer.testing.divergence import BlockExecution, find_divergence, format_values, name_namespace
 from sequencer.testing.reports.model import MAX_VALUES, Value
 from sequencer.testing.rpc import CallError, call
 
@@ -51,7 +51,7 @@ class _Comparison:
     def __init__(self, urls: Mapping[str, str]) -> None:
         self._urls = urls
         self._heights: dict[str, Height] = {}
-        self._roots: dict[tuple[str, Height], Execution] = {}
+        self._roots: dict[tuple[str, Height], BlockExecution] = {}
         for node, url in urls.items():
             with suppress(CallError):
                 self._heights[node] = call(url, "dev_getRoots")["height"]
@@ -107,19 +107,19 @@ class _Comparison:
         )
         return Disagreement(node, height, f"{found.detail}; rule {found.rule} defines this value", values)
 
-    def _read(self, node: str, height: Height, namespaces: Iterable[RollupId]) -> Execution:
+    def _read(self, node: str, height: Height, namespaces: Iterable[RollupId]) -> BlockExecution:
         states = {}
         for namespace in namespaces:
             with suppress(CallError):
                 states[namespace] = read_state(self._urls[node], self._names[namespace], height)
         return replace(self._read_roots(node, height), states=states)
 
-    def _read_roots(self, node: str, height: Height) -> Execution:
+    def _read_roots(self, node: str, height: Height) -> BlockExecution:
         if (node, height) not in self._roots:
-            self._roots[node, height] = Execution(node)
+            self._roots[node, height] = BlockExecution(node)
             with suppress(CallError):
                 roots = call(self._urls[node], "dev_getRoots", height=height)
-                self._roots[node, height] = Execution(
+                self._roots[node, height] = BlockExecution(
                     node,
                     commitment=decode(bytes.fromhex(roots["commitment"][2:]), Commitment, "commitment"),
                     entries=[decode(bytes.fromhex(text[2:]), ExecutionEntry, "entries") for text in roots["entries"]],

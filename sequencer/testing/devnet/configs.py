@@ -20,4 +20,4 @@ def make_configs(network: NetworkSpec, addresses: Mapping[str, HostPort] | None 
     if addresses is None:
         names = [validator.name for validator in network.genesis.validators]
         addresses = dict(zip(names, find_free_addresses(len(names), len(VALIDATOR_HOSTS)), strict=True))
-    return make_member_configs(addresses, [executor.member for executor in network.executors])
+    return make_member_configs(network.genesis, addresses, [executor.member for executor in network.executors])

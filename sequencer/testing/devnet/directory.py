@@ -90,6 +90,8 @@ class RunOptions:
     """The origins of web pages that may call the nodes. Any entry replaces the previous list."""
     settings: tuple[str, ...] = ()
     """`NAME=VALUE` entries for every node's `config.toml`, which take precedence over the other options."""
+    clients: tuple[str, ...] = ()
+    """`ROLLUP=COMMAND` entries that start the clients of those rollups' executors."""
     evm_port: int | None = None
     """First of the consecutive ports that each serve one Ethereum rollup. 0 picks free ports."""
     forks: ForkOptions = field(default_factory=lambda: ForkOptions({}, {}))
@@ -128,7 +130,7 @@ def create(
     network = network or generate_network(config)
     configs = make_configs(network)
     count = len(configs)
-    configs += _make_full_node_configs(name_full_nodes(options.full_nodes), configs)
+    configs += _make_full_node_configs(name_full_nodes(options.full_nodes), network.genesis, configs)
     configs = apply_options(
         _apply_profile(configs, network.genesis, config.accounts, options), network.genesis, options
     )
@@ -226,14 +228,16 @@ def name_full_nodes(count: int) -> list[str]:
 def _add_full_nodes(directory: Path, validators: Sequence[Home], options: RunOptions) -> None:
     """Create any missing full node homes. The caller assigns their ports afterwards."""
     names = [name for name in name_full_nodes(options.full_nodes) if not (directory / name).exists()]
-    configs = _make_full_node_configs(names, [home.config for home in validators])
+    configs = _make_full_node_configs(names, validators[0].genesis, [home.config for home in validators])
     for config in _apply_profile(configs, validators[0].genesis, read_config(directory).accounts, options):
         keys = make_full_node_keys(None, config.name)
         write_joining_home(directory / config.name, config, keys, validators)
 
 
-def _make_full_node_configs(names: Sequence[str], validators: Sequence[NodeConfig]) -> list[NodeConfig]:
-    return [NodeConfig(name, P2pConfig(peers=get_public_addresses(validators))) for name in names]
+def _make_full_node_configs(
+    names: Sequence[str], genesis: Genesis, validators: Sequence[NodeConfig]
+) -> list[NodeConfig]:
+    return [NodeConfig(name, P2pConfig(peers=get_public_addresses(genesis, validators))) for name in names]
 
 
 def _apply_profile(
@@ -254,6 +258,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
     if options.is_pruned and any(config.storage.archive for config in configs):
         raise DevnetError("--retain, --retain-bytes: this devnet keeps all history; choose another --home", "usage")
     behaviours = parse_behaviours(options.behaviours, genesis)
+    commands = _parse_clients(options.clients, genesis)
     ports = tuple(config.rpc.listen.port for config in configs)
     taken = _list_configured_ports(configs)
     if options.port is not None or not all(port and is_port_free(port) for port in ports):
@@ -272,6 +277,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "rpc.cors_origins": options.allowed_origins or None,
             "rpc.executors": executors or None,
             "p2p.listen": None if config.p2p.listen.port else spare,
+            "p2p.advertise": None if config.p2p.listen.port else spare,
             "p2p.gossip": options.is_gossip_enabled,
             "p2p.allowed_peer_ids": tuple(dict.fromkeys(config.p2p.allowed_peer_ids + options.allowed_peer_ids)),
             "storage.durability": options.durability,
@@ -285,6 +291,7 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "devnet.mutant": options.mutant,
             "validator.lane": config.name not in options.disabled_lanes,
             "executor.behaviour": "",
+            "executor.command": commands.get(config.executor.rollup),
             "executor.peers": _list_fellow_executors(config, configs, ports, options.host) or None,
             "devnet.behaviours": (),
             "devnet.accomplices": (),
@@ -297,6 +304,19 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             role = "executor"
         changed.append(_apply_settings(override(config, changes), role, options.settings))
     return changed
+
+
+def _parse_clients(entries: Sequence[str], genesis: Genesis) -> dict[str, str]:
+    """Return the commands of `--client` by rollup name, or raise `DevnetError`."""
+    names = [rollup.name for rollup in genesis.rollups if rollup.is_client]
+    commands = {}
+    for entry in entries:
+        name, _, command = entry.partition("=")
+        if name not in names or not command:
+            expected = "ROLLUP=COMMAND, and ROLLUP:client:executors=N in --rollups"
+            raise DevnetError(f"--client {entry}: expected {expected}", "usage")
+        commands[name] = command
+    return commands
 
 
 def _explain_moved_ports(previous: Sequence[int], chosen: Sequence[int], warn: Callable[[str], None]) -> None:

@@ -9,3 +9,10 @@ class DevnetError(LocalError):
     def __init__(self, message: str, reason: str) -> None:
         super().__init__(message)
         self.reason = reason
+
+
+class NeedsRealProcessesError(DevnetError):
+    """A script has asked a devnet in virtual time for something that only real processes can do."""
+
+    def __init__(self, subject: str) -> None:
+        super().__init__(f'{subject} needs real processes; use time="real" or `--time real`', "needs_real_processes")

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 FaultKind: TypeAlias = Literal[
     "kill",
+    "power_cut",
     "pause",
     "partition",
     "delay",
@@ -18,6 +19,7 @@ FaultKind: TypeAlias = Literal[
     "bandwidth",
     "clock_skew",
     "disk_errors",
+    "stall_writes",
     "l1_errors",
     "l1_log_limit",
     "l1_loss",
@@ -37,6 +39,7 @@ class Fault(Struct, frozen=True, omit_defaults=True):
     fraction: float | None = None
     bytes_per_second: int | None = None
     seconds: float | None = None
+    at_sync: int | None = None
     blocks: int | None = None
     method: str | None = None
 
@@ -59,6 +62,7 @@ class NodeFaults(Struct, frozen=True):
     """0 means unlimited."""
     clock_skew_seconds: float = 0.0
     has_disk_errors: bool = False
+    has_stalled_writes: bool = False
     inbound: tuple[tuple[frozenset[str], NodeFaults], ...] = ()
     """The peer ids and the link faults of users' nodes, which this node applies to what it receives from them."""
 
@@ -76,6 +80,7 @@ def get_node_faults(
         bytes_per_second=sum(fault.bytes_per_second or 0 for fault in own),
         clock_skew_seconds=sum(fault.seconds or 0 for fault in own),
         has_disk_errors=any(fault.kind == "disk_errors" for fault in own),
+        has_stalled_writes=any(fault.kind == "stall_writes" for fault in own),
         inbound=tuple(_get_inbound_faults(sender, name, faults, peer_ids) for sender in user_nodes),
     )
 

@@ -15,7 +15,7 @@ from sequencer.node.genesis.evm_accounts import SYSTEM_CONTRACTS, add_accounts, 
 from sequencer.protocol.codec import encode
 from sequencer.protocol.ethereum.chain_settings import ChainSettings
 from sequencer.protocol.ethereum.pin import PIN_KEY, Pin
-from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, Account, make_account_key, read_account, read_bytes
+from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount, make_account_key, read_account, read_bytes
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 from sequencer.protocol.primitives import StateValue
 from sequencer.testing.devnet.accounts import FundedAccounts, make_development_contracts
@@ -72,7 +72,7 @@ class Fork(NamedTuple):
             state = add_accounts(state, merged)
         return {key: encode_write(key, read_bytes(state, key)) for key in state}
 
-    def _merge_account(self, address: bytes, local: Account) -> Account:
+    def _merge_account(self, address: bytes, local: EvmAccount) -> EvmAccount:
         """Return the upstream's account with the balance of a funded account, or with the code of a contract."""
         upstream = read_account(self.entries, address)
         if local.code_hash == EMPTY_CODE_HASH:

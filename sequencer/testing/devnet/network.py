@@ -14,7 +14,7 @@ from sequencer.node.genesis.accounts import (
 )
 from sequencer.node.genesis.network import (
     MAX_LOCAL_VALIDATORS,
-    NetworkConfig,
+    GenesisOptions,
     NetworkSpec,
     create_network,
 )
@@ -123,7 +123,7 @@ def generate_network(
     # The state of a fork already includes its files.
     state_files = [entry for entry in config.state_files if entry.partition("=")[0] not in forks]
     network = create_network(
-        NetworkConfig(
+        GenesisOptions(
             name=config.name,
             rollups=rollups,
             allocations=config.allocations,

@@ -14,7 +14,8 @@ import random
 import socket
 import threading
 from collections import deque
-from collections.abc import Container
+from collections.abc import Container, Iterator
+from contextlib import contextmanager
 
 from p2p.addresses import HostPort
 from sequencer.protocol.errors import LocalError
@@ -83,7 +84,26 @@ class PortAllocator:
             os.close(self._claims.popleft())
 
 
-_ALLOCATOR = PortAllocator()
+class _ConsecutivePorts(PortAllocator):
+    """Hands out the ports in ascending order, without claiming them."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._unused = range(MIN_PORT, MAX_PORT + 1)
+
+
+_allocators = [PortAllocator()]
+"""The last one is in use."""
+
+
+@contextmanager
+def use_consecutive_ports() -> Iterator[None]:
+    """Make `find_free_addresses` repeatable, for a virtual network that shares its ports with nobody."""
+    _allocators.append(_ConsecutivePorts())
+    try:
+        yield
+    finally:
+        _allocators.pop()
 
 
 def find_free_addresses(count: int, width: int = 1, *, excluded: Container[int] = ()) -> list[HostPort]:
@@ -93,7 +113,7 @@ def find_free_addresses(count: int, width: int = 1, *, excluded: Container[int] 
     """
     addresses = []
     for _ in range(count):
-        port = _ALLOCATOR.allocate(width, excluded)
+        port = _allocators[-1].allocate(width, excluded)
         if port is None:
             raise LocalError(f"cannot find {count * width} free TCP ports in {MIN_PORT}..{MAX_PORT}")
         addresses.append(HostPort(HOST, port))

@@ -8,16 +8,17 @@ The parent sends fault settings through the stdin pipe (see `faults.injector`), 
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import signal
 import sys
 import traceback
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field
+from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Literal, NoReturn
+from typing import Literal, NoReturn, TypeAlias
 
 import msgspec
 import psutil
@@ -54,46 +55,123 @@ _PROBLEMS_OF_SEATS = frozenset(
 """The health problems that say only that one node does not sign. A resumed experiment can have them for good."""
 
 
-@dataclass(slots=True)
-class NodeProcess:
-    """The parent's handle to a forked node."""
+NodeState: TypeAlias = Literal["running", "paused", "dead"]
 
-    name: str
-    home: Path
-    pid: int
-    _stdin_writer: int
-    """Write end of the child's stdin pipe. Closing it stops the child."""
-    _stdout_reader: int
-    """Read end of the child's stdout pipe."""
-    rpc: str = ""
-    """The RPC URL, set by `wait_until_listening`."""
-    faults: NodeFaults = field(default_factory=NodeFaults)
-    """The latest settings that were sent to the child."""
-    is_user_node: bool = field(init=False)
-    """Whether the child runs a user's program, which may serve no RPC and applies no faults itself."""
-    _unacknowledged: int = 0
-    _output: bytearray = field(default_factory=bytearray)
-    """What has been read from stdout, but not yet returned as a line."""
-    _exit_code: int | None = None
 
-    def __post_init__(self) -> None:
-        self.is_user_node = (self.home / NODE_FILE).exists()
+class NodeHandle(ABC):
+    """The supervisor's handle to one run of a node, which is a process or a machine in virtual time."""
+
+    def __init__(self, name: str, home: Path, pid: int, faults: NodeFaults) -> None:
+        self.name = name
+        self.home = home
+        self.pid = pid
+        """The id of the process, or 0 in virtual time."""
+        self.rpc = ""
+        """The RPC URL, set by `wait_until_listening`."""
+        self.faults = faults
+        """The latest settings that were sent to the node."""
+        self.is_user_node = (home / NODE_FILE).exists()
+        """Whether the node is a user's program, which may serve no RPC and applies no faults itself."""
+        self.exit_code: int | None = None
+        """Set once `is_running` is false. A negative number is the signal that killed the node."""
+        self.has_lost_power = False
+
+    @property
+    @abstractmethod
+    def is_running(self) -> bool:
+        """Whether the node has yet to exit."""
+
+    @property
+    @abstractmethod
+    def state(self) -> NodeState: ...
+
+    @abstractmethod
+    async def pause(self) -> None:
+        """Suspend a live node."""
+
+    @abstractmethod
+    async def resume(self, faults: NodeFaults) -> None:
+        """Continue a live node, with the settings that it missed."""
+
+    @abstractmethod
+    def send_faults(self, faults: NodeFaults) -> None:
+        """Send a listening node its settings."""
+
+    @abstractmethod
+    async def wait_for_acknowledgements(self) -> None:
+        """Wait until the node has applied its settings or has exited."""
+
+    @abstractmethod
+    async def wait(self, poll_seconds: float = POLL_SECONDS) -> None:
+        """Wait for the node to exit."""
+
+    @abstractmethod
+    def kill(self) -> None:
+        """Crash the node, if it is still running. Its files keep all that it has written."""
+
+    @abstractmethod
+    def cut_power(self, at_sync: int | None = None) -> None:
+        """Cut the power now, or just before the node's `at_sync`-th sync from now."""
+
+    @abstractmethod
+    def cancel_power_cut(self) -> None:
+        """Withdraw a power cut whose sync has not come."""
+
+    @abstractmethod
+    async def read_startup_report(self) -> dict[str, str]:
+        """Return the node's `rpc` URL once it listens, or whatever it has said about its failure to start."""
+
+    @abstractmethod
+    async def read_reports(self, on_report: Callable[[bytes], None]) -> None:
+        """Pass on the node's reports until it exits."""
+
+    @abstractmethod
+    async def stop(self) -> None:
+        """Ask the node to stop, kill it after the grace period, and wait for it to exit."""
+
+    def describe_exit(self) -> str:
+        """Describe the exit status as a phrase that follows the node's name."""
+        if self.is_running or self.exit_code is None:
+            return "is still running"
+        if self.has_lost_power:
+            return "has lost power"
+        if self.exit_code < 0:
+            return f"was killed by {signal.Signals(-self.exit_code).name}"
+        return f"exited with code {self.exit_code}; see {self.home / LOG_FILE}"
+
+
+class NodeProcess(NodeHandle):
+    """The parent's handle to a node's process."""
+
+    def __init__(
+        self, name: str, home: Path, pid: int, *, stdin_writer: int, stdout_reader: int, faults: NodeFaults
+    ) -> None:
+        super().__init__(name, home, pid, faults)
+        self._stdin_writer = stdin_writer
+        """Write end of the child's stdin pipe. Closing it stops the child."""
+        self._stdout_reader = stdout_reader
+        """Read end of the child's stdout pipe."""
+        self._unacknowledged = 0
+        self._output = bytearray()
+        """What has been read from stdout, but not yet returned as a line."""
+        self._stall = ExitStack()
+        """Holds the lock for which the child's syncs wait while its writes are stalled."""
         os.set_blocking(self._stdin_writer, False)
         self._write_faults()
 
     @property
     def is_running(self) -> bool:
         """Whether the process is still running. Reaps it if it has exited."""
-        if self._exit_code is None:
+        if self.exit_code is None:
             pid, status = os.waitpid(self.pid, os.WNOHANG)
             if pid:
-                self._exit_code = os.waitstatus_to_exitcode(status)
+                self.exit_code = os.waitstatus_to_exitcode(status)
                 if self.is_user_node:
                     self._signal(signal.SIGKILL)  # The program may have left processes in the group.
-        return self._exit_code is None
+        return self.exit_code is None
 
     @property
-    def state(self) -> Literal["running", "paused", "dead"]:
+    def state(self) -> NodeState:
         """The state according to the operating system, which also reflects signals that others have sent."""
         if not self.is_running:
             return "dead"
@@ -105,7 +183,7 @@ class NodeProcess:
         if self.is_user_node:
             with suppress(ProcessLookupError, PermissionError):  # The group is empty, or does not exist yet.
                 os.killpg(self.pid, number)
-        if self._exit_code is None:
+        if self.exit_code is None:
             os.kill(self.pid, number)
 
     async def pause(self) -> None:
@@ -124,9 +202,17 @@ class NodeProcess:
     def send_faults(self, faults: NodeFaults) -> None:
         """Send a listening node its settings, unless it already has them."""
         if faults != self.faults and not self.is_user_node:
+            if faults.has_stalled_writes != self.faults.has_stalled_writes:
+                self._set_stall(faults.has_stalled_writes)
             self.faults = faults
             self._unacknowledged += 1
             self._write_faults()
+
+    def _set_stall(self, is_stalled: bool) -> None:
+        """Lock or unlock the child's log. A stalled child may not read its settings, and a lock ends with its owner."""
+        self._stall.close()
+        if is_stalled:
+            fcntl.flock(self._stall.enter_context((self.home / LOG_FILE).open("rb")), fcntl.LOCK_EX)
 
     def _write_faults(self) -> None:
         line = msgspec.json.encode(self.faults) + b"\n"
@@ -147,13 +233,12 @@ class NodeProcess:
         while self.is_running:  # noqa: ASYNC110 # trio cannot await a raw fork.
             await trio.sleep(poll_seconds)
 
-    def describe_exit(self) -> str:
-        """Describe the exit status as a phrase that follows the node's name."""
-        if self.is_running or self._exit_code is None:
-            return "is still running"
-        if self._exit_code < 0:
-            return f"was killed by {signal.Signals(-self._exit_code).name}"
-        return f"exited with code {self._exit_code}; see {self.home / LOG_FILE}"
+    def cut_power(self, at_sync: int | None = None) -> None:
+        message = 'power_cut: the page cache would outlive a real process; use Devnet(time="virtual"), or `kill`'
+        raise DevnetError(message, "needs_virtual_time")
+
+    def cancel_power_cut(self) -> None:
+        """Do nothing, because a process has no power cut."""
 
     def kill(self) -> None:
         """Send SIGKILL if the process is still running."""
@@ -187,6 +272,7 @@ class NodeProcess:
 
     async def stop(self) -> None:
         """Send SIGTERM, escalate to SIGKILL after the grace period, and wait for the process to exit."""
+        self._stall.close()
         if self.is_running:
             self._signal(signal.SIGTERM)
             self._signal(signal.SIGCONT)  # A paused process cannot handle SIGTERM.
@@ -216,7 +302,7 @@ def fork_node(name: str, home: Path, run_node: Callable[[Path], int]) -> NodePro
         _run_child(home, run_node, stdin, stdout)
     os.close(stdin)
     os.close(stdout)
-    return NodeProcess(name, home, pid, stdin_writer, stdout_reader)
+    return NodeProcess(name, home, pid, stdin_writer=stdin_writer, stdout_reader=stdout_reader, faults=NodeFaults())
 
 
 def spawn_node(name: str, home: Path, command: Sequence[str], faults: NodeFaults) -> NodeProcess:
@@ -240,7 +326,7 @@ def spawn_node(name: str, home: Path, command: Sequence[str], faults: NodeFaults
     finally:
         os.close(stdin)
         os.close(stdout)
-    return NodeProcess(name, home, pid, stdin_writer, stdout_reader, faults=faults)
+    return NodeProcess(name, home, pid, stdin_writer=stdin_writer, stdout_reader=stdout_reader, faults=faults)
 
 
 def _run_child(home: Path, run_node: Callable[[Path], int], stdin: int, stdout: int) -> NoReturn:
@@ -265,7 +351,7 @@ def _run_child(home: Path, run_node: Callable[[Path], int], stdin: int, stdout: 
         os._exit(status)
 
 
-async def wait_until_listening(child: NodeProcess, max_seconds: float = LISTEN_TIMEOUT_SECONDS) -> None:
+async def wait_until_listening(child: NodeHandle, max_seconds: float = LISTEN_TIMEOUT_SECONDS) -> None:
     """Wait for the startup report and set `child.rpc`. Raise `DevnetError` if the node fails to start."""
     report: dict[str, str] = {}
     with trio.move_on_after(max_seconds):
@@ -279,7 +365,7 @@ async def wait_until_listening(child: NodeProcess, max_seconds: float = LISTEN_T
     child.rpc = report["rpc"].replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:")
 
 
-async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, byzantine: Collection[str] = ()) -> int:
+async def wait_until_ready(children: Sequence[NodeHandle], min_peers: int = 0, byzantine: Collection[str] = ()) -> int:
     """Wait until every node is ready by its own health and has `min_peers` validator connections.
 
     Return the greatest height. The nodes named in `byzantine` need only listen, because their peers may ban them before
@@ -295,7 +381,7 @@ async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, 
 
     obstacle = ""
 
-    async def wait_for(child: NodeProcess) -> int:
+    async def wait_for(child: NodeHandle) -> int:
         nonlocal obstacle
         obstacle = f"{child.name} does not answer"
         async with Endpoint(child.rpc) as node:
@@ -317,14 +403,14 @@ async def wait_until_ready(children: Sequence[NodeProcess], min_peers: int = 0, 
     raise DevnetError(f"the network is not ready after {seconds:.0f} s, because {obstacle}; see {logs}", "timeout")
 
 
-def require_running(children: Sequence[NodeProcess]) -> None:
+def require_running(children: Sequence[NodeHandle]) -> None:
     """Raise `DevnetError` if a node has exited."""
     for child in children:
         if not child.is_running:
             raise DevnetError(f"{child.name} {child.describe_exit()}; {read_log_tail(child.home)}", "node_failed")
 
 
-async def stop_nodes(children: Sequence[NodeProcess]) -> None:
+async def stop_nodes(children: Sequence[NodeHandle]) -> None:
     """Stop all nodes concurrently."""
     async with trio.open_nursery() as nursery:
         for child in children:
@@ -340,10 +426,10 @@ def parse_report(line: bytes) -> dict[str, str]:
     return report if isinstance(report, dict) else {}
 
 
-def read_log_tail(home: Path) -> str:
+def read_log_tail(home: Path, count: int = LOG_TAIL_LINES) -> str:
     """Format the last lines of a node's log for an error message."""
     log = home / LOG_FILE
-    lines = log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:] if log.exists() else []
+    lines = log.read_text(errors="replace").splitlines()[-count:] if log.exists() else []
     if lines:
         return "\n".join(["last log lines:", *lines])
     return "its log is empty"

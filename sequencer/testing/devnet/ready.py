@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from sequencer.node.home.home import Home
     from sequencer.protocol.chain.genesis import Rollup
-    from sequencer.testing.devnet.process import NodeProcess
+    from sequencer.testing.devnet.process import NodeHandle
 
 
 def make_ready(
-    directory: Path, homes: Sequence[Home], children: Sequence[NodeProcess], control: str
+    directory: Path, homes: Sequence[Home], children: Sequence[NodeHandle], control: str
 ) -> dict[str, object]:
     """Build the contents of the ready file. The first node provides the default RPC URL.
 
@@ -66,7 +66,7 @@ def make_ready(
     }
 
 
-def _describe_rollup(rollup: Rollup, homes: Sequence[Home], children: Sequence[NodeProcess]) -> dict[str, object]:
+def _describe_rollup(rollup: Rollup, homes: Sequence[Home], children: Sequence[NodeHandle]) -> dict[str, object]:
     # Only a rollup's executors can answer for it, so its endpoint is on the first of them.
     index = next((index for index, home in enumerate(homes) if home.config.executor.rollup == rollup.name), 0)
     rpc = children[index].rpc
@@ -83,7 +83,7 @@ def _describe_rollup(rollup: Rollup, homes: Sequence[Home], children: Sequence[N
     return {"name": rollup.name, "vm": rollup.vm, "kind": rollup.kind.value, **ethereum}
 
 
-def _describe(home: Home, child: NodeProcess) -> dict[str, object]:
+def _describe(home: Home, child: NodeHandle) -> dict[str, object]:
     from sequencer.node.home.home import compute_peer_ids, get_p2p_addresses
 
     return {

@@ -15,7 +15,7 @@ from sequencer.api.genesis_file import read_genesis
 from sequencer.execution.continuation.plan import check_plan
 from sequencer.node.genesis.overrides import override_parameters
 from sequencer.node.home.config import NodeConfig
-from sequencer.node.home.home import GENESIS_FILE, Home, NodeKeys, write_home
+from sequencer.node.home.home import GENESIS_FILE, Home, NodeKeys, get_role, write_home
 from sequencer.node.home.upgrades import (
     EXPORT_FILE,
     PLAN_FILE,
@@ -69,12 +69,13 @@ class ScheduledUpgrade:
 
 
 def schedule_upgrade(genesis_file: Path, homes: Sequence[Path], parameters: Sequence[str]) -> ScheduledUpgrade:
-    """Write a plan with these `NAME=VALUE` entries to every home. It names the earliest epoch that is safe.
+    """Write a plan with these `NAME=VALUE` entries to each validator's home. It names the earliest safe epoch.
 
     Raises:
-        DevnetError: A parameter is invalid, or a node still needs the previous plan.
+        DevnetError: A parameter is invalid, or a validator still needs the previous plan.
     """
     genesis = read_genesis(genesis_file)
+    homes = [home for home in homes if get_role(home) == "validator"]
     for home in homes:
         if read_genesis(home / GENESIS_FILE).hash != genesis.hash:
             raise DevnetError(f"the previous upgrade is incomplete on {home.name}; heal and wait for it", "usage")
@@ -116,7 +117,7 @@ def write_joining_home(path: Path, config: NodeConfig, keys: NodeKeys, others: S
 
 
 def copy_plan(source: Path, target: Path) -> None:
-    """Give a new home the plan of an existing one, if it has any, so that the new node does not stall at the halt."""
+    """Give a new validator the plan of an existing one, if it has any, because the quorum may need it at the halt."""
     if contents := read_plan_bytes(source / PLAN_FILE):
         Disk().replace(target / PLAN_FILE, contents)
 

@@ -7,6 +7,7 @@ atomicity independently of the reported outcomes.
 from __future__ import annotations
 
 import enum
+import sys
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -15,6 +16,7 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
+from sequencer.api.results.state import StateResponse
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -28,7 +30,7 @@ from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import EvmClient
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT, LOAD_ASSET, LOAD_KEYS
 from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
-from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer, make_plain_item
+from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner, make_plain_item
 from sequencer.testing.invariants import is_partial
 from sequencer.testing.load.generator import LoadGenerator, Phase, ProgressCallback
 from sequencer.testing.load.tracker import LoadReport
@@ -109,7 +111,10 @@ class MixedTraffic:
         if not sequences or HOT_ACCOUNT not in accounts:
             raise LocalError("the node does not serve load test accounts; start a network with `sequencer devnet`")
         self._legs = Legs(genesis)
-        self._signer = Signer(genesis, height)
+        for rollup in genesis.rollups:
+            if rollup not in self._legs.rollups:
+                sys.stderr.write(f"warning: {rollup.name} gets no load, because its transactions are unknown\n")
+        self._signer = TrafficSigner(genesis, height)
         self._bundle_share = bundle_share
         self._groups = _list_ordered_groups(self._legs)
         self._plain_rollups = [
@@ -117,7 +122,7 @@ class MixedTraffic:
         ] or self._legs.rollups
         self._hot = accounts[HOT_ACCOUNT]
         self._payers = [
-            Payer(accounts[name], nonce_key, sequences[name][nonce_key])
+            TrafficPayer(accounts[name], nonce_key, sequences[name][nonce_key])
             for nonce_key in range(MAX_NONCE_KEY + 1)
             for name in sorted(sequences)
         ]
@@ -167,7 +172,7 @@ class MixedTraffic:
         self.markers[signed.item.id] = markers
         return signed.item
 
-    def _take_accounts(self, rollups: Sequence[Rollup]) -> tuple[Payer, EthereumSender]:
+    def _take_accounts(self, rollups: Sequence[Rollup]) -> tuple[TrafficPayer, EthereumSender]:
         """Choose who signs legs on these rollups, and use up the payer's sequence number if the item needs it."""
         if all(rollup.is_embedded_evm for rollup in rollups):
             route = _Route.EVM_PLAIN if len(rollups) == 1 else _Route.EVM_BUNDLE
@@ -280,24 +285,32 @@ async def read_markers(client: Client, markers: Sequence[tuple[str, str]], min_h
         UnreachableError: The node is unreachable or does not reach `min_height` in time.
     """
     present: list[bool] = []
-    parameters: dict[str, object] = {}
-    await wait_for_height(client, min_height)
+    height = None
     for rollup, key in markers:
         try:
-            response = await client.call("seq_getState", {"rollup": rollup, "key": key, **parameters})
+            state = await _wait_for_state(client, methods.StateParams(rollup, key, height=height), min_height)
         except ResponseError as error:
             if error.code == ErrorCode.NOT_EXECUTED:
                 continue
             raise
-        parameters = {"height": response["height"]}
-        present.append(response["value"] is not None)
+        height = state.height
+        present.append(state.value is not None)
     return present
 
 
-async def wait_for_height(client: Client, height: int) -> None:
-    """Wait until the node has executed `height`. It may lag behind the node that proved finality."""
+async def _wait_for_state(client: Client, parameters: methods.StateParams, min_height: int) -> StateResponse:
+    """Read a key once its node has caught up. Each rollup can be served by another node, which may lag."""
     with trio.move_on_after(CATCH_UP_SECONDS):
-        while (await client.get_status()).height < height:  # noqa: ASYNC110 # Polls a remote node.
+        while True:
+            try:
+                state = await client.request(methods.GET_STATE, parameters)
+            except ResponseError as error:
+                if error.data.get("reason") != "future":
+                    raise
+            else:
+                if state.height >= min_height:
+                    return state
             await trio.sleep(POLL_SECONDS)
-        return
-    raise UnreachableError(f"timed out waiting for the node to reach height {height}")
+    raise UnreachableError(
+        f"no node of {parameters.rollup} has reached height {parameters.height or min_height} in time"
+    )

@@ -43,7 +43,7 @@ class NodeHistory:
     faults: list[Span] = field(default_factory=list)
 
 
-class Message(NamedTuple):
+class ObservedMessage(NamedTuple):
     """A message of consensus, and the time at which each node first received it."""
 
     sent_at: float
@@ -85,7 +85,7 @@ class Report:
     values: Sequence[Value] = ()
     view: str = ""
     """A phrase such as "view 4 of epoch 0"."""
-    messages: Sequence[Message] = ()
+    messages: Sequence[ObservedMessage] = ()
     notes: list[str] = field(default_factory=list)
     """Sentences about the run and how to repeat it."""
     counts: Mapping[str, int] = field(default_factory=dict)

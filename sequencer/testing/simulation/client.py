@@ -18,7 +18,7 @@ from sequencer.protocol.items.item import CheckedItem, SignedBundle, compute_ite
 from sequencer.protocol.items.outcome import Reason, Status
 from sequencer.protocol.primitives import Digest
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
@@ -43,13 +43,13 @@ class TrackedTransaction:
 
 @dataclass(eq=False, slots=True)
 class Attempts:
-    """The versions of a bundle that `Client.commit` has signed."""
+    """The versions of a bundle that `SimulatedClient.commit` has signed."""
 
     signed: list[SignedBundle] = field(default_factory=list)
     has_committed: bool = False
 
 
-class Client(Observer):
+class SimulatedClient(Observer):
     """Sends to randomly chosen validators and candidates, and lists the transactions that are still owed (I13)."""
 
     def __init__(
@@ -114,15 +114,17 @@ class Client(Observer):
         self._attempt(attempts, bundle, sign)
         return attempts
 
-    def list_obligations(self) -> Iterator[Obligation]:
+    def list_obligations(self) -> Iterator[OwedProgress]:
         """Yield the valid transactions that have not been ordered (I13, I22)."""
         for transaction, item_id in self._pending.items():
             if transaction.is_pending() and transaction.is_owed():
                 name = item_id.hex()[:8]
                 if self._is_accepted(item_id):
-                    yield Obligation("I22", f"accepted bundle {name}, which is not final", node=self._accepted[item_id])
+                    yield OwedProgress(
+                        "I22", f"accepted bundle {name}, which is not final", node=self._accepted[item_id]
+                    )
                 else:
-                    yield Obligation("I13", f"bundle {name} is not final")
+                    yield OwedProgress("I13", f"bundle {name} is not final")
 
     def on_response(self, node: SimulatedNode, response: RespondToSubmission) -> None:
         for submission in response.submissions:

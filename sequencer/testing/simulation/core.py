@@ -18,7 +18,7 @@ from collections.abc import Collection, Sequence
 
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.faults.injector import FaultInjector
+from sequencer.testing.simulation.faults.injector import FaultScheduler
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 
@@ -32,7 +32,7 @@ class Core:
         scheduler: Scheduler,
         rng: random.Random,
         history: RunHistory,
-        injector: FaultInjector,
+        injector: FaultScheduler,
         validators: Sequence[SimulatedNode],
         executors: Sequence[SimulatedNode],
     ) -> None:

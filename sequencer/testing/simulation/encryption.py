@@ -58,7 +58,7 @@ def make_decryption_key(node: int) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class Submission:
+class EncryptedSubmission:
     """An encrypted bundle and what its sender knows about it."""
 
     bundle: Bundle
@@ -79,7 +79,7 @@ class EncryptingClients(Observer):
 
         `poor` holds the key of the account that has `POOR_BALANCE`.
         """
-        self.submissions: dict[Digest, Submission] = {}
+        self.submissions: dict[Digest, EncryptedSubmission] = {}
         """The submissions by the id of their encrypted bundle."""
         self.secrets: dict[Digest, bytes] = {}
         """The `secret` of each submission. `SecrecyChecker` removes those that a finalized block has admitted."""
@@ -129,10 +129,10 @@ class EncryptingClients(Observer):
         """Return a correct encrypted bundle for a bundle."""
         return self._workload.sign_bundle(self._encrypt(signed))
 
-    def encrypt_transactions(self, item: bytes, header: BundleHeader, gas: int) -> SignedBundle:
-        """Return a correct encrypted bundle for an item of Ethereum transactions."""
+    def encrypt_transactions(self, item: bytes, header: Bundle | BundleHeader, gas: int) -> SignedBundle:
+        """Return a correct encrypted bundle for an item that declares gas."""
         bundle = make_encrypted_bundle(item, header, self._recipients, self._rng.randbytes(32), gas)
-        self.submissions[bundle.id] = Submission(bundle, item, item)
+        self.submissions[bundle.id] = EncryptedSubmission(bundle, item, item)
         self.secrets[bundle.id] = item
         return self._workload.sign_bundle(bundle)
 
@@ -143,7 +143,7 @@ class EncryptingClients(Observer):
             self.secrets[submission.bundle.id] = submission.secret
         return submission.bundle
 
-    def _make_submission(self, signed: SignedBundle, defect: str) -> Submission:
+    def _make_submission(self, signed: SignedBundle, defect: str) -> EncryptedSubmission:
         rng = self._rng
         bundle = signed.bundle
         item = signed.item_bytes
@@ -171,10 +171,10 @@ class EncryptingClients(Observer):
             secret = secret if defect == "garbage" else b""  # The workload draws from only a few payments.
         encrypted = make_encrypted_bundle(item, bundle, recipients, rng.randbytes(32))
         if defect not in ("flipped_bit", "truncated", "copied", "wrong_key", "bad_padding"):
-            return Submission(encrypted, secret, None if reason else item, reason)
+            return EncryptedSubmission(encrypted, secret, None if reason else item, reason)
         entries = self._damage(encrypted, defect, list(dict.fromkeys(recipients)))
         damaged = replace(encrypted, legs=(replace(encrypted.legs[0], entries=entries),))
-        return Submission(damaged, secret, None, "BAD_CIPHERTEXT", defect in ("wrong_key", "bad_padding"))
+        return EncryptedSubmission(damaged, secret, None, "BAD_CIPHERTEXT", defect in ("wrong_key", "bad_padding"))
 
     def _damage(self, encrypted: Bundle, defect: str, recipients: Sequence[pvss.Recipients]) -> tuple[bytes, ...]:
         """Return ciphertexts that cannot be decrypted."""

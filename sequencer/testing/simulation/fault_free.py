@@ -16,7 +16,7 @@ from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
-from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.node import Observer, SharedServices, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme, SimulatedSigner
 
@@ -48,7 +48,7 @@ class FaultFreeNetwork:
         self.submitted_us: dict[Digest, tuple[int, int]] = {}
         """The validator that received each transfer, and the time."""
         self._network = SimulatedNetwork(scheduler, f"{seed}/network", validators, DelayProfile(0, 0, 0))
-        environment = Environment(
+        environment = SharedServices(
             scheduler=scheduler,
             seed=f"{seed}/nodes",
             network=self._network,

@@ -29,19 +29,19 @@ FEATURES = {
     "validity": Feature(0.2, is_native=True),
     "l1": Feature(0.2, "epochs"),
     "geth": Feature(0.17, "evm", is_native=True),
+    "client": Feature(0.2),
     "executor_recovery": Feature(0.2, "external"),
     "backward_sync": Feature(0.2),
     "light_client": Feature(0.5),
     "stored_states": Feature(0.25),
     "init_economics": Feature(0.25),
-    "upgrades": Feature(0.3),
     "hostile_registrant": Feature(0.17, "epochs", is_native=True),
     "paying_attacker": Feature(0.2),
     "traffic_trial": Feature(0.17),
     "unreliable": Feature(0.17),
 }
 """The features by their field names in `SimulationOptions`. The rarest pair occurs about nine times in 300 seeds."""
-WITH_EXECUTORS = frozenset({"external", "optimistic", "validity", "geth"})
+WITH_EXECUTORS = frozenset({"external", "optimistic", "validity", "geth", "client"})
 
 
 def draw_features(seed: int, selections: Mapping[str, Selection]) -> set[str]:

@@ -21,6 +21,7 @@ from sequencer.testing.simulation.executors.hostile import add_hostile_registran
 from sequencer.testing.simulation.executors.registration import REGISTRATION_FEE
 from sequencer.testing.simulation.features import WITH_EXECUTORS
 from sequencer.testing.simulation.l1 import L1_CONFIG, make_l1_key
+from sequencer.testing.simulation.ledgers.allocation import make_ledger_rollups
 from sequencer.testing.simulation.operators import make_hosts
 from sequencer.testing.simulation.optimistic.allocation import add_optimistic_rollup
 from sequencer.testing.simulation.options import (
@@ -110,6 +111,8 @@ def make_genesis(
         genesis = add_validity_rollups(genesis, scheme, allocation.accounts)
     if options.has("geth", seed):
         genesis = replace(genesis, rollups=(*genesis.rollups, make_geth_rollup(scheme)))
+    if options.has("client", seed):
+        genesis = replace(genesis, rollups=(*genesis.rollups, *make_ledger_rollups(scheme)))
     if options.has("hostile_registrant", seed):
         genesis = add_hostile_registrant(genesis, scheme)
     if options.has("paying_attacker", seed):

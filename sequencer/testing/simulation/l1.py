@@ -139,15 +139,15 @@ class SimulatedL1(Observer):
         """Return the entries of the next block. What a reorganization has removed is derived again from the chain."""
         rng = self._rng
         earlier = [decode_entry(entry) for block in self._blocks for entry in block.entries]
-        chains = self._history.genesis.item_rules.evm_rollups
+        chains = self._history.genesis.item_rules.embedded_evm_by_chain_id
         # The first entries fit one range, so all EVM users have their ether before any of them sends a transaction.
         users = [get_address(key).rjust(32, b"\0") for key in (*FUNDED_KEYS, FORCING_KEY) if chains and not earlier]
         entries: list[Entry] = [
             Deposit(_SENDER, rollup, user, BALANCE // WEI_PER_GWEI) for rollup in chains.values() for user in users
         ]
-        if not earlier and RHO in self._history.genesis.item_rules.securities:
+        if not earlier and RHO in self._history.genesis.item_rules.secured_kinds:
             entries.append(Deposit(_SENDER, RHO, self._recipients[-1], BALANCE // WEI_PER_GWEI))
-        if not earlier and OPTIMISTIC_ROLLUP in self._history.genesis.item_rules.securities:
+        if not earlier and OPTIMISTIC_ROLLUP in self._history.genesis.item_rules.secured_kinds:
             is_evm = OPTIMISTIC_ROLLUP in self._history.genesis.item_rules.chain_ids
             if is_evm:
                 users = [get_address(key).rjust(32, b"\0") for key in USER_KEYS]
@@ -195,7 +195,7 @@ class SimulatedL1(Observer):
         to = MARKER_CONTRACT
         data = self._rng.randbytes(MARKER_BYTES)
         if nonce % 2:
-            (other,) = self._history.genesis.item_rules.evm_rollups.keys() - {chain_id}
+            (other,) = self._history.genesis.item_rules.embedded_evm_by_chain_id.keys() - {chain_id}
             to = CALLS_ADDRESS
             data = encode_crossing(other, data)
         transaction = Transaction(

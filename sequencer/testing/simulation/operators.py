@@ -22,7 +22,7 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.testing.simulation.byzantine.adversary import RecordingSigner
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.client import Client
+from sequencer.testing.simulation.client import SimulatedClient
 from sequencer.testing.simulation.faults.roles import Roles
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, SECOND, Scheduler
@@ -54,7 +54,7 @@ class Operators:
         scheme: SimulatedScheme,
         history: RunHistory,
         reference: ReferenceInterpreter,
-        client: Client,
+        client: SimulatedClient,
     ) -> None:
         self._scheduler = scheduler
         self._rng = rng

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import math
 import random
 from dataclasses import replace
 
-from msgspec import Struct, inspect
+from msgspec import Struct
 
 from sequencer.protocol import native
-from sequencer.protocol.codec import U32_MAX, U64_MAX
+from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.testing.simulation.allocation import CANDIDATE_COUNT
 from sequencer.testing.simulation.byzantine.registry import get_behaviour
-from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.testing.simulation.features import (
     FEATURES,
@@ -47,23 +46,6 @@ JAIL_MIN_VIEWS = (1, 1, 2)
 NEVER_JAIL_VIEWS = 10**9
 UNBONDING_MS = 30_000
 """Long enough for evidence to outlast the faults, and short enough for stake to be released within a run."""
-_UPGRADE_FACTORS = (0.001, 0.1, 0.5, 1, 1, 2, 10)
-_TIMER_FACTORS = (0.7, 1, 1.5)
-_TIMERS = frozenset(
-    {
-        "view_timeout_base_ms",
-        "max_view_timeout_ms",
-        "pace_ms",
-        "idle_ms",
-        "fetch_retry_ms",
-        "have_interval_ms",
-        "epoch_ms",
-    }
-)
-"""The names of the timing parameters.
-
-An upgrade changes these only a little, because they must suit the network's delays and set the cost of a run.
-"""
 
 
 def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool = False) -> Parameters:
@@ -89,21 +71,6 @@ def draw_parameters(rng: random.Random, max_faulty: int = 1, has_executors: bool
         lane_window=rng.choice((2, 64, 64, 64)),  # A small window makes lanes wait for finality (L1, L2).
         lane_window_slack=1,
     )
-
-
-def draw_upgraded_parameters(rng: random.Random, old: Parameters) -> Parameters:
-    """Lower, keep or raise every parameter, within the range that the genesis permits."""
-    values = {}
-    struct = inspect.type_info(Parameters)
-    assert isinstance(struct, inspect.StructType)
-    for field in struct.fields:
-        assert isinstance(field.type, inspect.IntType)
-        factors = _TIMER_FACTORS if field.name in _TIMERS else _UPGRADE_FACTORS
-        value = max(math.ceil(getattr(old, field.name) * rng.choice(factors)), field.type.ge or 0)
-        values[field.name] = min(value, field.type.le or U64_MAX)
-    values["pace_ms"] = min(values["pace_ms"], 2 * values["view_timeout_base_ms"])
-    values["max_view_timeout_ms"] = max(values["max_view_timeout_ms"], values["view_timeout_base_ms"])
-    return Parameters(**values)
 
 
 def draw_gas_budget(rng: random.Random, parameters: Parameters) -> Parameters:
@@ -139,7 +106,9 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     validity: Selection = "never"
     l1: Selection = "never"
     geth: Selection = "never"
-    """A rollup whose executors have simulated execution clients."""
+    """A rollup whose executors have a simulated geth."""
+    client: Selection = "never"
+    """Two client rollups, whose executors run ledgers (A58)."""
     executor_recovery: Selection = "never"
     """An outage after which executors need their rollups' states from the other executors (A49)."""
     backward_sync: Selection = "never"
@@ -148,8 +117,6 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     """Every state is treated as large, so it is read from the database and synced node by node."""
     init_economics: Selection = "never"
     """The gas budgets, deposits, bonds and unbonding period of `sequencer init`."""
-    upgrades: Selection = "never"
-    """Upgrades and recoveries of a copy of the network, which run after it."""
     hostile_registrant: Selection = "never"
     """An account that registers rollups in order to harm the others."""
     paying_attacker: Selection = "never"
@@ -159,7 +126,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     unreliable: Selection = "never"
     """A validator with unreliable hardware, even if it has to take the place of a Byzantine one."""
 
-    plan: tuple[Fault, ...] | None = None
+    plan: tuple[SimulatedFault, ...] | None = None
     """A fixed list of faults to inject. If None, each seed generates its own."""
     max_submissions: int | None = None
     """The ordinary clients send new transactions only this many times. The shrinker sets it."""

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.item import SignedBundle
-from sequencer.testing.simulation.checkers.liveness import Obligation
-from sequencer.testing.simulation.client import Client
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
+from sequencer.testing.simulation.client import SimulatedClient
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER, Workload
@@ -19,7 +19,7 @@ NONCE_KEY = 12
 class PathChecker:
     """Gives nodes one transaction each. Unlike the client, it tries no other node, and stops once the node holds it."""
 
-    def __init__(self, scheduler: Scheduler, client: Client, workload: Workload) -> None:
+    def __init__(self, scheduler: Scheduler, client: SimulatedClient, workload: Workload) -> None:
         self._scheduler = scheduler
         self._client = client
         self._workload = workload
@@ -44,11 +44,11 @@ class PathChecker:
             self._bundles[node.index] = bundle
             self._submit(node, self._workload.sign_bundle(bundle))
 
-    def list_obligations(self) -> Iterator[Obligation]:
+    def list_obligations(self) -> Iterator[OwedProgress]:
         """Yield the transactions that have not been ordered."""
         for node, bundle in self._bundles.items():
             if self._client.get_next_sequence(bundle) == 0:
-                yield Obligation("I13", f"was given bundle {bundle.id.hex()[:8]}, which is not final", node=node)
+                yield OwedProgress("I13", f"was given bundle {bundle.id.hex()[:8]}, which is not final", node=node)
 
     def _submit(self, node: SimulatedNode, signed: SignedBundle) -> None:
         is_held = node.replica is not None and node.replica.is_pending(signed.id)

@@ -48,7 +48,7 @@ _LARGE, _SMALL, _SLOW, _SECURED = range(1, 5)
 """Two embedded rollups, named after their quotas, an attested one whose executor the client is, and a secured one."""
 
 
-class Trial:
+class PriceTrial:
     """A network with one client, who accepts only the lowest price. Each block takes one tick of half a second."""
 
     def __init__(self, rng: random.Random) -> None:
@@ -103,7 +103,7 @@ class Trial:
 
     def sign(self, *legs: Leg, decide_within: int = 0) -> bytes:
         """Return the client's next bundle."""
-        network_id = self.engine.genesis.network_id
+        network_id = self.engine.amended_genesis.network_id
         bundle = Bundle(
             network_id=network_id,
             payer=self._account,
@@ -137,7 +137,7 @@ class Trial:
 
     def fill_slots(self) -> list[bytes]:
         """Return the bundles that are missing from the three quarters of the slots that one partner may take."""
-        limit = 3 * self.engine.genesis.parameters.max_pending_items_per_rollup // 4
+        limit = 3 * self.engine.amended_genesis.parameters.max_pending_items_per_rollup // 4
         return [self.hold_key() for _ in range(limit - len(self.list_waiting()))]
 
     def list_waiting(self) -> list[Bundle]:
@@ -146,7 +146,7 @@ class Trial:
 
     def run_block(self, items: list[bytes]) -> bool:
         """Execute the items, and return whether all of them have committed or are waiting."""
-        genesis = self.engine.genesis
+        genesis = self.engine.amended_genesis
         parent = self.engine.header.get_base(genesis.committee.size)
         header = BlockHeader(
             epoch=parent.epoch,
@@ -170,50 +170,52 @@ class Trial:
             if self.engine.get_deadline(bundle.id) == self.engine.height + 1:
                 verdict = BundleVerdict(_SLOW, bundle.id, Verdict.YES, "", (), compute_assumption((), ()))
                 signed = VerdictList(_SLOW, self.engine.height, part=0, revision=0, verdicts=(verdict,))
-                signature = self._signer.sign(compute_attestation_signing_bytes(self.engine.genesis.hash, signed))
+                signature = self._signer.sign(
+                    compute_attestation_signing_bytes(self.engine.amended_genesis.hash, signed)
+                )
                 yield make_executor_certificate([ExecutorVote(signed, 0, signature)]).item_bytes
 
 
 Blocks: TypeAlias = Iterator[list[bytes]]
-Behaviour: TypeAlias = Callable[[Trial], Blocks]
+Behaviour: TypeAlias = Callable[[PriceTrial], Blocks]
 
 
-def airdrop(trial: Trial) -> Blocks:
+def airdrop(trial: PriceTrial) -> Blocks:
     """Add over a MiB at once, which is at most four percent of the quota."""
     yield [trial.write(_LARGE, 48) for _ in range(trial.rng.randint(23, 26))]
 
 
-def launch(trial: Trial) -> Blocks:
+def launch(trial: PriceTrial) -> Blocks:
     """Use almost half of a gas budget, and all of a partner's slots, for a quarter of a minute."""
     for _ in range(30):
         yield [trial.use_gas(trial.rng.uniform(0.3, 0.42)), *trial.fill_slots()]
 
 
-def contend_for_key(trial: Trial) -> Blocks:
+def contend_for_key(trial: PriceTrial) -> Blocks:
     """Queue behind slow bundles for twenty seconds."""
     for _ in range(40):
         waiting = trial.list_waiting()
         yield [trial.sign(waiting[0].legs[0]) if waiting else trial.hold_key()]
 
 
-def occupy_state(trial: Trial) -> Blocks:
+def occupy_state(trial: PriceTrial) -> Blocks:
     """Try to fill a quota in one block."""
     yield [trial.write(_SMALL, trial.rng.randint(44, 52)) for _ in range(20)]
 
 
-def occupy_gas(trial: Trial) -> Blocks:
+def occupy_gas(trial: PriceTrial) -> Blocks:
     """Try to use a whole gas budget."""
     for _ in range(20):
         yield [trial.use_gas(trial.rng.uniform(0.9, 1))]
 
 
-def occupy_slots(trial: Trial) -> Blocks:
+def occupy_slots(trial: PriceTrial) -> Blocks:
     """Take every slot that becomes free, for the longest time."""
     for _ in range(150):
         yield trial.fill_slots()
 
 
-def occupy_keys(trial: Trial) -> Blocks:
+def occupy_keys(trial: PriceTrial) -> Blocks:
     """Have many slow bundles admitted at once, and then let one after the other block an item."""
     for _ in range(100):
         waiting = trial.list_waiting()
@@ -226,7 +228,7 @@ ATTACKERS: tuple[Behaviour, ...] = (occupy_state, occupy_gas, occupy_slots, occu
 
 def find_unfairness(behaviour: Behaviour, rng: random.Random) -> str | None:
     """Run one trial, and describe the first unfair price, if any."""
-    trial = Trial(rng)
+    trial = PriceTrial(rng)
     is_honest = behaviour in HEAVY_USERS
     has_risen = False
     for items in behaviour(trial):

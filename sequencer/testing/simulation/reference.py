@@ -33,8 +33,8 @@ from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId
 from sequencer.protocol.share_allocation import ValidatorShares
 from sequencer.testing.divergence import (
     SPECIFICATION,
+    BlockExecution,
     Divergence,
-    Execution,
     States,
     find_divergence,
 )
@@ -47,7 +47,6 @@ from sequencer_spec.execution.commitment import compute_commitment, list_executi
 from sequencer_spec.execution.genesis import make_genesis_state
 from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.state import ChainState, Environment
-from sequencer_spec.execution.upgrade import resume
 from sequencer_spec.execution.vm import BlockPosition
 from sequencer_spec.types import (
     attestation,
@@ -167,13 +166,6 @@ class ReferenceInterpreter(ChainState):
             for result in results
         )
 
-    def upgrade(self, network: Genesis) -> None:
-        """Apply the following blocks under the genesis of a continuation of the latest block (U4)."""
-        self.network = network.original
-        resume(self, translate(self.network, genesis.Genesis))
-        if self.directory.digest:
-            self._amend_network()
-
     def _amend_network(self) -> None:
         self.network = amend_genesis(self.network, decode_directory(encode_spec_object(self.directory.in_force)))
 
@@ -185,9 +177,9 @@ class ReferenceInterpreter(ChainState):
             if namespace == SYSTEM_NAMESPACE or (namespace in self.base and namespace not in self.frozen)
         }
 
-    def compare(self, actual: Execution) -> Divergence | None:
+    def compare(self, actual: BlockExecution) -> Divergence | None:
         """Return how a node's result of the latest block differs. Comparing a commitment hashes every state."""
-        expected = Execution(SPECIFICATION, self.read_states(actual.states))
+        expected = BlockExecution(SPECIFICATION, self.read_states(actual.states))
         if actual.commitment is not None:
             commitment = compute_commitment(self, translate(self._header, block.BlockHeader), actual.commitment.parent)
             entries = [translate_back(entry, ExecutionEntry) for entry in list_execution_entries(self)]

@@ -21,7 +21,8 @@ from itertools import combinations
 from statistics import median
 
 from sequencer.testing.interrupts import describe_error
-from sequencer.testing.simulation.checkers.history import Violation
+from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
+from sequencer.testing.simulation.checkers.history import RuleViolation
 from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.refusals import count_refusals, list_refusals
@@ -68,8 +69,12 @@ class CampaignResult:
     event_count: int = 0
     cpu_seconds: float = 0.0
     """CPU time of the seeds themselves, over all workers."""
-    violations: list[tuple[int, Violation]] = field(default_factory=list)
+    violations: list[tuple[int, RuleViolation]] = field(default_factory=list)
     fired: Counter[str] = field(default_factory=Counter)
+    behaviour_actions: Counter[str] = field(default_factory=Counter)
+    """How often each behaviour of a Byzantine validator acted."""
+    features: set[str] = field(default_factory=set)
+    """The features that some seed had."""
     external: Counter[str] = field(default_factory=Counter)
     """What the seeds with external rollups exercised."""
     encrypted: Counter[str] = field(default_factory=Counter)
@@ -110,13 +115,17 @@ class CampaignResult:
         self.cpu_seconds += cpu_seconds
         self.violations.extend((result.seed, violation) for violation in result.violations)
         self.fired.update(result.fired)
+        self.behaviour_actions.update(result.behaviour_actions)
+        self.features.update(result.features)
         self.external.update(result.external)
         self.encrypted.update(result.encrypted)
         self.evm.update(result.evm)
         self.optimistic.update(result.optimistic)
         self.validity.update(result.validity)
         self.seeds_enabled.update(result.enabled)
-        self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind))
+        # A user's behaviour need not report when it fires.
+        acted = {name for name in result.behaviour_actions if name not in BEHAVIOURS}
+        self.seeds_fired.update(kind for kind in result.enabled if result.fired.get(kind) or kind in acted)
         self.seeds_refusing.update(result.refusals.keys())
         self.pairs.update(combinations(result.features, 2))
         self._hashes.append(result.trace_hash)
@@ -161,6 +170,7 @@ class CampaignResult:
             "optimistic": dict(sorted(self.optimistic.items())),
             "validity": dict(sorted(self.validity.items())),
             "fired": dict(sorted(self.fired.items())),
+            "behaviour_actions": dict(sorted(self.behaviour_actions.items())),
             "seeds_enabled": dict(sorted(self.seeds_enabled.items())),
             "seeds_fired": dict(sorted(self.seeds_fired.items())),
             "ineffective": self.get_ineffective(),
@@ -182,7 +192,7 @@ def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None
         if result is None or not result.violations:
             raise
         detail = f"its cleanup was ended by {describe_error(error)}"
-        later = Violation("RAISED", number=0, node=-1, time_ms=result.violations[-1].time_ms, detail=detail)
+        later = RuleViolation("RAISED", number=0, node=-1, time_ms=result.violations[-1].time_ms, detail=detail)
         return replace(result, violations=(*result.violations, later))
     return result
 

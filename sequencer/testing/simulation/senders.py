@@ -12,7 +12,7 @@ from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, Bundle, Leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address
-from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Client, TrackedTransaction
+from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, SimulatedClient, TrackedTransaction
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
@@ -31,11 +31,12 @@ class Senders:
         scheduler: Scheduler,
         rng: random.Random,
         reference: ReferenceInterpreter,
-        client: Client,
+        client: SimulatedClient,
         nonce_key: int,
         eager: Container[Address] = (),
         stop_us: float = STOP_US,
         max_price: int = DEFAULT_MAX_PRICE,
+        encrypt: Callable[[SignedBundle], SignedBundle] = lambda signed: signed,
     ) -> None:
         self._scheduler = scheduler
         self._rng = rng
@@ -46,6 +47,7 @@ class Senders:
         self._eager = eager
         self._stop_us = stop_us
         self._max_price = max_price
+        self._encrypt = encrypt
 
     def add(self, signer: Signer, draw: Draw) -> None:
         """Schedule an account's first turn."""
@@ -82,5 +84,5 @@ class Senders:
             )
             bundle = replace(bundle, max_price=self._max_price)
             signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
-            transactions.append(self._client.describe(signed, is_owed=False))
+            transactions.append(self._client.describe(self._encrypt(signed), is_owed=False))
         return transactions

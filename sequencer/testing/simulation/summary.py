@@ -6,6 +6,7 @@ import textwrap
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import combinations
 
+from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
 from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.refusals import list_refusals
 from sequencer.testing.simulation.runner import CampaignResult
@@ -35,6 +36,8 @@ def _list_rows(result: CampaignResult) -> Iterator[tuple[str, str]]:
     yield "Transactions", f"{result.transactions_final:,} final; {bundles}"
     kinds = f"{len(result.seeds_fired)} of {len(result.seeds_enabled)} enabled kinds had an effect"
     yield "Faults", f"{kinds}; {result.restarts:,} restarts, {result.evidence:,} proven offences"
+    own_first = sorted(result.behaviour_actions, key=lambda name: (name in BEHAVIOURS, name))
+    yield "Behaviours", _abbreviate(f"{name} ({result.behaviour_actions[name]:,} actions)" for name in own_first)
     yield "No effect", _abbreviate(sorted(result.seeds_enabled.keys() - result.seeds_fired.keys()))
     yield "External", _list_counts(result.external)
     yield "Encrypted", _list_counts(result.encrypted)
@@ -43,6 +46,9 @@ def _list_rows(result: CampaignResult) -> Iterator[tuple[str, str]]:
     yield "Validity", _list_counts(result.validity)
     pairs = f"{len(result.pairs)} of {len(list(combinations(FEATURES, 2)))} pairs of features"
     yield "Reached", f"{pairs}, {len(result.seeds_refusing)} of {len(list_refusals())} reasons to refuse a proposal"
+    yield "Not reached", _abbreviate(name for name in FEATURES if name not in result.features)
+    unchecked = "libp2p, RPC, the SDK and the journal, which only a devnet runs"
+    yield "Not checked", unchecked if result.behaviour_actions else f"Byzantine validators; {unchecked}"
     yield "Trace hash", result.get_trace_hash()
 
 

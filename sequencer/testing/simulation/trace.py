@@ -73,7 +73,7 @@ class Trace:
         return self._hash.hexdigest()
 
 
-class Recorder(Observer):
+class ActionRecorder(Observer):
     """An observer that adds every action of every node to a trace."""
 
     def __init__(self, trace: Trace) -> None:

@@ -28,9 +28,10 @@ from sequencer.testing.load.traffic import LoadTx
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.genesis import GENESIS_TIME_MS
+from sequencer.testing.simulation.ledgers import traffic as ledger_traffic
 from sequencer.testing.simulation.runtime.gossip import SimulatedGossip
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
-from sequencer.testing.simulation.runtime.node import Environment, Observer, SimulatedNode
+from sequencer.testing.simulation.runtime.node import Observer, SharedServices, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, Scheduler
 from sequencer.testing.simulation.runtime.scratch import remove_new_directories
 
@@ -42,7 +43,7 @@ FEE_TOLERANCE = 1.02
 """Fees may differ by this factor, because the bundles differ by a few bytes."""
 DELAYS_MS = (1, 50, 100, 200, 300)
 FAILING_SHARES = (0, 0.1, 0.3, 0.5)
-RATES_BY_VM = {"amm": (10, 50, 100), "evm": (10, 50), "geth": (3, 6)}
+RATES_BY_VM = {"amm": (10, 50, 100), "evm": (10, 50), "geth": (3, 6), "client": (10, 50)}
 """Bundles per second. They stay below the default gas target, and below the capacity of the simulated geth."""
 LOAD_SECONDS = 6
 MAX_BUNDLES = 120
@@ -53,7 +54,7 @@ class Conditions:
     """The network and the load of a trial."""
 
     vm: str = "amm"
-    """Bundles swap against one pool on `amm` rollups, and transfer a token on `evm` and `geth` rollups."""
+    """Bundles swap against one pool on `amm` rollups, and transfer a token on the others."""
     delay_ms: int = 50
     """The one-way time between any two nodes."""
     validators: int = 4
@@ -90,7 +91,7 @@ class TrafficTrial(Observer):
         self._conditions = conditions
         keys = [random.Random(f"{conditions.seed}/{number}").randbytes(32) for number in range(conditions.bundles)]
         rollups = ",".join(f"{name}:{conditions.vm}:executors={conditions.executors}" for name in ("left", "right"))
-        prepare = hot_pools.prepare if conditions.vm == "amm" else external.prepare
+        prepare = {"amm": hot_pools.prepare, "client": ledger_traffic.prepare}.get(conditions.vm, external.prepare)
         failures = replace(conditions.failures, seed=conditions.seed)
         self._spec, traffic = prepare(DevnetConfig(conditions.validators, rollups, seed=1), keys, failures)
         self.genesis = self._spec.genesis
@@ -130,7 +131,7 @@ class TrafficTrial(Observer):
         network = SimulatedNetwork(self._scheduler, seed, conditions.validators, profile, len(self._spec.executors))
         gossip = SimulatedGossip(self._scheduler, random.Random(seed), network)
         gossip.hop_ms = (conditions.delay_ms, conditions.delay_ms)
-        environment = Environment(
+        environment = SharedServices(
             scheduler=self._scheduler,
             seed=seed,
             network=network,
@@ -193,7 +194,7 @@ class TrafficTrial(Observer):
 
 
 class _ReliableExecutor(Executor):
-    geth_error_share = 0.0
+    client_error_share = 0.0
 
 
 def _is_expected(bundle: LoadTx, decision: Decision) -> bool:
@@ -203,7 +204,7 @@ def _is_expected(bundle: LoadTx, decision: Decision) -> bool:
 
 
 def run_traffic_trial(seed: int, features: Sequence[str], history: RunHistory) -> None:
-    """Run the seed's trial, and report a violation to `history`. Ethereum rollups occur only with their features."""
+    """Run the seed's trial, and report a violation to `history`. A VM other than `amm` needs its feature."""
     conditions = Conditions.draw(seed, [vm for vm in RATES_BY_VM if vm == "amm" or vm in features])
     trial = TrafficTrial(conditions)
     trial.run()

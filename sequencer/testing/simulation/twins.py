@@ -29,7 +29,7 @@ from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import ValidatorIndex
 from sequencer.testing.simulation.byzantine.node import ByzantineNode, SimulatedBehaviour
 from sequencer.testing.simulation.byzantine.twins import TwinNode
-from sequencer.testing.simulation.checkers.history import Violation
+from sequencer.testing.simulation.checkers.history import RuleViolation
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.runtime.network import LOST
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
@@ -142,7 +142,7 @@ def _renumber_byzantine(space: ScenarioSpace, scenario: TwinsScenario) -> TwinsS
 class TwinsResult:
     """The result of one scenario."""
 
-    violations: tuple[Violation, ...]
+    violations: tuple[RuleViolation, ...]
     has_equivocation: bool
     """Whether a Byzantine key signed two different votes of one kind in a partitioned view."""
     heights: int

@@ -15,7 +15,7 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.item import CheckedItem, SignedBundle
 from sequencer.protocol.primitives import Digest
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.client import START_US, STOP_US, Client
+from sequencer.testing.simulation.client import START_US, STOP_US, SimulatedClient
 from sequencer.testing.simulation.encryption import EncryptingClients
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
@@ -57,13 +57,13 @@ class Users(Observer):
         self._check = check
         self._reference = reference
         self._encrypting = encrypting
-        self._client: Client | None = None
+        self._client: SimulatedClient | None = None
         self._closing_epoch = -1
         self.submissions = 0
         """The number of times that the users have sent new transactions."""
         self.max_submissions: int | None = None
 
-    def start(self, client: Client) -> None:
+    def start(self, client: SimulatedClient) -> None:
         """Schedule the first submission."""
         self._client = client
         self._scheduler.call_at(START_US, self._submit_next, client)
@@ -84,7 +84,7 @@ class Users(Observer):
             return marker
         return None
 
-    def _submit_next(self, client: Client) -> None:
+    def _submit_next(self, client: SimulatedClient) -> None:
         if self._scheduler.now_us > STOP_US or self.submissions == self.max_submissions:
             return
         self.submissions += 1

@@ -30,12 +30,13 @@ from sequencer.protocol.items.bundle import (
     TimeWindow,
 )
 from sequencer.protocol.items.item import SignedBundle
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, Signature
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, Digest, Height, RollupId, Signature
 
 Sign: TypeAlias = Callable[[Address, bytes], Signature]
 """Returns the signature of an address over a message."""
 
 FOREVER = 2**40
+MARKER_PREFIX = "kv/mark/"
 ASSETS = ("ETH", "USD")
 """The traded assets. The genesis should hold balances and a pool for both."""
 MAX_RECENT = 64
@@ -66,8 +67,19 @@ def make_marker_key(bundle: Bundle) -> str:
     return _make_marker_key(bundle.payer, bundle.nonce_key, bundle.sequence)
 
 
+def find_markers(bundle: Bundle) -> list[tuple[RollupId, str]]:
+    """Return the distinct (rollup, marker key) pairs that the bundle sets."""
+    found = [
+        (leg.rollup, str(operation.arguments[0]))
+        for leg in bundle.legs
+        for operation in leg.operations
+        if operation.name == "set" and str(operation.arguments[0]).startswith(MARKER_PREFIX)
+    ]
+    return list(dict.fromkeys(found))
+
+
 def _make_marker_key(payer: Address, nonce_key: int, sequence: int) -> str:
-    return f"kv/mark/{payer.hex()[:16]}.{nonce_key}.{sequence}"
+    return f"{MARKER_PREFIX}{payer.hex()[:16]}.{nonce_key}.{sequence}"
 
 
 @dataclass(slots=True)
@@ -82,8 +94,6 @@ class Workload:
     mix: Mix = DEFAULT_MIX
     sequences: dict[tuple[Address, int], int] = field(default_factory=dict)
     """The next sequence number per payer and nonce key, assuming that all valid items are admitted."""
-    uses_secured: bool = False
-    """Whether legs go to secured rollups too, which refuse some of them (W3)."""
     _recent: list[tuple[Digest, bytes]] = field(default_factory=list)
     _funded: list[Address] = field(init=False)
 
@@ -93,9 +103,8 @@ class Workload:
 
     @property
     def rollups(self) -> list[Rollup]:
-        """The rollups that execute operations."""
-        rollups = (rollup for rollup in self.genesis.rollups if rollup.has_operations)
-        return [rollup for rollup in rollups if self.uses_secured or not rollup.is_secured]
+        """The rollups that execute operations, except the secured ones, which refuse some legs (W3)."""
+        return [rollup for rollup in self.genesis.rollups if rollup.has_operations and not rollup.is_secured]
 
     def make_item(self, height: Height) -> bytes:
         """Return the next item, made for inclusion near `height`."""

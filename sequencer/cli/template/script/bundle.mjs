@@ -52,8 +52,9 @@ export async function sendBundle(legs, { validSeconds = 120 } = {}) {
 
   const { bundleHash } = await request("seq_sendRawBundle", { txs: signed, validUntil: toHex(validUntil) });
   for (const deadline = Date.now() + 1000 * (validSeconds + 10); Date.now() < deadline; ) {
-    const report = await request("seq_getRawBundle", bundleHash);
-    if (report && report.status !== "pending") return { bundleHash, ...report };
+    // Another signer can change the bundle's hash by signing again with other fees, so follow the first leg.
+    const report = (await request("seq_getRawBundle", keccak256(signed[0]))) ?? (await request("seq_getRawBundle", bundleHash));
+    if (report && report.status !== "pending") return report;
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
   throw new Error(`the outcome of bundle ${bundleHash} is unknown`);

@@ -1,7 +1,14 @@
 // Deploys BridgedToken to both chains, sends a cross-chain call, and sends a bundle that aborts. Run `forge build` first.
-import { encodeFunctionData } from "viem";
+import { createClient, encodeFunctionData, http } from "viem";
 import { writeContract } from "viem/actions";
 import { a, account, b, chainA, chainB, deployOnAllChains, send, SEQUENCER_RPC } from "./chains.mjs";
+
+const { rollups } = await createClient({ transport: http(SEQUENCER_RPC) }).request({ method: "seq_status" });
+const external = rollups.find((rollup) => rollup.kind !== "embedded" && [chainA, chainB].includes(Number(rollup.evm_chain_id)));
+if (external) {
+  console.error(`${external.name} runs on executors, but cross-chain calls need embedded rollups. Start \`sequencer devnet --evm\`.`);
+  process.exit(1);
+}
 
 const args = ["Silver", "SLV", account.address, 1000n, [chainA, chainB]];
 const { address: token, abi } = await deployOnAllChains("BridgedToken", args);

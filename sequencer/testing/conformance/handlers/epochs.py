@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.codec import decode, encode
@@ -44,6 +45,28 @@ def _verify_with_light_client(given: Json) -> Json:
     return {"valid": True, "height": str(receipt.height), "epoch": receipt.certificate.epoch}
 
 
+def _follow_upgrades(given: Json) -> Json:
+    start = given["trust"]
+    trust = start and TrustedEpoch(start["epoch"], from_hex(start["digest"]))
+    light = LightClient(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519, trust)
+    now_ms = int(given["now_ms"])
+    try:
+        if start is not None:
+            successors = [Genesis.from_bytes(from_hex(file)) for file in start["successors"]]
+            light.start_after_upgrades(successors, decode(from_hex(start["change"]), EpochChange, "change"), now_ms)
+        for step in given["steps"]:
+            if "change" in step:
+                light.apply(decode(from_hex(step["change"]), EpochChange, "change"), now_ms)
+            else:
+                certificate = decode(from_hex(step["certificate"]), CommitmentCertificate, "certificate")
+                light.follow(Genesis.from_bytes(from_hex(step["genesis"])), certificate, now_ms)
+        if given["receipt"] is not None:
+            verify_trusted(verify_receipt, from_hex(given["receipt"]), light, now_ms)
+    except (DecodeError, VerificationError, TrustExpiredError, ForkError):
+        return {"valid": False}
+    return {"valid": True, "genesis_hash": to_hex(light.genesis.hash)}
+
+
 def _compare_ends(given: Json) -> Json:
     light = LightClient(Genesis.from_bytes(from_hex(given["genesis"])), verify_ed25519)
     try:
@@ -64,6 +87,7 @@ def _make_base(given: Json) -> Json:
 HANDLERS = {
     "epoch_change": _follow,
     "light_client": _verify_with_light_client,
+    "successor": _follow_upgrades,
     "epoch_fork": _compare_ends,
     "base_header": _make_base,
 }

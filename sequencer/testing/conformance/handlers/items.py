@@ -74,7 +74,7 @@ def _list_legs(checked: CheckedItem) -> list[tuple[int, bytes]]:
 def _measure(given: Json) -> Json:
     genesis = Genesis.from_bytes(from_hex(given["genesis"]))
     bundle = decode(from_hex(given["bundle"]), Bundle, "bundle")
-    secured = genesis.item_rules.securities
+    secured = genesis.item_rules.secured_kinds
     uses = Counter[str]()
     step_fees = 0
     for usage in list_usage(bundle, secured):

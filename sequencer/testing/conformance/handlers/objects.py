@@ -23,7 +23,7 @@ from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import DecodeError, PeerError, VerificationError
 from sequencer.protocol.ethereum.binding import compute_binding
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.host.peer_messages import Stream, decode_message, encode_message, get_message_epoch
+from sequencer.protocol.host.peer_messages import StreamKind, decode_message, encode_message, get_message_epoch
 from sequencer.protocol.items.accusation import Offence
 from sequencer.protocol.items.attestation import Attestation, ExecutorVote
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation
@@ -228,7 +228,7 @@ def _describe_genesis(given: Json) -> Json:
 
 
 def _decode_message(given: Json) -> Json:
-    message = decode_message(data := from_hex(given["bytes"]), Stream(given["stream"]))
+    message = decode_message(data := from_hex(given["bytes"]), StreamKind(given["stream"]))
     assert encode_message(message) == data
     return {"message": type(message).__name__}
 
@@ -243,7 +243,7 @@ def _compare_signatures(given: Json) -> Json:
 
 def _route_message(given: Json) -> Json:
     data = b"".join(from_hex(part) * count for part, count in given["parts"])
-    return {"epoch": get_message_epoch(decode_message(data, Stream(given["stream"])))}
+    return {"epoch": get_message_epoch(decode_message(data, StreamKind(given["stream"])))}
 
 
 def _verify_manifest(given: Json) -> Json:

@@ -74,10 +74,10 @@ class _Script(EventHandler):
 
 async def _run_steps(given: Json) -> Json:
     # These modules load libp2p, which the other handlers should not wait for.
-    from p2p.connection import Connection
+    from p2p.connection import PeerConnection
     from p2p.session import Session
 
-    class NegotiatedConnection(Connection):
+    class NegotiatedConnection(PeerConnection):
         async def open_stream(self, *protocols: str) -> Stream:
             return self.muxer.open_stream()
 
@@ -86,8 +86,8 @@ async def _run_steps(given: Json) -> Json:
 
     script = _Script()
     closed_at = None
-    connection = NegotiatedConnection("peer", Muxer(script, is_initiator=False))
-    session = Session(connection, given["stream"], [""], Counter())
+    connection = NegotiatedConnection("peer", Muxer(script, is_initiator=False), "127.0.0.1")
+    session = Session(connection, given["stream"], {"": None}, Counter())
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connection.run)
         deliver = partial(nursery.start_soon, session.deliver, "peer", script)

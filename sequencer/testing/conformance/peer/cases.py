@@ -22,9 +22,9 @@ from sequencer.protocol.host import peer_messages as wire
 from sequencer.replica.sync.block_sync import MIN_BEHIND_HEIGHTS
 from sequencer.testing.conformance.peer.chain import ABSENT, LEADER, NODE, POWERS, SPARES, VOTER, ScriptedChain
 from sequencer.testing.conformance.peer.scripted_peer import NODE_NAME
-from sequencer.testing.conformance.peer.session import Session, require
+from sequencer.testing.conformance.peer.session import PeerTestSession, require
 
-Script: TypeAlias = Callable[[Session], Awaitable[None]]
+Script: TypeAlias = Callable[[PeerTestSession], Awaitable[None]]
 LONGEST_VIEW_TIMEOUT_MS = 60_000
 """With this timeout, only the scripted validators end a view, however slow the machine is."""
 
@@ -55,14 +55,14 @@ def _make_closing_header(chain: ScriptedChain) -> BlockHeader:
 
 
 @_case("handshake", "messages#hello.1", "sends Hello first")
-async def _greet(session: Session) -> None:
+async def _greet(session: PeerTestSession) -> None:
     require("first message", "Hello", type(session.leader.greeting).__name__)
     hello = await session.leader.expect("a Hello", wire.Hello)
     require("genesis hash", session.chain.genesis.hash, hello.genesis_hash)
 
 
 @_case("handshake", "F5", "reports its finalized block and its votes to a new peer")
-async def _report_progress(session: Session) -> None:
+async def _report_progress(session: PeerTestSession) -> None:
     await session.add_block()
     session.enter_view()
     await session.propose(header := session.chain.make_header())
@@ -75,11 +75,11 @@ async def _report_progress(session: Session) -> None:
 
 
 @_case("handshake", "p2p#transport.6", "dials a validator that does not dial")
-async def _dial(session: Session) -> None:
+async def _dial(session: PeerTestSession) -> None:
     await session.connect(session.make_peer(next(session.spares), is_dialed=True))
 
 
-async def _refuse_hello(change: Callable[[wire.Hello], wire.Hello], session: Session) -> None:
+async def _refuse_hello(change: Callable[[wire.Hello], wire.Hello], session: PeerTestSession) -> None:
     peer = session.make_peer(next(session.spares))
     peer.make_hello = lambda: change(session.chain.make_hello())
     await (await session.connect(peer)).expect_disconnection()
@@ -90,7 +90,7 @@ _case("handshake", "messages#hello.2", "rejects another genesis")(
 )
 
 
-async def _fill_lane(session: Session) -> Batch:
+async def _fill_lane(session: PeerTestSession) -> Batch:
     def find(items: list[bytes]) -> Batch | None:
         return session.leader.find(Batch, lambda batch: not set(items).isdisjoint(decode_payload(batch.payload)))
 
@@ -98,7 +98,7 @@ async def _fill_lane(session: Session) -> Batch:
 
 
 @_case("gossip", "O7 L2", "pushes a gossiped bundle in a batch, and serves that batch")
-async def _include_gossip(session: Session) -> None:
+async def _include_gossip(session: PeerTestSession) -> None:
     header = (batch := await _fill_lane(session)).header
     require("lane and integrity", (session.chain.get_index(NODE), True), (header.lane, batch.is_payload_intact))
     session.leader.send(wire.GetBatches(header.lane, batch.digest, header.position, header.position, header.epoch))
@@ -106,7 +106,7 @@ async def _include_gossip(session: Session) -> None:
 
 
 @_case("gossip", "p2p#items.7", "forwards a follower's bundle under the follower's signature")
-async def _forward_gossip(session: Session) -> None:
+async def _forward_gossip(session: PeerTestSession) -> None:
     def find(items: list[bytes]) -> GossipArrived | None:
         return session.leader.find(GossipArrived, lambda m: m.peer_id != own and any(item in m.data for item in items))
 
@@ -116,7 +116,7 @@ async def _forward_gossip(session: Session) -> None:
 
 
 @_case("gossip", "p2p#items.4 p2p#bans.1", "bans the origin of forged bundles, and forwards none")
-async def _refuse_gossip(session: Session) -> None:
+async def _refuse_gossip(session: PeerTestSession) -> None:
     follower = await session.connect(session.make_peer(None))
     signature = b"\x01" * 64
     await session.gossip_until(
@@ -127,7 +127,7 @@ async def _refuse_gossip(session: Session) -> None:
 
 
 @_case("voting", "V1 C1", "votes for a valid proposal, and to finalize it once exactly a quorum has")
-async def _vote(session: Session) -> None:
+async def _vote(session: PeerTestSession) -> None:
     chain = session.chain
     session.enter_view()
     await session.propose(header := chain.make_header())
@@ -138,7 +138,7 @@ async def _vote(session: Session) -> None:
 
 
 @_case("voting", "L3 E2", "executes a pushed batch and signs the commitment")
-async def _execute(session: Session) -> None:
+async def _execute(session: PeerTestSession) -> None:
     session.enter_view()
     session.leader.send(batch := session.chain.make_batch(LEADER))
     await session.propose(header := session.chain.make_header(batch))
@@ -146,13 +146,13 @@ async def _execute(session: Session) -> None:
 
 
 @_case("voting", "L6", "fetches a proposed batch from the leader")
-async def _fetch(session: Session) -> None:
+async def _fetch(session: PeerTestSession) -> None:
     session.enter_view()
     await session.propose(header := session.chain.make_header(session.chain.make_batch(ABSENT)))
     await session.finalize(header)
 
 
-async def _refuse_block(change: Callable[[BlockHeader], BlockHeader], session: Session) -> None:
+async def _refuse_block(change: Callable[[BlockHeader], BlockHeader], session: PeerTestSession) -> None:
     session.enter_view()
     session.leader.send(session.chain.make_proposal(change(session.chain.make_header())))
     await session.expect_vote(VoteKind.NULLIFY)
@@ -172,14 +172,14 @@ _case("voting", "V9", "nullifies a block with a reserved flag")(
 )
 
 
-async def _expect_withheld_vote(session: Session, proposal: Proposal) -> None:
+async def _expect_withheld_vote(session: PeerTestSession, proposal: Proposal) -> None:
     session.leader.send(proposal)
     session.leader.send(session.chain.make_vote(VoteKind.NULLIFY))  # The node must follow the leader (V11).
     await session.expect_vote(VoteKind.NULLIFY)
 
 
 @_case("voting", "V3", "withholds its vote from a block that skips a view without a nullification")
-async def _skip_view(session: Session) -> None:
+async def _skip_view(session: PeerTestSession) -> None:
     chain = session.chain
     withheld = chain.nullify()
     session.enter_view()
@@ -188,14 +188,14 @@ async def _skip_view(session: Session) -> None:
 
 
 @_case("voting", "V6", "withholds its vote from a block whose batch nobody serves")
-async def _withhold_batch(session: Session) -> None:
+async def _withhold_batch(session: PeerTestSession) -> None:
     session.enter_view()
     header = session.chain.make_header(session.chain.make_batch(ABSENT, is_served=False))
     await _expect_withheld_vote(session, session.chain.make_proposal(header))
 
 
 @_case("voting", "V11 V12", "casts no other vote in a view after its nullify vote")
-async def _keep_nullify(session: Session) -> None:
+async def _keep_nullify(session: PeerTestSession) -> None:
     chain = session.chain
     leader = session.leader
     session.enter_view()
@@ -209,7 +209,7 @@ async def _keep_nullify(session: Session) -> None:
     require("vote after the nullify vote", None, vote)
 
 
-async def _expect_proposal(session: Session) -> Proposal:
+async def _expect_proposal(session: PeerTestSession) -> Proposal:
     await session.add_block()
     session.enter_view(NODE)
     chain = session.chain
@@ -223,7 +223,7 @@ async def _expect_proposal(session: Session) -> Proposal:
 
 
 @_case("leading", "P1 P3", "proposes a child of the finalized block, and justifies the skipped views")
-async def _lead(session: Session) -> None:
+async def _lead(session: PeerTestSession) -> None:
     proposal = await _expect_proposal(session)
     header = proposal.header
     head = session.chain.head
@@ -235,14 +235,14 @@ async def _lead(session: Session) -> None:
 
 
 @_case("leading", "P2", "proposes its own batch")
-async def _lead_with_batch(session: Session) -> None:
+async def _lead_with_batch(session: PeerTestSession) -> None:
     lane = (await _fill_lane(session)).header.lane
     tip = (await _expect_proposal(session)).header.cut[lane]
     await session.leader.expect("the batch at the proposed tip", Batch, lambda batch: batch.digest == tip.digest)
 
 
 @_case("syncing", "R2", "catches up with blocks that it has missed")
-async def _catch_up(session: Session) -> None:
+async def _catch_up(session: PeerTestSession) -> None:
     chain = session.chain
     for _ in range(2 * MIN_BEHIND_HEIGHTS):
         chain.skip_to(LEADER)
@@ -253,7 +253,7 @@ async def _catch_up(session: Session) -> None:
 
 
 @_case("syncing", "R2 p2p#serving-followers.1", "serves finalized blocks to a follower")
-async def _serve_blocks(session: Session) -> None:
+async def _serve_blocks(session: PeerTestSession) -> None:
     await session.add_block()
     follower = await session.connect(session.make_peer(None))
     blocks = session.chain.blocks[-MIN_BEHIND_HEIGHTS:]
@@ -265,7 +265,7 @@ async def _serve_blocks(session: Session) -> None:
 
 
 @_case("syncing", "R2", "bans a peer that serves a forged finalization")
-async def _refuse_blocks(session: Session) -> None:
+async def _refuse_blocks(session: PeerTestSession) -> None:
     chain = session.chain
     peer = session.make_peer(next(session.spares))
     header = chain.make_header()
@@ -276,7 +276,7 @@ async def _refuse_blocks(session: Session) -> None:
     await session.add_block()
 
 
-async def _refuse_frame(stream: StreamName, payload: bytes, session: Session) -> None:
+async def _refuse_frame(stream: StreamName, payload: bytes, session: PeerTestSession) -> None:
     peer = await session.connect(session.make_peer(None) if stream == "open" else None)
     peer.send_bytes(stream, payload)
     await peer.expect_disconnection()
@@ -298,7 +298,7 @@ _case("invalid", "p2p#framing.1", "disconnects a follower after an oversized fra
 )
 
 
-async def _refuse_message(make: Callable[[ScriptedChain, int], wire.PeerMessage], session: Session) -> None:
+async def _refuse_message(make: Callable[[ScriptedChain, int], wire.PeerMessage], session: PeerTestSession) -> None:
     session.enter_view()
     peer = await session.connect(session.make_peer(sender := next(session.spares)))
     peer.send(make(session.chain, sender))
@@ -326,7 +326,7 @@ _case("epochs", "E3", "nullifies a block that closes the epoch early")(
 )
 
 
-async def _expect_epoch(session: Session) -> None:
+async def _expect_epoch(session: PeerTestSession) -> None:
     base = session.chain.head
     hello = await session.leader.expect(f"a Hello in epoch {base.epoch}", wire.Hello, lambda h: h.epoch == base.epoch)
     require("base header", base.digest, hello.finalized_digest)
@@ -334,7 +334,7 @@ async def _expect_epoch(session: Session) -> None:
 
 
 @_case("epochs", "E5 E6", "enters the next epoch, drops an old vote, and serves the epoch change")
-async def _change_epoch(session: Session) -> None:
+async def _change_epoch(session: PeerTestSession) -> None:
     chain = session.chain
     leader = session.leader
     session.enter_view()
@@ -351,7 +351,7 @@ async def _change_epoch(session: Session) -> None:
 
 
 @_case("epochs", "E6", "catches up with an epoch change that it has missed")
-async def _miss_epoch(session: Session) -> None:
+async def _miss_epoch(session: PeerTestSession) -> None:
     session.chain.skip_to(LEADER)
     session.chain.finalize(_make_closing_header(session.chain))
     session.leader.network.reconnect(NODE_NAME)
@@ -360,8 +360,17 @@ async def _miss_epoch(session: Session) -> None:
 
 
 @_case("voting", "T2 T4 F3", "nullifies a silent leader's view, and resends the vote", timeout_ms=100)
-async def _time_out(session: Session) -> None:
+async def _time_out(session: PeerTestSession) -> None:
     session.enter_view()
     vote = await session.expect_vote(VoteKind.NULLIFY)
     require("entry certificate", session.chain.make_vote(VoteKind.NULLIFY).entry_certificate, vote.entry_certificate)
     await session.leader.expect("the resent vote", Vote, lambda resent: resent.view == vote.view and resent.is_resend)
+
+
+@_case("syncing", "F9.1 F9.2", "asks validators and a discovered peer for blocks once it is cut off", timeout_ms=100)
+async def _ask_when_cut_off(session: PeerTestSession) -> None:
+    follower = await session.connect(session.make_peer(None, is_advertised=True))
+    height = len(session.chain.blocks) + 1
+    follower.send(wire.SyncRequest(height, 1))
+    for peer in (session.leader, session.voter, follower):
+        await peer.expect("a request for blocks", wire.SyncRequest, lambda request: request.from_height == height)

@@ -9,7 +9,7 @@ from itertools import count
 
 from p2p.addresses import compute_peer_id
 from sequencer.execution.engine.engine import ExecutionEngine
-from sequencer.node.genesis.network import NetworkConfig, NetworkSpec, create_network
+from sequencer.node.genesis.network import GenesisOptions, NetworkSpec, create_network
 from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.node.home.home import VALIDATOR_HOSTS
 from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash, decode_payload, encode_payload
@@ -25,7 +25,7 @@ from sequencer.protocol.items.item import check_item
 from sequencer.protocol.primitives import Digest, Signature, Tip, ValidatorIndex
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer.sdk.builder import Account
-from sequencer.testing.devnet.traffic.signer import Payer, Signer
+from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 
 POWERS = (8, 24, *(1,) * 16)
 """The voting power of each validator.
@@ -54,7 +54,7 @@ def make_network(view_timeout_ms: int) -> NetworkSpec:
     """Return a new network in which the node has the highest peer ids, so that the scripted validators dial it."""
     parameters = PARAMETERS | dict.fromkeys(("view_timeout_base_ms", "max_view_timeout_ms"), view_timeout_ms)
     entries = [f"{name}={value}" for name, value in parameters.items()]
-    config = NetworkConfig("conformance", parse_rollups("alpha"), parameters=entries)
+    config = GenesisOptions("conformance", parse_rollups("alpha"), parameters=entries)
     network = create_network(config, [f"val{index}" for index in range(len(POWERS))])
     seeds = sorted((secrets.token_bytes(32) for _ in POWERS for _ in VALIDATOR_HOSTS), key=compute_peer_id)
     keys = []
@@ -125,10 +125,10 @@ class ScriptedChain:
 
     def make_item(self) -> bytes:
         """Return a new, valid bundle that depends on no other."""
-        payer = Payer(self._account, next(self._nonce_keys), 0)
+        payer = TrafficPayer(self._account, next(self._nonce_keys), 0)
         write = Operation("set", ("kv/conformance", payer.nonce_key + 1))
         leg = Leg(self.genesis.rollups[0].id, self._account.address, (), (write,), None)
-        return Signer(self.genesis).sign([leg], payer).item.item_bytes
+        return TrafficSigner(self.genesis).sign([leg], payer).item.item_bytes
 
     def make_batch(self, owner: ValidatorIndex, *, is_served: bool = True) -> Batch:
         """Return the batch after the owner's finalized one, with one bundle."""

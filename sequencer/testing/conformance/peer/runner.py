@@ -11,7 +11,7 @@ import trio
 
 from sequencer.protocol.errors import PeerError
 from sequencer.testing.conformance.peer.cases import CASES, PeerCase
-from sequencer.testing.conformance.peer.session import Session
+from sequencer.testing.conformance.peer.session import PeerTestSession
 from sequencer.testing.conformance.results import CaseFailed, CaseSkipped, Check, Result, run_check
 from sequencer.testing.devnet.errors import DevnetError
 
@@ -32,7 +32,7 @@ class PeerRunner:
         ]
         self._command = command
         self._seconds = seconds
-        self._session: Session | None = None
+        self._session: PeerTestSession | None = None
         self._is_reachable = True
 
     def run(self, checks: Iterable[Check], on_result: Callable[[Result], None]) -> None:
@@ -60,7 +60,9 @@ class PeerRunner:
             await self._stop()
         if self._session is None:
             directory = Path(mkdtemp(dir=self._directory))
-            self._session = Session(self._nursery, directory, self._command, case.view_timeout_ms, self._seconds)
+            self._session = PeerTestSession(
+                self._nursery, directory, self._command, case.view_timeout_ms, self._seconds
+            )
             self._is_reachable = False
         session = self._session
         session.exchange.lines.clear()

@@ -19,7 +19,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.peer_messages import (
     Hello,
     PeerMessage,
-    Stream,
+    StreamKind,
     decode_message,
     decode_open_message,
     encode_message,
@@ -83,7 +83,7 @@ class ScriptedPeer(events.EventHandler):
             if stream == "open":
                 message = decode_open_message(payload)
             else:
-                message = decode_message(payload, Stream(stream))
+                message = decode_message(payload, StreamKind(stream))
         except DecodeError as error:
             self._exchange.record(NODE_NAME, self.name, payload)
             self._exchange.violation = f"the node sent an invalid message (messages#peer-messages.1): {error}"

@@ -54,7 +54,7 @@ def require(subject: str, expected: object, actual: object) -> None:
         raise CaseFailed(f"wrong {subject}: expected {describe(expected)}, got {describe(actual)}")
 
 
-class Session:
+class PeerTestSession:
     """Starts the user's program as `devnet --node` does, and connects scripted peers to it."""
 
     leader: ScriptedPeer
@@ -110,14 +110,20 @@ class Session:
         with trio.CancelScope(shield=True):
             await self.process.stop()
 
-    def make_peer(self, validator: ValidatorIndex | None, *, is_dialed: bool = False) -> ScriptedPeer:
-        """Return a validator, or a follower for None. Only one side can dial, since simultaneous dials both fail."""
+    def make_peer(
+        self, validator: ValidatorIndex | None, *, is_dialed: bool = False, is_advertised: bool = False
+    ) -> ScriptedPeer:
+        """Return a validator, or a follower for None. Only one side can dial, since simultaneous dials both fail.
+
+        With `is_advertised`, a follower sends the node a peer record.
+        """
         node = self._homes[NODE]
         votes, data, public = (
             RemoteHost(compute_peer_ids(node.keys)[role], "" if is_dialed else address.multiaddress)
             for role, address in get_p2p_addresses(node).items()
         )
-        host = LocalHost(secrets.token_bytes(32), ANY_PORT)
+        advertised = find_free_addresses(1)[0].multiaddress if is_advertised else ""
+        host = LocalHost(secrets.token_bytes(32), advertised or ANY_PORT)
         remote = RemotePeer(NODE_NAME, None, None, public)
         config = NetworkConfig(
             name="follower",
@@ -126,6 +132,7 @@ class Session:
             votes=None,
             data=None,
             peers=(remote,),
+            advertised_address=advertised,
             silence_seconds=START_SECONDS,
         )
         if validator is not None:

@@ -8,7 +8,7 @@ from functools import partial
 
 from sequencer.testing.conformance.results import require_equal
 from sequencer.testing.conformance.rpc.chain import verify_block
-from sequencer.testing.conformance.rpc.client import Client, Outcome, RpcCheck, require_fields, to_json
+from sequencer.testing.conformance.rpc.client import CheckingClient, ProvenOutcome, RpcCheck, require_fields, to_json
 from sequencer.testing.conformance.vectors import Json
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import from_hex, to_hex
@@ -24,7 +24,7 @@ REJECTED = -32003
 class _Sender:
     """The first dev account, with a fresh value that its bundles write on both rollups."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: CheckingClient) -> None:
         self.client = client
         self.seed = from_hex(client.read_dev_accounts()[0]["seed"])
         self.address = get_public_key(self.seed)
@@ -56,7 +56,7 @@ class _Sender:
         """Return the parameters of `seq_sendTransaction`."""
         return {"transaction": {"item": encode(SignedBundle(bundle, (sign(self.seed, bundle.signing_bytes),)))}}
 
-    def execute(self, bundle: Bundle, reason: str = "") -> Outcome:
+    def execute(self, bundle: Bundle, reason: str = "") -> ProvenOutcome:
         """Send a bundle, and require a commit or else an abort with this reason."""
         result = self.client.call("seq_sendTransaction", self.sign(bundle))
         require_fields("result of seq_sendTransaction", {"id": to_hex(bundle.id)}, result)
@@ -82,13 +82,13 @@ class _Sender:
         return self.build(key="kv/"), f"NO:{self.rollups[1].name}:BAD_KEY@legs[1].operations[0]"
 
 
-def _start(client: Client) -> _Sender:
+def _start(client: CheckingClient) -> _Sender:
     sender = _Sender(client)
     client.wait_for_certificate()  # The height before an outcome then has proofs too.
     return sender
 
 
-def _check_commit(client: Client) -> None:
+def _check_commit(client: CheckingClient) -> None:
     sender = _start(client)
     bundle = sender.build()
     height = sender.execute(bundle).height
@@ -101,7 +101,7 @@ def _check_commit(client: Client) -> None:
     require_equal("outcomes of the bundle in its block", ["COMMIT"], outcomes)
 
 
-def _check_abort(client: Client, is_condition: bool) -> None:
+def _check_abort(client: CheckingClient, is_condition: bool) -> None:
     sender = _start(client)
     bundle, reason = sender.build_failing()
     if is_condition:
@@ -111,7 +111,7 @@ def _check_abort(client: Client, is_condition: bool) -> None:
     require_equal("values after the abort", sender.read_values(height - 1), sender.read_values(height))
 
 
-def _check_fee(client: Client, is_abort: bool) -> None:
+def _check_fee(client: CheckingClient, is_abort: bool) -> None:
     sender = _start(client)
     prices = client.genesis.parameters
     bundle, reason = sender.build_failing() if is_abort else (sender.build(), "")
@@ -128,7 +128,7 @@ def _check_fee(client: Client, is_abort: bool) -> None:
     require_equal("fee balance and sequence number", [balance - fee, sequence + 1], list(after))
 
 
-def _check_replay(client: Client) -> None:
+def _check_replay(client: CheckingClient) -> None:
     sender = _start(client)
     bundle = sender.build()
     height = sender.execute(bundle).height
@@ -142,7 +142,7 @@ def _check_replay(client: Client) -> None:
     require_equal("account after the replay", list(sender.read_account(height)), list(sender.read_account(later)))
 
 
-def _check_rejection(client: Client, reason: str) -> None:
+def _check_rejection(client: CheckingClient, reason: str) -> None:
     sender = _Sender(client)
     bundle = sender.build()
     match reason:

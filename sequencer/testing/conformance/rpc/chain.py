@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer.testing.conformance.results import require_equal
-from sequencer.testing.conformance.rpc.client import NOT_FOUND, Client, RpcCheck, require_fields
+from sequencer.testing.conformance.rpc.client import NOT_FOUND, CheckingClient, RpcCheck, require_fields
 from sequencer.testing.conformance.vectors import Json
 from sequencer_spec.encoding import decode, encode
 from sequencer_spec.generators.case import from_hex, to_hex
@@ -15,7 +15,7 @@ from sequencer_spec.types.outcome import Status
 CHECKED_BLOCKS = 16
 
 
-def verify_block(client: Client, block: Json, height: int) -> Commitment:
+def verify_block(client: CheckingClient, block: Json, height: int) -> Commitment:
     """Return the commitment of a block from `seq_getBlock`, after checking the block's contents against it."""
     commitment: Commitment = decode(from_hex(block["commitment"]["bytes"]), Commitment)
     leaves = {entry["id"]: list(map(from_hex, entry["leaves"])) for entry in block["rollups"]}
@@ -40,12 +40,12 @@ def verify_block(client: Client, block: Json, height: int) -> Commitment:
     return commitment
 
 
-def _check_genesis(client: Client) -> None:
+def _check_genesis(client: CheckingClient) -> None:
     for method in ("seq_genesis", "seq_status"):
         require_fields(f"result of {method}", {"genesis_hash": to_hex(client.genesis.hash)}, client.call(method))
 
 
-def _check_members(client: Client) -> None:
+def _check_members(client: CheckingClient) -> None:
     genesis = client.genesis
     current = client.call("seq_validators")
     committee = client.get_committee(current["epoch"])
@@ -75,7 +75,7 @@ def _check_members(client: Client) -> None:
     require_fields("result of seq_rollups", rollups, client.call("seq_rollups"))
 
 
-def _check_blocks(client: Client) -> None:
+def _check_blocks(client: CheckingClient) -> None:
     start = client.wait_for_certificate(3)
     encoded = client.call("seq_getBlocks", {"from": start})["certificate"]
     certificate: CommitmentCertificate = decode(from_hex(encoded["bytes"]), CommitmentCertificate)
@@ -96,7 +96,7 @@ def _check_blocks(client: Client) -> None:
         require_equal(subject, to_hex(commitment.digest), to_hex(digest))
 
 
-def _check_future(client: Client) -> None:
+def _check_future(client: CheckingClient) -> None:
     height = client.wait_for_certificate() + 10**9
     error = {"code": NOT_FOUND, "data": {"reason": "future"}}
     client.require_error("seq_getBlock", {"height": height}, error)

@@ -6,7 +6,7 @@ from functools import partial
 
 from sequencer.testing.conformance.results import CaseFailed, Check
 from sequencer.testing.conformance.rpc import bundles, chain, errors, evm
-from sequencer.testing.conformance.rpc.client import Client, RpcCheck
+from sequencer.testing.conformance.rpc.client import CheckingClient, RpcCheck
 from sequencer_spec.encoding import InvalidError
 
 GROUPS = {"errors": errors.CHECKS, "bundles": bundles.CHECKS, "evm": evm.CHECKS, "chain": chain.CHECKS}
@@ -16,7 +16,7 @@ The chain comes last, so that its latest blocks are not empty.
 """
 
 
-def bind_checks(client: Client) -> list[Check]:
+def bind_checks(client: CheckingClient) -> list[Check]:
     """Return the checks of one node."""
     return [
         Check(group, check.name, tuple(check.rules.split()), partial(_run, check, client))
@@ -25,7 +25,7 @@ def bind_checks(client: Client) -> list[Check]:
     ]
 
 
-def _run(check: RpcCheck, client: Client) -> None:
+def _run(check: RpcCheck, client: CheckingClient) -> None:
     try:
         check.run(client)
     except InvalidError as error:

@@ -30,17 +30,17 @@ class RpcCheck(NamedTuple):
 
     name: str
     rules: str
-    run: Callable[[Client], None]
+    run: Callable[[CheckingClient], None]
 
 
-class Outcome(NamedTuple):
+class ProvenOutcome(NamedTuple):
     """The proven outcome of an item, with the unproven receipt that carried it."""
 
     height: int
     receipt: Json
 
 
-class Client:
+class CheckingClient:
     """A connection to the node under test. Its methods raise `CaseFailed` if an answer is wrong or late."""
 
     def __init__(self, url: str, timeout_seconds: float) -> None:
@@ -159,7 +159,7 @@ class Client:
         require_fields("result of seq_getState", {"height": height, "value": to_json(value)}, result)
         return value
 
-    def require_outcome(self, item_id: bytes, legs: list[tuple[int, bytes]], reason: str) -> Outcome:
+    def require_outcome(self, item_id: bytes, legs: list[tuple[int, bytes]], reason: str) -> ProvenOutcome:
         """Wait for a receipt that proves these legs (rollup and digest), and a commit or else this abort reason."""
         receipt = self.poll(
             "a final receipt",
@@ -190,7 +190,7 @@ class Client:
             "legs": [{"leg_hash": to_hex(digest), "position": place.leaf_path.index} for digest, place in proof.legs],
         }
         require_fields("receipt", fields, receipt)
-        return Outcome(proof.chain.commitments[proof.decided_after].height, receipt)
+        return ProvenOutcome(proof.chain.commitments[proof.decided_after].height, receipt)
 
 
 def to_json(value: int | bytes | None) -> Json:

@@ -6,7 +6,7 @@ import json
 from functools import partial
 
 from sequencer.testing.conformance.results import require_equal
-from sequencer.testing.conformance.rpc.client import Client, RpcCheck, require_fields
+from sequencer.testing.conformance.rpc.client import CheckingClient, RpcCheck, require_fields
 from sequencer.testing.conformance.vectors import Json
 
 PARSE_ERROR = -32700
@@ -20,24 +20,24 @@ def _format_call(method: str = "seq_status", parameters: str = "{}") -> str:
 
 
 def _check_status(
-    client: Client, status: int, path: str = "/", method: str = "POST", headers: dict[str, str] | None = None
+    client: CheckingClient, status: int, path: str = "/", method: str = "POST", headers: dict[str, str] | None = None
 ) -> None:
     actual, response = client.send(_format_call() if method == "POST" else "", path, headers, method)
     require_equal("HTTP status", status, actual)
     require_fields("response", {"id": None, "error": {"code": INVALID_REQUEST}}, response)
 
 
-def _check_code(client: Client, body: str, code: int) -> None:
+def _check_code(client: CheckingClient, body: str, code: int) -> None:
     status, response = client.send(body)
     require_equal("HTTP status", 200, status)
     require_fields("response", {"jsonrpc": "2.0", "error": {"code": code}}, response)
 
 
-def _check_large_body(client: Client) -> None:
+def _check_large_body(client: CheckingClient) -> None:
     require_equal("HTTP status", 413, client.send(_format_call() + " " * (1 << 20))[0])
 
 
-def _check_batch(client: Client) -> None:
+def _check_batch(client: CheckingClient) -> None:
     calls: Json = [{"id": "a", "method": "seq_rollups"}, {"method": "seq_rollups"}, {"id": 7, "method": "seq_unknown"}]
     _, responses = client.send(json.dumps([{"jsonrpc": "2.0", **call} for call in calls]))
     require_fields("responses", [{"id": "a"}, {"id": 7, "error": {"code": METHOD_NOT_FOUND}}], responses)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from sequencer.testing.conformance.results import CaseSkipped, require_equal
-from sequencer.testing.conformance.rpc.client import Client, RpcCheck, require_fields
+from sequencer.testing.conformance.rpc.client import CheckingClient, RpcCheck, require_fields
 from sequencer.testing.conformance.vectors import Json
 from sequencer_spec import ethereum
 from sequencer_spec.generators.case import to_hex
@@ -21,7 +21,7 @@ SERVER_ERROR = -32000
 class _Bundle:
     """Pays one wei to a new address on each of two rollups, unless the second leg is to revert instead."""
 
-    def __init__(self, client: Client, reverts: bool = False) -> None:
+    def __init__(self, client: CheckingClient, reverts: bool = False) -> None:
         client.read_dev_accounts()
         self.client = client
         self.rollups = client.select_rollups("evm")
@@ -68,12 +68,12 @@ class _Bundle:
         require_equal("nonces", [leg.nonce + 1 for leg in self.legs], self.read("eth_getTransactionCount", self.sender))
 
 
-def _check_outcome(client: Client, reverts: bool) -> None:
+def _check_outcome(client: CheckingClient, reverts: bool) -> None:
     bundle = _Bundle(client, reverts)
     bundle.execute(f"NO:{bundle.rollups[1].name}:REVERT@legs[1]" if reverts else "")
 
 
-def _check_lifted_leg(client: Client) -> None:
+def _check_lifted_leg(client: CheckingClient) -> None:
     bundle = _Bundle(client)
     error = {"code": SERVER_ERROR}
     client.require_error("eth_sendRawTransaction", [bundle.legs[0].raw], error, bundle.paths[0])

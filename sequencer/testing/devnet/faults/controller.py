@@ -10,13 +10,14 @@ from typing import Any
 import trio
 
 from sequencer.api.encoding import to_json
-from sequencer.node.executor.geth_process import GETH_DIRECTORY, PID_FILE
+from sequencer.node.executor.client_process import PID_FILE
+from sequencer.node.executor.runner import get_client_directory
 from sequencer.node.home.home import Home, compute_peer_ids
 from sequencer.protocol.primitives import NAME_PATTERN
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.fault_types import Fault, NodeFaults, get_node_faults, get_provider_faults
 from sequencer.testing.devnet.l1.provider import L1Provider
-from sequencer.testing.devnet.process import NodeProcess
+from sequencer.testing.devnet.process import NodeHandle
 
 MAX_PARTITIONS = 64
 
@@ -30,7 +31,7 @@ class FaultController:
     def __init__(
         self,
         homes: Sequence[Home],
-        children: Sequence[NodeProcess],
+        children: Sequence[NodeHandle],
         start_node: Callable[[int, NodeFaults], Awaitable[None]],
         add_node: Callable[[str], Awaitable[None]],
         report: Callable[[Mapping[str, Any]], None],
@@ -61,7 +62,7 @@ class FaultController:
     def _check_user_nodes(self, fault: Fault) -> None:
         """Refuse a fault that would need the help of a user's program."""
         for node in sorted(set(fault.nodes).intersection(self._user_nodes)):
-            if fault.kind in ("clock_skew", "disk_errors"):
+            if fault.kind in ("clock_skew", "disk_errors", "stall_writes"):
                 raise DevnetError(f"node: {node} runs your command, so only process and link faults apply", "usage")
             affected = fault.list_unreachable(node) if fault.groups else self._names
             if other := next((name for name in self._user_nodes if name != node and name in affected), None):
@@ -89,18 +90,33 @@ class FaultController:
             await self._kill(self._find(node))
             self._add(Fault("kill", (node,)))
 
-    async def kill_geth(self, node: str) -> None:
-        """Crash the geth that an executor has started. The executor starts it again."""
+    async def power_cut(self, node: str, at_sync: int | None) -> None:
         async with self._lock:
-            pid_file = self._homes[self._find(node)].path / GETH_DIRECTORY / PID_FILE
+            child = self._children[self._find(node)] if at_sync is None else self._find_alive(node)
+            self._check_syncs(node)
+            child.cut_power(at_sync)
+            if at_sync is None:
+                await self._kill(self._find(node))
+            self._add(Fault("power_cut", (node,), at_sync=at_sync))
+
+    def _check_syncs(self, node: str) -> None:
+        """Refuse a disk fault for a node in virtual time that never syncs, because the fault would prove nothing."""
+        index = self._find(node)
+        if not self._children[index].pid and self._homes[index].config.storage.durability == "os":
+            raise DevnetError(f"node: {node} never syncs its files; start the devnet without --durability os", "usage")
+
+    async def kill_client(self, node: str) -> None:
+        """Crash the execution client that an executor has started. The executor starts it again."""
+        async with self._lock:
+            pid_file = get_client_directory(self._homes[self._find(node)].path) / PID_FILE
             self._find_alive(node)  # A dead executor may have left the id of a process that is gone.
             try:
                 os.kill(int(pid_file.read_text()), signal.SIGKILL)
             except (OSError, ValueError):
                 raise DevnetError(
-                    f"node: {node} runs no geth now; name an executor of a geth rollup", "usage"
+                    f"node: {node} runs no client now; name an executor of a geth or client rollup", "usage"
                 ) from None
-            self._report({"kind": "kill_geth", "nodes": [node]})
+            self._report({"kind": "kill_client", "nodes": [node]})
 
     async def restart(self, node: str) -> None:
         async with self._lock:
@@ -142,6 +158,8 @@ class FaultController:
         """Replace one node's fault of the same kind. An amount of 0 removes it."""
         (node,) = fault.nodes
         self._find(node)  # This rejects an unknown name.
+        if fault.kind in ("disk_errors", "stall_writes"):
+            self._check_syncs(node)
         self._check_user_nodes(fault)
         async with self._lock:
             self._add(fault)
@@ -171,6 +189,9 @@ class FaultController:
                 # A node whose sync has just failed may still be shutting down, and would be left dead.
                 await self._kill(self._find(child.name))
             for child in self._children:
+                child.cancel_power_cut()
+                if child.state == "dead":
+                    await child.wait()
                 if child.state == "paused":
                     await child.resume(NodeFaults())
             await self._update_nodes()
@@ -196,8 +217,12 @@ class FaultController:
         self._remove("pause", child.name)
 
     async def _start(self, index: int) -> None:
-        await self._start_node(index, self._get_node_faults(self._names[index]))
-        self._remove("kill", self._names[index])
+        node = self._names[index]
+        for kind in ("pause", "stall_writes"):  # A node whose writes are stalled could not start.
+            self._remove(kind, node)
+        await self._start_node(index, self._get_node_faults(node))
+        for kind in ("kill", "power_cut"):
+            self._remove(kind, node)
 
     async def _update_nodes(self) -> None:
         """Send each running node its settings. The others get theirs when they resume or restart."""
@@ -224,7 +249,7 @@ class FaultController:
             raise DevnetError(f"{field}: {node[:64]!r} is unknown; choose from {', '.join(self._names)}", "usage")
         return self._names.index(node)
 
-    def _find_alive(self, node: str) -> NodeProcess:
+    def _find_alive(self, node: str) -> NodeHandle:
         child = self._children[self._find(node)]
         if not child.is_running:
             raise DevnetError(f"node: {node} is dead; restart it first", "usage")

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import fcntl
 import os
 import signal
 import sys
@@ -24,6 +25,7 @@ from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.faults.links import Interface
 
 STDIN = 0
+STDERR = 2
 PR_SET_PDEATHSIG = 1
 
 
@@ -43,6 +45,10 @@ class FaultInjector:
         with open(STDIN, "rb", buffering=0, closefd=False) as stdin:
             self._interface = Interface(msgspec.json.decode(stdin.readline() or b"{}", type=NodeFaults))
         self._partial_line = b""
+        # Like a wrong system clock, the skew must reach every reader in the process, including libp2p.
+        self._read_system_time_ns = time.time_ns
+        time.time_ns = self._read_time_ns
+        time.time = lambda: self._read_time_ns() / 1e9
 
     def on_input(self, data: bytes) -> None:
         *lines, self._partial_line = (self._partial_line + data).split(b"\n")
@@ -56,7 +62,10 @@ class FaultInjector:
     def sync_file(self, descriptor: int) -> None:
         if self._interface.faults.has_disk_errors:
             raise OSError(errno.EIO, os.strerror(errno.EIO))
+        if self._interface.faults.has_stalled_writes:
+            fcntl.flock(STDERR, fcntl.LOCK_SH)  # The supervisor keeps the node's log locked until the stall ends.
+            fcntl.flock(STDERR, fcntl.LOCK_UN)
         self._durability.sync(descriptor)
 
-    def get_time_ns(self) -> int:
-        return time.time_ns() + round(self._interface.faults.clock_skew_seconds * 1e9)
+    def _read_time_ns(self) -> int:
+        return self._read_system_time_ns() + round(self._interface.faults.clock_skew_seconds * 1e9)

@@ -24,6 +24,10 @@ class _Node(StrictStruct, frozen=True):
     node: str
 
 
+class _PowerCut(_Node, frozen=True):
+    at_sync: Annotated[int, Meta(ge=1)] | None = None
+
+
 class _Partition(StrictStruct, frozen=True):
     groups: tuple[tuple[str, ...], ...]
     one_way: bool = False
@@ -72,7 +76,8 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
 
     methods: dict[str, tuple[type[Any], Callable[..., Awaitable[None]]]] = {
         "fault_kill": (_Node, controller.kill),
-        "fault_kill_geth": (_Node, controller.kill_geth),
+        "fault_power_cut": (_PowerCut, controller.power_cut),
+        "fault_kill_client": (_Node, controller.kill_client),
         "fault_restart": (_Node, controller.restart),
         "fault_pause": (_Node, controller.pause),
         "fault_resume": (_Node, controller.resume),
@@ -82,6 +87,7 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
         "fault_bandwidth": (_Bandwidth, degrade("bandwidth")),
         "fault_clock_skew": (_ClockSkew, degrade("clock_skew")),
         "fault_disk_errors": (_Node, degrade("disk_errors")),
+        "fault_stall_writes": (_Node, degrade("stall_writes")),
         "fault_l1_errors": (_L1Errors, degrade_l1("l1_errors")),
         "fault_l1_log_limit": (_L1Blocks, degrade_l1("l1_log_limit")),
         "fault_l1_loss": (_L1Loss, degrade_l1("l1_loss")),

@@ -33,7 +33,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS, Endpoint
 from sequencer.testing.devnet.fault_types import describe_fault
-from sequencer.testing.devnet.process import NodeProcess
+from sequencer.testing.devnet.process import NodeHandle
 from sequencer.testing.devnet.supervision.samples import SampleSender
 
 NODE_TIMEOUT_SECONDS = 5.0
@@ -78,7 +78,7 @@ class Dashboard:
     """Answers the requests of the dashboard page, apart from its fault commands."""
 
     def __init__(
-        self, homes: Sequence[Home], children: Sequence[NodeProcess], list_faults: Callable[[], dict[str, Any]]
+        self, homes: Sequence[Home], children: Sequence[NodeHandle], list_faults: Callable[[], dict[str, Any]]
     ) -> None:
         """Serve the dashboard of these nodes.
 
@@ -174,7 +174,7 @@ class Dashboard:
         """Return what the nodes that answer have observed of a bundle's gossip, starting with its publication."""
         observations: list[GossipObservation] = []
 
-        async def ask(child: NodeProcess) -> None:
+        async def ask(child: NodeHandle) -> None:
             with suppress(SequencerError), trio.move_on_after(NODE_TIMEOUT_SECONDS):
                 async with Endpoint(child.rpc) as endpoint:
                     observations.extend((await endpoint.request(methods.GET_BUNDLE_RECEIPT, params)).gossip)
@@ -201,7 +201,7 @@ class Dashboard:
             return True
         return bool(await self._forward("anvil_getAutomine", [], self._evm_paths[0], NODE_TIMEOUT_SECONDS))
 
-    def _list_running(self) -> list[NodeProcess]:
+    def _list_running(self) -> list[NodeHandle]:
         """Return the running nodes with the preferred one first, or raise `RpcError` if there is none."""
         rotated = [*self._children[self._preferred :], *self._children[: self._preferred]]
         if running := [child for child in rotated if child.state == "running" and not child.is_user_node]:
@@ -228,7 +228,7 @@ class Dashboard:
         return PlainTextResponse("")
 
 
-async def _is_connected(child: NodeProcess) -> bool:
+async def _is_connected(child: NodeHandle) -> bool:
     """Return whether a node responds and has a connection to a validator."""
     with suppress(SequencerError), trio.move_on_after(NODE_TIMEOUT_SECONDS):
         async with Endpoint(child.rpc) as endpoint:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from abc import ABC, abstractmethod
 from typing import TypeAlias
 
 import msgspec
@@ -31,11 +32,37 @@ class CallReport(msgspec.Struct, frozen=True, tag=True):
     lines: tuple[str, ...]
 
 
-Report: TypeAlias = BlockSummary | CallReport
+class ActionReport(msgspec.Struct, frozen=True, tag=True):
+    """A Byzantine behaviour of the node has acted for the first time."""
+
+    behaviour: str
+
+
+Report: TypeAlias = BlockSummary | CallReport | ActionReport
 REPORT_DECODER: msgspec.json.Decoder[Report] = msgspec.json.Decoder(Report)
 
 
-class ReportWriter:
+class ReportSender(ABC):
+    """Turns the events of a node into reports."""
+
+    def on_block(self, genesis: Genesis, block: ExecutedBlock) -> None:
+        self.send(summarize_block(genesis, block))
+
+    def on_console(self, genesis: Genesis, rollup: Rollup, method: str, output: ConsoleOutput) -> None:
+        self.send(CallReport(rollup.name, method, tuple(format_console(genesis, rollup.chain_id, output))))
+
+    def on_action(self, behaviour: str) -> None:
+        self.send(ActionReport(behaviour))
+
+    def send(self, report: Report) -> None:
+        self.send_line(msgspec.json.encode(report) + b"\n")
+
+    @abstractmethod
+    def send_line(self, line: bytes) -> None:
+        """Pass an encoded report to the supervisor without blocking."""
+
+
+class ReportWriter(ReportSender):
     """The node's end of the pipe. It never blocks, and holds reports back until it has a descriptor."""
 
     def __init__(self) -> None:
@@ -58,14 +85,7 @@ class ReportWriter:
         self._backlog += b"\n"
         self._flush()
 
-    def on_block(self, genesis: Genesis, block: ExecutedBlock) -> None:
-        self.send(summarize_block(genesis, block))
-
-    def on_console(self, genesis: Genesis, rollup: Rollup, method: str, output: ConsoleOutput) -> None:
-        self.send(CallReport(rollup.name, method, tuple(format_console(genesis, rollup.chain_id, output))))
-
-    def send(self, report: Report) -> None:
-        line = msgspec.json.encode(report) + b"\n"
+    def send_line(self, line: bytes) -> None:
         if len(self._backlog) + len(line) <= MAX_BACKLOG_BYTES:
             self._backlog += line
             self._flush()

@@ -13,7 +13,7 @@ from sequencer.sdk.client import Client
 from sequencer.sdk.evm import EvmClient, SignedItem
 from sequencer.testing.devnet.accounts import HOT_ACCOUNT, SAMPLE_KEY
 from sequencer.testing.devnet.traffic.legs import Legs, Mark, takes_one_payment
-from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, Payer, Signer
+from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender, TrafficPayer, TrafficSigner
 
 _NONCE_KEY = 1
 """The hot account's nonce key for samples. No other tool uses it, so a sample does not disturb a run."""
@@ -55,8 +55,8 @@ class SampleSender:
             drafts = [legs.make_marked(rollup, hot.address, Mark.draw()) for rollup in rollups]
             if not should_commit:
                 drafts[-1] = legs.make_failing(second, hot.address)
-            payer = Payer(hot, _NONCE_KEY, state.pending_sequences[_NONCE_KEY])
-            item, transactions = Signer(client.genesis, state.height).sign(drafts, payer, sender)
+            payer = TrafficPayer(hot, _NONCE_KEY, state.pending_sequences[_NONCE_KEY])
+            item, transactions = TrafficSigner(client.genesis, state.height).sign(drafts, payer, sender)
             if isinstance(item, SignedBundle):
                 await client.send(item)
             else:

@@ -8,7 +8,7 @@ users can observe failures.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -43,15 +43,15 @@ from sequencer.testing.devnet.l1.proxy import serve_proxy
 from sequencer.testing.devnet.ports import HOST
 from sequencer.testing.devnet.process import (
     LISTEN_TIMEOUT_SECONDS,
-    NodeProcess,
-    spawn_node,
+    NodeHandle,
     stop_nodes,
     wait_until_listening,
     wait_until_ready,
 )
+from sequencer.testing.devnet.supervision.activity import Activity
 from sequencer.testing.devnet.supervision.blocks import BlockSummary
 from sequencer.testing.devnet.supervision.dashboard import Dashboard
-from sequencer.testing.devnet.supervision.reports import REPORT_DECODER, CallReport
+from sequencer.testing.devnet.supervision.reports import REPORT_DECODER, ActionReport, CallReport
 from sequencer.testing.devnet.supervision.timeline import Timeline
 from sequencer.testing.devnet.upgrades import copy_plan
 
@@ -83,9 +83,9 @@ class Reporter(Protocol):
     def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
         """Report the contents of the ready file and the startup time."""
 
-    def on_block(self, summary: BlockSummary) -> None: ...
+    def on_block(self, summary: BlockSummary, /) -> None: ...
 
-    def on_call(self, report: CallReport) -> None: ...
+    def on_call(self, report: CallReport, /) -> None: ...
 
     def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
         """Report an unexpected exit, and whether enough validators (or executors of its rollup) remain."""
@@ -93,19 +93,19 @@ class Reporter(Protocol):
     def on_fault(self, fault: Mapping[str, Any]) -> None:
         """Report a fault, or a `restart`, `resume` or `heal`, in the form that `fault_list` uses."""
 
-    def on_relay(self, event: Mapping[str, Any]) -> None:
+    def on_relay(self, event: Mapping[str, Any], /) -> None:
         """Report a checkpoint that the relayer has posted, or its failure to do so."""
 
-    def on_stopped(self, totals: Totals) -> None: ...
+    def on_stopped(self, totals: Totals, /) -> None: ...
 
 
 @dataclass(slots=True)
-class Supervisor:
-    """Owns the forked nodes of one devnet."""
+class DevnetSupervisor:
+    """Owns the nodes of one devnet."""
 
     directory: Path
     homes: list[Home]
-    children: list[NodeProcess]
+    children: list[NodeHandle]
     """The latest process of each home, with the validators first and those that `node_add` started last."""
     reporter: Reporter
     ready_file: Path | None
@@ -113,8 +113,10 @@ class Supervisor:
     """The value of `time.monotonic()` when the command started."""
     is_resumed: bool
     """Whether the devnet has run before, in which case its existing blocks are not reported."""
-    restart_command: Sequence[str]
-    """Runs a node when its home is appended."""
+    start_node: Callable[[str, Path, NodeFaults], NodeHandle]
+    """Starts the node with this name and home."""
+    is_published: bool = True
+    """Whether the user's other commands find this devnet by themselves."""
     l1: L1Access | None = None
     controls: Mapping[str, float] = field(default_factory=dict)
     """The test controls to call before the devnet is ready, with the argument of each."""
@@ -133,6 +135,10 @@ class Supervisor:
     """Height of the last reported block."""
     _genesis: Genesis = field(init=False)
     """The newest genesis, which the devnet's directory holds. Those in `homes` do not follow upgrades."""
+    _activity: Activity = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._activity = Activity(self.homes, self.children)
 
     async def run(self, is_stdin_watched: bool = False) -> None:
         """Run until cancelled or, with `is_stdin_watched`, until standard input closes. Then stop every node.
@@ -166,6 +172,7 @@ class Supervisor:
                 dashboard = Dashboard(self.homes, self.children, faults.describe)
                 endpoints: dict[str, Invoke] = {"/control": partial(invoke, faults), **dashboard.make_endpoints()}
                 endpoints["/timeline"] = self._timeline.serve
+                endpoints["/activity"] = self._activity.serve
                 self._timeline.list_faults = lambda: faults.faults
                 server = JsonRpcServer(CONTROL_CONFIG, endpoints, dashboard.make_routes())
                 self._control_url = await server.start(nursery)
@@ -206,7 +213,8 @@ class Supervisor:
         self._ready = ready.make_ready(self.directory, self.homes[:count], self.children[:count], self._control_url)
         if self.l1 is not None and (config := self.homes[0].genesis.l1) is not None:
             self._ready["l1"] = describe_l1(self.l1, config, self._anvil_url)
-        ready.publish(self._discovery_path, self._ready)
+        if self.is_published:
+            ready.publish(self._discovery_path, self._ready)
         if self.ready_file is not None:
             ready.write_ready(self.ready_file, self._ready)
 
@@ -214,7 +222,9 @@ class Supervisor:
         """Replace a dead node's process, and wait until it listens. Raise `DevnetError` if it fails to start."""
         previous = self.children[index]
         await previous.stop()
-        child = self.children[index] = spawn_node(previous.name, previous.home, self.restart_command, faults)
+        self._activity.on_exit(previous)
+        child = self.start_node(previous.name, previous.home, faults)
+        self.children[index] = child
         child.rpc = previous.rpc
         await _wait_or_kill(child)
         nursery.start_soon(self._watch, self.homes[index], child)
@@ -228,15 +238,16 @@ class Supervisor:
             raise DevnetError(f"node: {error}", "usage") from error
         if home.config.name != name or home.genesis.hash != self._genesis.hash:
             raise DevnetError(f"node: {home.path} is not the home of a node {name} with this genesis", "usage")
-        copy_plan(self.homes[0].path, home.path)
-        child = spawn_node(name, home.path, self.restart_command, NodeFaults())
+        if home.keys.is_validator:
+            copy_plan(self.homes[0].path, home.path)
+        child = self.start_node(name, home.path, NodeFaults())
         await _wait_or_kill(child)
         self.homes.append(home)
         self.children.append(child)
         self._added += 1
         nursery.start_soon(self._watch, home, child)
 
-    async def _watch(self, home: Home, child: NodeProcess) -> None:
+    async def _watch(self, home: Home, child: NodeHandle) -> None:
         """Pass on the node's reports, and then its exit unless it has been restarted. A shutdown cancels this first."""
         await child.read_reports(partial(self._on_report, child.name))
         await child.wait(EXIT_POLL_SECONDS)
@@ -268,13 +279,16 @@ class Supervisor:
         return f"{len(running)} of {len(powers)} validators", 3 * sum(running) > 2 * sum(powers.values())
 
     def _check_executors(self, name: str) -> tuple[str, bool]:
-        rollup = self.homes[0].genesis.get_rollup_by_name(name)
+        # Only the homes of its executors know a registered rollup.
+        genesis = next(home.genesis for home in self.homes if home.config.executor.rollup == name)
+        rollup = genesis.get_rollup_by_name(name)
         nodes = zip(self.homes, self.children, strict=True)
         count = sum(child.is_running for home, child in nodes if home.config.executor.rollup == name)
         return f"{count} of {len(rollup.executors)} {name} executors", count >= rollup.executor_threshold
 
     def _on_fault(self, event: Mapping[str, Any]) -> None:
         self._timeline.add_event(event)
+        self._activity.on_fault(event)
         self.reporter.on_fault(event)
 
     def _on_report(self, node: str, line: bytes) -> None:
@@ -283,12 +297,16 @@ class Supervisor:
         if isinstance(report, CallReport):
             self.reporter.on_call(report)
             return
+        if isinstance(report, ActionReport):
+            self._activity.on_action(node, report.behaviour)
+            return
         self._timeline.add_height(node, report.height)
         if report.height > self._genesis.header.height and report.genesis_hash != self._genesis.hash:
             self._publish_genesis(read_genesis(self.directory / node / GENESIS_FILE))  # The node has upgraded.
         if report.height > self._height:
             self._height = report.height
             self._totals.add(report)
+            self._activity.on_block(report)
             self.reporter.on_block(report)
 
     def _publish_genesis(self, genesis: Genesis) -> None:
@@ -309,7 +327,7 @@ class Supervisor:
             self.reporter.on_stopped(self._totals)
 
 
-async def _wait_or_kill(child: NodeProcess) -> None:
+async def _wait_or_kill(child: NodeHandle) -> None:
     """Wait until a new process listens. Kill it if it fails to, or if the wait is cancelled."""
     try:
         await wait_until_listening(child)

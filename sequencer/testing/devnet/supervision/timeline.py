@@ -45,7 +45,7 @@ class Timeline:
 
     def add_event(self, event: Mapping[str, Any]) -> None:
         """Record a change of the faults, or an event without a duration, such as a restart."""
-        if event["kind"] in ("restart", "kill_geth", "exit"):
+        if event["kind"] in ("restart", "kill_client", "exit"):
             self._ended.append((event["nodes"], Span(self._read_clock(), self._read_clock(), describe_fault(event))))
         self._follow_faults()
 

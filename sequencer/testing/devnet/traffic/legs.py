@@ -7,7 +7,7 @@ effect. A failing leg aborts its bundle.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import NamedTuple, TypeAlias
 
 from sequencer.api.contracts import CREATE2_DEPLOYER
@@ -19,9 +19,11 @@ from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, Transaction
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import AtLeast, HeightWindow, Leg, Operation
+from sequencer.protocol.items.client_legs import make_binding, make_client_leg
 from sequencer.protocol.primitives import Address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.builder import operation
+from sequencer.testing import ledger
 from sequencer.testing.devnet.accounts import LOAD_ASSET
 from sequencer.vm.discovery import find_standard_operations
 
@@ -67,12 +69,14 @@ class Mark(NamedTuple):
 class Legs:
     """Makes legs for the rollups of a genesis. It leaves out a plug-in that lacks the built-in `set` operation."""
 
-    def __init__(self, genesis: Genesis) -> None:
-        """Select and group the rollups for which legs can be made. Raise `LocalError` if there is none."""
+    def __init__(self, genesis: Genesis, ledgers: Container[str] = ()) -> None:
+        """Select and group the rollups for which legs can be made. Raise `LocalError` if there is none.
+
+        Of the client rollups, only the `ledgers` get legs, which must run `sequencer.testing.ledger`.
+        """
         self._operations = {rollup.id: find_standard_operations(rollup) for rollup in genesis.rollups}
-        self.rollups = [
-            rollup for rollup in genesis.rollups if not rollup.has_operations or "set" in self._operations[rollup.id]
-        ]
+        known = [rollup for rollup in genesis.rollups if not rollup.is_client or rollup.name in ledgers]
+        self.rollups = [rollup for rollup in known if not rollup.has_operations or "set" in self._operations[rollup.id]]
         if not self.rollups:
             raise LocalError("--rollups: add a rollup with the VM key_value, transfer, amm, data, evm or geth")
         self.groups = _list_groups(self.rollups)
@@ -89,6 +93,8 @@ class Legs:
             return _make_payment(rollup, recipient[:ADDRESS_BYTES], 1)
         if rollup.is_data:
             return Leg(rollup.id, signer, (), (), (), tuple(entries) or (f"load {number}".encode(),))
+        if rollup.is_client:
+            return _make_ledger_payment(rollup, signer, recipient.hex(), 1)
         if "swap" in self._operations[rollup.id]:
             pair = (LOAD_ASSET, OTHER_ASSET) if number % 2 else (OTHER_ASSET, LOAD_ASSET)
             call = operation("swap", *pair, SWAP_AMOUNT, 1)
@@ -106,6 +112,8 @@ class Legs:
             return _make_payment(rollup, mark.recipient, mark.wei)
         if rollup.is_data:
             return Leg(rollup.id, signer, (), (), (), (mark.key.encode(),))
+        if rollup.is_client:
+            return _make_ledger_payment(rollup, signer, mark.key.replace("/", "_"), 1)
         return Leg(rollup.id, signer, (), (operation("set", mark.key, 1), *further), None)
 
     def add_failure(self, drafts: Sequence[Draft], rollup: Rollup, signer: Address) -> list[Draft]:
@@ -120,6 +128,8 @@ class Legs:
             return _make_payment(rollup, MAILBOX_ADDRESS, 1)  # The mailbox rejects payments.
         if rollup.is_data:
             return Leg(rollup.id, signer, (HeightWindow(0, 0),), (), (), (b"too late",))
+        if rollup.is_client:
+            return _make_ledger_payment(rollup, signer, "nobody", EXCESSIVE_AMOUNT)
         if self.has_transfers(rollup):
             return Leg(
                 rollup.id, signer, (), (operation("transfer", LOAD_ASSET, signer[::-1], EXCESSIVE_AMOUNT),), None
@@ -142,6 +152,11 @@ def _make_payment(rollup: Rollup, recipient: bytes, wei: int) -> Transaction:
     return Transaction(chain_id=rollup.chain_id, gas=PAYMENT_GAS, to=recipient, value=wei)
 
 
+def _make_ledger_payment(rollup: Rollup, signer: Address, recipient: str, amount: int) -> Leg:
+    payment = ledger.make_payment(signer.hex(), recipient, amount, make_binding(signer))
+    return make_client_leg(rollup.id, signer, [payment], ledger.PAYMENT_GAS)
+
+
 def _list_groups(rollups: Sequence[Rollup]) -> list[list[Rollup]]:
     native = [rollup for rollup in rollups if rollup.has_operations]
     embedded = [rollup for rollup in native if not rollup.is_external]
@@ -151,6 +166,7 @@ def _list_groups(rollups: Sequence[Rollup]) -> list[list[Rollup]]:
         *_split(embedded),
         *([*embedded[:1], rollup] for rollup in native if rollup.is_external),
         *([rollup, *embedded[:1]] for rollup in rollups if rollup.is_data),
+        *([*wrapped[:1], *embedded[:1], rollup] for rollup in rollups if rollup.is_client),
         *_split(evm),
         *_split(wrapped),
         *([rollup, *evm[:1], *embedded[:1]] for rollup in wrapped if evm or embedded),

@@ -31,18 +31,18 @@ MAX_FEE_PER_GAS = 4 * MIN_BASE_FEE
 """The default fee cap in wei. A transaction waits while the base fee is higher. Small balances must cover this fee."""
 
 
-class Payer(NamedTuple):
+class TrafficPayer(NamedTuple):
     """An account and the next sequence number of one of its nonce keys."""
 
     account: Account
     nonce_key: int
     sequence: int
 
-    def advance(self) -> Payer:
+    def advance(self) -> TrafficPayer:
         return self._replace(sequence=self.sequence + 1)
 
 
-class Signed(NamedTuple):
+class TrafficItem(NamedTuple):
     """An item and the Ethereum transactions in it."""
 
     item: SignedBundle | EvmBundle
@@ -76,20 +76,20 @@ class EthereumSender:
         self.nonces[draft.chain_id] += 1
         return signed
 
-    def record(self, signed: Signed, is_committed: bool) -> None:
+    def record(self, signed: TrafficItem, is_committed: bool) -> None:
         """Use up the nonces of a bundle that has run. A wrapper that aborts uses none (A36)."""
         if is_committed or isinstance(signed.item, EvmBundle):
             self.nonces.update(transaction.chain_id for transaction in signed.transactions)
 
 
-class Signer:
+class TrafficSigner:
     """Signs items that are valid from `height`."""
 
     def __init__(self, genesis: Genesis, height: Height = 0) -> None:
         self._genesis = genesis
         self._window = (height, NO_EXPIRY)
 
-    def make_header(self, payer: Payer) -> BundleHeader:
+    def make_header(self, payer: TrafficPayer) -> BundleHeader:
         """Return the header of the payer's next encrypted bundle."""
         return BundleHeader(
             self._genesis.network_id, payer.account.address, payer.nonce_key, payer.sequence, *self._window
@@ -98,11 +98,11 @@ class Signer:
     def sign(
         self,
         drafts: Sequence[Draft],
-        payer: Payer,
+        payer: TrafficPayer,
         sender: EthereumSender | None = None,
         cosigners: Sequence[Account] = (),
         is_encrypted: bool = False,
-    ) -> Signed:
+    ) -> TrafficItem:
         """Sign the legs as a bundle, an EVM bundle (A30) or a wrapper (A36).
 
         Args:
@@ -118,7 +118,7 @@ class Signer:
         if len(legs := [draft for draft in drafts if isinstance(draft, Leg)]) == len(drafts):
             builder = BundleBuilder(genesis).add_legs(legs)
             bundle = builder.build(account, sequence, first, nonce_key=nonce_key, valid_until=last)
-            return Signed(sign_bundle(bundle, [account, *cosigners]))
+            return TrafficItem(sign_bundle(bundle, [account, *cosigners]))
         assert sender is not None
         parts = list[Transaction | BundleBuilder]()
         transactions = list[Transaction]()
@@ -130,7 +130,7 @@ class Signer:
                 transactions.append(sender.complete(draft, earlier))
                 parts.append(transactions[-1])
         keys = [sender.key] * len(transactions)
-        embedded = genesis.item_rules.evm_rollups
+        embedded = genesis.item_rules.embedded_evm_by_chain_id
         if legs or any(transaction.chain_id not in embedded for transaction in transactions):
             wrapper = draft_wrapper(
                 genesis=genesis,
@@ -142,15 +142,15 @@ class Signer:
                 header=self.make_header(payer),
             )
             bundle = replace(wrapper.build(sequence, first, nonce_key), valid_until=last)
-            return Signed(sign_bundle(bundle, [account, *cosigners]), wrapper.item.transactions)
+            return TrafficItem(sign_bundle(bundle, [account, *cosigners]), wrapper.item.transactions)
         if is_encrypted:
             transactions = [add_payer_marker(transaction, self.make_header(payer)) for transaction in transactions]
         bound = bind_and_sign(genesis.network_id, transactions, keys, NO_EXPIRY)
         rollups = tuple(embedded[transaction.chain_id or 0] for transaction in transactions)
         item = EvmBundle(bound.transactions, rollups, EvmTerms(valid_until=NO_EXPIRY), bound.item_bytes)
-        return Signed(item, bound.transactions)
+        return TrafficItem(item, bound.transactions)
 
-    def wrap_plain(self, rollup: Rollup, transactions: Sequence[Transaction], payer: Payer) -> SignedBundle:
+    def wrap_plain(self, rollup: Rollup, transactions: Sequence[Transaction], payer: TrafficPayer) -> SignedBundle:
         """Return the plain wrapper that publishes signed transactions on an external Ethereum rollup (A36)."""
         account, nonce_key, sequence = payer
         legs = (make_plain_leg(rollup.id, transactions, account.address),)

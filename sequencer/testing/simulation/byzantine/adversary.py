@@ -13,7 +13,7 @@ from sequencer.protocol.signing import SIGNING_BYTES, SignatureKind
 from sequencer.testing.byzantine.host import Adversary
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
-from sequencer.testing.simulation.trace import Recorder
+from sequencer.testing.simulation.trace import ActionRecorder
 
 
 class SimulatedAdversary(Adversary, Observer):
@@ -31,7 +31,7 @@ class SimulatedAdversary(Adversary, Observer):
 class ByzantineObserver(Observer):
     """Adds a Byzantine node's actions to the trace and the run history without running the checkers on them."""
 
-    def __init__(self, history: RunHistory, recorder: Recorder) -> None:
+    def __init__(self, history: RunHistory, recorder: ActionRecorder) -> None:
         self._history = history
         self._recorder = recorder
 

@@ -15,7 +15,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.byzantine.behaviour import Behaviour, filter_event, rewrite_effects
 from sequencer.testing.byzantine.host import Adversary
-from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.testing.simulation.runtime.node import SharedServices, SimulatedNode
 
 
 class ByzantineNode(SimulatedNode):
@@ -23,7 +23,7 @@ class ByzantineNode(SimulatedNode):
 
     def __init__(
         self,
-        environment: Environment,
+        environment: SharedServices,
         config: ReplicaConfig,
         index: ValidatorIndex,
         wall_offset_ms: int,
@@ -72,7 +72,7 @@ class ByzantineNode(SimulatedNode):
 
 
 class SimulatedBehaviour(Behaviour):
-    """Base class of behaviours that need more than a `Host` offers, and therefore run only in the simulator."""
+    """Base class of behaviours that need more than a `BehaviourHost` offers. They run only in the simulator."""
 
     node: ByzantineNode
     is_member_only = False

@@ -15,7 +15,7 @@ from sequencer.protocol.items.bundle import DEFAULT_MAX_PRICE, AccessMode, Leg, 
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS, compute_extra, make_legs
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.testing.simulation.checkers.execution.isolation import BYSTANDER
-from sequencer.testing.simulation.client import Client
+from sequencer.testing.simulation.client import SimulatedClient
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
@@ -58,7 +58,7 @@ class PayingAttacker:
         self._written = 0
         self.counts: Counter[str] = Counter()
 
-    def start(self, client: Client) -> None:
+    def start(self, client: SimulatedClient) -> None:
         """Schedule its transactions. A third of the attacks accept only the lowest price, and wait for it."""
         for nonce_key, draw in enumerate((self._grow_state, self._hold_key, self._declare_gas)):
             max_price = self._rng.choice((1, DEFAULT_MAX_PRICE, DEFAULT_MAX_PRICE))
@@ -85,7 +85,7 @@ class PayingAttacker:
         slow = [
             rollup.id
             for rollup in self._reference.network.rollups
-            if rollup.is_external and not (rollup.chain_id or rollup.is_secured)
+            if rollup.is_external and rollup.has_operations and not rollup.is_secured
         ]
         held = Leg(_TARGET, account, (), (), (("kv/held", AccessMode.WRITE),))
         if slow:
@@ -96,10 +96,10 @@ class PayingAttacker:
         """Take a second of an embedded EVM rollup's gas per bundle, with transactions that can never run."""
         rules = self._reference.network.item_rules
         rate = self._reference.parameters.evm_gas_per_second
-        if not rules.evm_rollups:
+        if not rules.embedded_evm_by_chain_id:
             return []
         unsigned = Transaction(
-            chain_id=next(iter(rules.evm_rollups)),
+            chain_id=next(iter(rules.embedded_evm_by_chain_id)),
             sender=get_address(_PENNILESS_KEY),
             gas=min(rate, MAX_WRAPPER_GAS),
             max_fee_per_gas=10**15,

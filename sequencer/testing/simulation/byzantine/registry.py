@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Collection, Sequence
 
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.primitives import ValidatorIndex
@@ -27,6 +28,17 @@ STALLING_SHARE = 0.15
 def get_behaviour(name: str) -> type[Behaviour]:
     """Return one of `BEHAVIOURS` or a user's `module:Class`, or raise `LocalError`."""
     return find_behaviour(name, BEHAVIOURS)
+
+
+def list_untested(requested: Sequence[str], acted: Collection[str]) -> list[str]:
+    """Return the requested behaviours that make a run fail because they never acted.
+
+    Each behaviour of a user must act. Of built-in ones, any one suffices, because a seed draws only some of them.
+    """
+    idle = [name for name in requested if name not in acted]
+    if len(idle) == len(requested):
+        return idle
+    return [name for name in idle if name not in BEHAVIOURS]
 
 
 def draw_behaviours(

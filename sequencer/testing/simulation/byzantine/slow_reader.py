@@ -40,7 +40,8 @@ class SlowReader(SimulatedBehaviour):
     def _overflow(self, peer: ValidatorIndex) -> None:
         """Close the connection on the peer's behalf and discard its queued messages."""
         self._unread = [unread for unread in self._unread if unread.peer != peer]
-        self.node.environment.network.break_connection(min(peer, self.node.index), max(peer, self.node.index))
+        left, right = sorted((self.node.directory.get_node(peer), self.node.index))
+        self.node.environment.network.break_connection(left, right)
         if self.is_correct(peer):
             self.record_fired()
 

@@ -21,7 +21,7 @@ from sequencer.protocol.primitives import Digest, Epoch, Height
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.share_allocation import ShareAllocation, ValidatorShares, allocate_shares
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.encryption import EncryptingClients, Submission
+from sequencer.testing.simulation.encryption import EncryptedSubmission, EncryptingClients
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.store import StoreRecord
 
@@ -32,7 +32,7 @@ def _get_allocation(history: RunHistory, epoch: Epoch) -> ShareAllocation:
     return allocation
 
 
-def _find_entry(submission: Submission, allocation: ShareAllocation) -> bytes | None:
+def _find_entry(submission: EncryptedSubmission, allocation: ShareAllocation) -> bytes | None:
     entries = submission.bundle.legs[0].entries
     return next((entry for entry in entries if entry.startswith(allocation.recipients.digest)), None)
 
@@ -40,7 +40,7 @@ def _find_entry(submission: Submission, allocation: ShareAllocation) -> bytes | 
 class _ExpectedShares:
     """The shares that exist for one block: those of its admitted ciphertexts that have a valid proof."""
 
-    def __init__(self, allocation: ShareAllocation, admitted: Sequence[Submission]) -> None:
+    def __init__(self, allocation: ShareAllocation, admitted: Sequence[EncryptedSubmission]) -> None:
         self._allocation = allocation
         self._ciphertexts: list[Ciphertext | None] = []
         self._verified: set[ValidatorShares] = set()
@@ -147,7 +147,7 @@ class SecrecyChecker(Observer):
 class DecryptionChecker(Observer):
     """Checks that each admitted bundle yields what its client encrypted (I26)."""
 
-    def __init__(self, history: RunHistory, submissions: Mapping[Digest, Submission]) -> None:
+    def __init__(self, history: RunHistory, submissions: Mapping[Digest, EncryptedSubmission]) -> None:
         self._history = history
         self._submissions = submissions
         self._height: Height = 0

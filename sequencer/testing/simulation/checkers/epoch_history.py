@@ -226,7 +226,7 @@ class EpochHistory(Observer):
 
 
 def get_unit(kind: Enum) -> str:
-    """Return the `Violation.unit` of the number in a signature or a vote record of this kind."""
+    """Return the `RuleViolation.unit` of the number in a signature or a vote record of this kind."""
     if kind.name in ("PROPOSAL", *VoteKind.__members__):
         return "view"
     return "number"

@@ -28,7 +28,7 @@ from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.primitives import Epoch, Height, ValidatorId
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.store import StoreRecord
 
@@ -175,8 +175,8 @@ class EpochChecker(Observer):
                 "E6", number, node, f"did not greet validator {peer} when it entered this epoch", "epoch"
             )
 
-    def list_obligations(self, nodes: Sequence[SimulatedNode], goal: Epoch) -> Iterator[Obligation]:
+    def list_obligations(self, nodes: Sequence[SimulatedNode], goal: Epoch) -> Iterator[OwedProgress]:
         """Yield the nodes that have not entered the epoch `goal` (I23)."""
         for node in nodes:
             if node.epoch < goal:
-                yield Obligation("I23", f"is still in epoch {node.epoch}", goal, node.index, "epoch")
+                yield OwedProgress("I23", f"is still in epoch {node.epoch}", goal, node.index, "epoch")

@@ -20,8 +20,8 @@ from sequencer.protocol.host.peer_messages import BlockHeaders, ForwardedProposa
 from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.primitives import Digest, Epoch, Height
 from sequencer.testing.divergence import (
-    Difference,
     Divergence,
+    StateDifference,
 )
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.runtime.node import Observer
@@ -32,12 +32,8 @@ if TYPE_CHECKING:
     from sequencer.testing.simulation.runtime.store import StoreRecord
 
 
-CONTINUATION_HEIGHT = "the continuation's height"
-"""The unit of a violation after an upgrade, whose blocks differ from the original network's at the same heights."""
-
-
 @dataclass(frozen=True, slots=True)
-class Violation:
+class RuleViolation:
     """A violation of a specification rule or invariant."""
 
     rule: str
@@ -74,8 +70,8 @@ class RunHistory(Observer):
         """Nodes exempt from checks, because they are Byzantine or an injected fault has made them unreliable."""
         self.owners = {validator.public_key: index for index, validator in enumerate(genesis.validators)}
         """The node that holds each consensus key."""
-        self.violations: list[Violation] = []
-        self.differences: Sequence[Difference] = ()
+        self.violations: list[RuleViolation] = []
+        self.differences: Sequence[StateDifference] = ()
         """The wrong keys of the first wrong state that was seen."""
         self.has_failed = False
         """Whether a reported violation has ended the run."""
@@ -97,11 +93,11 @@ class RunHistory(Observer):
         return self._scheduler.now_us
 
     def report(self, rule: str, number: int, node: int, detail: str, unit: str = "height", epoch: Epoch = 0) -> None:
-        """Record a violation, unless `node` is faulty. See `Violation` for the arguments."""
+        """Record a violation, unless `node` is faulty. See `RuleViolation` for the arguments."""
         if node in self.faulty:
             return
         self.violations.append(
-            Violation(
+            RuleViolation(
                 rule=rule,
                 number=number,
                 node=node,
@@ -119,13 +115,11 @@ class RunHistory(Observer):
         """Record a violation in a result that all nodes compute, even if a faulty node computed it first."""
         self.report(rule, number, -1, detail, unit)
 
-    def report_divergence(
-        self, divergence: Divergence, height: Height, node: int = -1, rule: str = "", unit: str = "height"
-    ) -> None:
+    def report_divergence(self, divergence: Divergence, height: Height, node: int = -1, rule: str = "") -> None:
         """Record a wrong result of a block under `rule`, by default the rule that defines the wrong value."""
         if node not in self.faulty:
             self.differences = self.differences or divergence.differences
-        self.report(rule or divergence.rule, height, node, divergence.detail, unit)
+        self.report(rule or divergence.rule, height, node, divergence.detail)
 
     def get_items(self, height: Height) -> list[bytes]:
         """Return the encoded items of a delivered block, in order."""

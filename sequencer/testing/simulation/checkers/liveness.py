@@ -19,8 +19,8 @@ MAX_WAIT_US = 300 * SECOND
 POLL_INTERVAL_US = SECOND // 2
 
 
-class Obligation(NamedTuple):
-    """Something that the network still owes. The fields are those of the `Violation` that it can become."""
+class OwedProgress(NamedTuple):
+    """Something that the network still owes. The fields are those of the `RuleViolation` that it can become."""
 
     rule: str
     detail: str
@@ -29,7 +29,7 @@ class Obligation(NamedTuple):
     unit: str = "height"
 
 
-ListObligations: TypeAlias = Callable[[], Iterable[Obligation]]
+ListObligations: TypeAlias = Callable[[], Iterable[OwedProgress]]
 
 
 def run_until_nothing_is_owed(

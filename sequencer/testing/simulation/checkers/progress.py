@@ -13,7 +13,7 @@ from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.testing.simulation.checkers.epoch_history import EpochHistory
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.runtime.node import Observer
 from sequencer.testing.simulation.runtime.store import StoreRecord
 
@@ -38,20 +38,20 @@ class ProgressChecker:
         self._list_nodes = list_nodes
         self._start = max(history.log, default=0)
 
-    def list_obligations(self) -> Iterator[Obligation]:
+    def list_obligations(self) -> Iterator[OwedProgress]:
         """Yield the nodes that lack blocks, and then those that lack a commitment certificate."""
         goal = self._start + NEW_BLOCKS
         nodes = self._list_nodes()
         for node in nodes:
             height = node.store.durable.height
             if height < goal and _lacks_shares(node):
-                yield Obligation("I26", "lacks the decryption shares of its next block", height + 1, node.index)
+                yield OwedProgress("I26", "lacks the decryption shares of its next block", height + 1, node.index)
             elif height < goal:
-                yield Obligation("I12", f"has delivered only {height} of {goal} blocks", height, node.index)
+                yield OwedProgress("I12", f"has delivered only {height} of {goal} blocks", height, node.index)
         for node in nodes:
             certified = node.store.durable.certified_height
             if certified <= self._start:
-                yield Obligation("E2", f"has no certificate above height {certified}", certified, node.index)
+                yield OwedProgress("E2", f"has no certificate above height {certified}", certified, node.index)
 
 
 def _lacks_shares(node: SimulatedNode) -> bool:
@@ -73,7 +73,7 @@ class InclusionChecker(Observer):
             if record.kind is RecordKind.OWN_BATCH and self._history.now_us <= self._deadline_us:
                 self._required[node.index] = max(record.number, self._required.get(node.index, 0))
 
-    def list_obligations(self, owners: Sequence[SimulatedNode]) -> Iterator[Obligation]:
+    def list_obligations(self, owners: Sequence[SimulatedNode]) -> Iterator[OwedProgress]:
         """Yield the lanes of `owners` whose required batch is on the owner's disk, but not in the log."""
         newest = self._history.log[max(self._history.log)].header.cut if self._history.log else ()
         for node in owners:
@@ -84,7 +84,7 @@ class InclusionChecker(Observer):
                 continue
             stored = (self._history.batches[digest] for digest in node.store.durable.batches)
             if any((header.lane, header.position) == (lane, required) for header in stored):
-                yield Obligation("I13", f"its batch {required} is not delivered", position, lane, "position")
+                yield OwedProgress("I13", f"its batch {required} is not delivered", position, lane, "position")
 
 
 class NodeHealthChecker(Observer):

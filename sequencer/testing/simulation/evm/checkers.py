@@ -124,7 +124,7 @@ class EvmChecker(Observer):
     def _expect_call(self, item_id: bytes, leg: Transaction, is_committed: bool) -> None:
         chain_id = int.from_bytes(leg.data[:32])
         marker = int.from_bytes(leg.data[HEADER_BYTES:][:MARKER_BYTES])
-        rollup = self._history.genesis.item_rules.evm_rollups[chain_id]
+        rollup = self._history.genesis.item_rules.embedded_evm_by_chain_id[chain_id]
         self._markers.append((item_id, rollup, MARKER_CONTRACT, marker, is_committed))
         self.counts[f"calls_{'committed' if is_committed else 'aborted'}"] += 1
         if is_committed:
@@ -138,7 +138,8 @@ class EvmChecker(Observer):
         for item_id, rollup, address, slot, is_committed in markers:
             if bool(read_storage(engine.get_state(rollup), address, slot)) != is_committed:
                 problem = "committed, but lacks" if is_committed else "aborted, but has left"
-                detail = f"bundle {item_id.hex()[:8]} {problem} its writes on {engine.genesis.get_rollup(rollup).name}"
+                name = engine.amended_genesis.get_rollup(rollup).name
+                detail = f"bundle {item_id.hex()[:8]} {problem} its writes on {name}"
                 self._history.report_shared("A32", self._height, detail)
         supply = (len(FUNDED_KEYS) + (self._history.genesis.l1 is not None)) * BALANCE
         if self._history.genesis.l1 is not None and not engine.get_system_value(INBOX_COUNT_KEY):

@@ -36,7 +36,7 @@ from sequencer.protocol.items.evm_bundle import (
     hash_conditions,
 )
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Client, TrackedTransaction
+from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, SimulatedClient, TrackedTransaction
 from sequencer.testing.simulation.encryption import EncryptingClients
 from sequencer.testing.simulation.evm.allocation import BALANCE, CONDITIONAL_KEY, USER_KEYS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
@@ -84,11 +84,11 @@ class EvmClients:
         self._history = history
         self._reference = reference
         self._encrypting = encrypting
-        self._chains = list(history.genesis.item_rules.evm_rollups)
+        self._chains = list(history.genesis.item_rules.embedded_evm_by_chain_id)
         self._users = [_User(index, key, get_address(key)) for index, key in enumerate(USER_KEYS)]
         self._frugal = self._users[-1]
 
-    def start(self, client: Client) -> None:
+    def start(self, client: SimulatedClient) -> None:
         """Schedule each user's first submission."""
         self._client = client
         for user in self._users:

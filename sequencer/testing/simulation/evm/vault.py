@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from sequencer.node.executor.geth_genesis import COURIER_BALANCE
+from sequencer.node.executor.geth.genesis import COURIER_BALANCE
 from sequencer.protocol.chain.directory import FUNDED_WEI
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.mailbox import Message
@@ -114,8 +114,8 @@ class VaultTransfers(Observer):
         for executor in executors:
             if executor.replica is not None and set(self._rollups) & set(executor.replica.engine.local_rollups):
                 self._check_engine(executor)
-            if executor.geth is not None:
-                self._check_geth(executor.index, executor.geth)
+            if isinstance(executor.client, SimulatedGeth):
+                self._check_geth(executor.index, executor.client)
 
     def _check_engine(self, node: SimulatedNode) -> None:
         if node.replica is None or node.replica.engine.height > self._height:
@@ -137,7 +137,7 @@ class VaultTransfers(Observer):
     def _check_geth(self, node: int, geth: SimulatedGeth) -> None:
         """Check the last block of a node's execution client, whose courier pays the advances."""
         changes = {transfer.transaction_hash: transfer.backing_change for _, transfer in self._committed}
-        backing = sum(changes.get(receipt.hash, 0) for block in geth.blocks for receipt in block.head.receipts)
+        backing = sum(changes.get(receipt.hash, 0) for block in geth.blocks for receipt in block.receipts)
         state = geth.blocks[-1].state
         advanced = (COURIER_BALANCE - read_account(state, COURIER).balance) // ADVANCE * ADVANCE
         issued = FUNDED_WEI - _read_vault_balance(state) + advanced

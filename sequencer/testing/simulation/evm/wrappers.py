@@ -26,13 +26,14 @@ from sequencer.protocol.items.wrapper import compute_extra, make_legs, make_plai
 from sequencer.protocol.primitives import Address, Digest, RollupId
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Client
+from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, SimulatedClient
 from sequencer.testing.simulation.evm.allocation import ESCROW_ROLLUP, GETH_ROLLUP, WRAPPING_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.evm.vault import VaultTransfer, VaultTransfers
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.geth import SimulatedGeth
 from sequencer.testing.simulation.executors.workload import make_marked_leg
+from sequencer.testing.simulation.ledgers.clients import LedgerClients
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
@@ -79,16 +80,18 @@ class WrapperClients(Observer):
         *,
         vault: VaultTransfers,
         counts: Counter[str],
+        ledgers: LedgerClients | None,
     ) -> None:
         self._scheduler = scheduler
         self._rng = rng
         self._workload = workload
         self._reference = reference
         self._vault = vault
+        self._ledgers = ledgers
         self._counts = counts
         self._rules = workload.genesis.item_rules
-        self._embedded = list(self._rules.evm_rollups.values())
-        others = (*self._embedded, *self._rules.securities)
+        self._embedded = list(self._rules.embedded_evm_rollups)
+        others = (*self._embedded, *self._rules.secured_kinds)
         self._external = [rollup for rollup in self._rules.chain_ids if rollup not in others]
         self._kinds: dict[Digest, str] = {}
         """The undecided wrappers."""
@@ -97,11 +100,11 @@ class WrapperClients(Observer):
         self._geth_decisions: list[Decision] = []
         self._geths: dict[int, SimulatedGeth] = {}
 
-    def start(self, client: Client, executors: Sequence[Executor]) -> None:
+    def start(self, client: SimulatedClient, executors: Sequence[Executor]) -> None:
         """Schedule each user's first submission."""
         self._client = client
         self._executors = executors
-        self._geths = {node.index: node.geth for node in executors if node.geth is not None}
+        self._geths = {node.index: node.client for node in executors if isinstance(node.client, SimulatedGeth)}
         for key, payer in zip(WRAPPING_KEYS, self._workload.accounts, strict=False):
             self._scheduler.call_at(START_US + self._rng.randrange(RETRY_US), self._submit, _User(key, payer))
         if self._external:
@@ -118,7 +121,7 @@ class WrapperClients(Observer):
         """Check that each execution client has run all legs of the committed bundles, and no others (I16)."""
         self._vault.check_executors(self._executors)
         for node, geth in self._geths.items():
-            results = {receipt.hash: receipt.is_success for block in geth.blocks for receipt in block.head.receipts}
+            results = {receipt.hash: receipt.is_success for block in geth.blocks for receipt in block.receipts}
             found = [
                 (decision, {results.get(leg) for leg in self._geth_legs[decision.item_id]})
                 for decision in self._geth_decisions
@@ -235,6 +238,8 @@ class WrapperClients(Observer):
         if rng.random() < 0.5 or {source, destination} <= set(self._embedded):
             failing = (Operation("require_equal", (1, 2)),) * (rng.random() < 0.1)
             parts.append(make_marked_leg(rng.choice(self._workload.rollups).id, user.payer, "kv/mixed", *failing))
+        if self._ledgers is not None:
+            parts += self._ledgers.draw_wrapper_legs(user.payer)
         binding = compute_binding(self._rules.network_id, FOREVER, compute_extra(parts), (first, second))
         parts[:2] = (sign_transaction(add_marker(transaction, binding), user.key) for transaction in (first, second))
         return make_legs(parts, messages, user.payer, FOREVER, self._rules)

@@ -13,15 +13,15 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP, REKEYED_ROLLUP
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
-from sequencer.testing.simulation.client import Client
+from sequencer.testing.simulation.client import SimulatedClient
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
 from sequencer.testing.simulation.reference import ReferenceInterpreter
-from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.testing.simulation.runtime.node import SharedServices, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
-from sequencer.testing.simulation.trace import Recorder
+from sequencer.testing.simulation.trace import ActionRecorder
 from sequencer.testing.simulation.users import Users
 from sequencer.testing.simulation.vms import VMS
 
@@ -39,21 +39,21 @@ class ExecutorCluster:
 
     def __init__(
         self,
-        environment: Environment,
+        environment: SharedServices,
         scheme: SimulatedScheme,
         history: RunHistory,
         validators: Sequence[SimulatedNode],
         reference: ReferenceInterpreter,
         users: Users,
-        client: Client,
-        recorder: Recorder,
+        client: SimulatedClient,
+        recorder: ActionRecorder,
         newcomers: Sequence[ExecutorIdentity] = (),
         watchers: Sequence[ExecutorIdentity] = (),
-        seat_kinds: Mapping[RollupId, type[Executor]] | None = None,
+        seat_kinds: Mapping[RollupId, tuple[type[Executor], ...]] | None = None,
     ) -> None:
         """Create the simulated executors.
 
-        `watchers` have no seats and come last. `seat_kinds` is for the first two seats of secured rollups.
+        `watchers` have no seats and come last. `seat_kinds` is for the first seats of secured and client rollups.
         """
         self._behaviour = draw_executor_behaviour(environment.seed)
         self._faulty_rollup = REKEYED_ROLLUP if self._behaviour == "misleading_rollup" else EXTERNAL_ROLLUP
@@ -76,7 +76,7 @@ class ExecutorCluster:
 
     def _add_nodes(
         self,
-        environment: Environment,
+        environment: SharedServices,
         scheme: SimulatedScheme,
         history: RunHistory,
         newcomers: Sequence[ExecutorIdentity],
@@ -86,8 +86,7 @@ class ExecutorCluster:
         follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item, vms=VMS)
         for rollup in genesis.rollups:
             faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == self._faulty_rollup else ()
-            if rollup.id in self._seat_kinds:
-                faulty = (self._seat_kinds[rollup.id],) * 2
+            faulty = self._seat_kinds.get(rollup.id, faulty)
             for position, member in enumerate(rollup.executors):
                 kind = faulty[position] if position < len(faulty) else Executor
                 identity = ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name), kind is Executor)

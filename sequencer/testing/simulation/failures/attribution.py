@@ -10,7 +10,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
-from sequencer.testing.divergence import Difference
+from sequencer.testing.divergence import StateDifference
 
 
 def index_items(items: Iterable[CheckedItem]) -> Iterator[tuple[Digest, CheckedItem]]:
@@ -21,8 +21,8 @@ def index_items(items: Iterable[CheckedItem]) -> Iterator[tuple[Digest, CheckedI
 
 
 def find_suspect(
-    differences: Sequence[Difference], blocks: Iterable[ExecutedBlock], items: Mapping[Digest, CheckedItem]
-) -> tuple[Digest, Difference] | None:
+    differences: Sequence[StateDifference], blocks: Iterable[ExecutedBlock], items: Mapping[Digest, CheckedItem]
+) -> tuple[Digest, StateDifference] | None:
     """Return an item that names a wrong key, and that key's difference.
 
     The only item that names some key is preferred. Otherwise the latest is, and within a block an uncommitted one.
@@ -39,7 +39,7 @@ def find_suspect(
     return max(ranked, key=lambda pair: pair[0])[1] if ranked else None
 
 
-def _names_key(item: CheckedItem, difference: Difference) -> bool:
+def _names_key(item: CheckedItem, difference: StateDifference) -> bool:
     """Return whether an item's arguments mention the state key that differs.
 
     A key is either an argument, or a prefix followed by assets, addresses and slots from the arguments.

@@ -20,9 +20,9 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.divergence import (
     format_values,
 )
-from sequencer.testing.reports.model import MAX_VALUES, Finding, Message, NodeHistory, Report, Span, Value
+from sequencer.testing.reports.model import MAX_VALUES, Finding, NodeHistory, ObservedMessage, Report, Span, Value
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
-from sequencer.testing.simulation.checkers.history import CONTINUATION_HEIGHT, Violation
+from sequencer.testing.simulation.checkers.history import RuleViolation
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.failures.attribution import find_suspect, index_items
 from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
@@ -123,7 +123,7 @@ class _Explanation:
             span = Span(gap.start_us / SECOND, (gap.start_us + GAP_US + CATCH_UP_US) / SECOND, label)
             self._nodes[gap.victim].faults.append(span)
 
-    def _make_finding(self, violation: Violation) -> Finding:
+    def _make_finding(self, violation: RuleViolation) -> Finding:
         if violation.node >= 0:
             place = f"on {self._nodes[violation.node].name}"
             if violation.node >= len(self._simulation.nodes):
@@ -138,7 +138,7 @@ class _Explanation:
         rule = f"Rule {title}" if title else "The run"
         return Finding(rule, f"{place}, after {violation.time_ms / 1_000:.3f} s", _shorten(violation.detail))
 
-    def _find_view(self, violation: Violation) -> tuple[Epoch, View]:
+    def _find_view(self, violation: RuleViolation) -> tuple[Epoch, View]:
         """Return the view that a violation names, or that of its block, or else the last one with a correct vote."""
         if violation.unit == "view" and violation.number:
             return violation.epoch, violation.number
@@ -154,7 +154,7 @@ class _Explanation:
     def _add_messages(self, report: Report, epoch: Epoch, view: View) -> None:
         report.view = f"view {view} of epoch {epoch}"
         report.messages = [
-            Message(
+            ObservedMessage(
                 sent_at,
                 self._nodes[sender].name,
                 _describe_message(message),
@@ -164,7 +164,7 @@ class _Explanation:
             if get_view(message) == (epoch, view)
         ]
 
-    def _add_bundle(self, report: Report, violations: list[Violation]) -> None:
+    def _add_bundle(self, report: Report, violations: list[RuleViolation]) -> None:
         """Describe an item that a violation names. One with wrong writes comes first, since it can cause the others."""
         transcript = self._transcript
         users = self._simulation.users
@@ -172,8 +172,6 @@ class _Explanation:
             Value(f"After block {height}, {key} on {self._name(rollup)}", *format_values(expected, actual))
             for height, rollup, key, expected, actual in self._differences[:MAX_VALUES]
         ]
-        if violations[0].unit == CONTINUATION_HEIGHT:
-            return  # The transcript has only the blocks of the original network.
         ordered = (result.item_id for _, _, block in transcript.blocks.values() for result in block.results)
         known = {
             item_id.hex()[:8]: item_id

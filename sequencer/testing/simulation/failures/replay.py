@@ -18,7 +18,7 @@ from sequencer.testing.simulation.simulator import SeedResult, Simulation
 MAX_BYTES = 1 << 20
 
 
-class Replay(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class RecordedRun(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The inputs and expected result of one run."""
 
     seed: int
@@ -35,24 +35,24 @@ class Replay(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The version of the file format."""
 
 
-def make_replay(result: SeedResult, options: SimulationOptions, commit: str, mutant: str | None = None) -> Replay:
+def make_replay(result: SeedResult, options: SimulationOptions, commit: str, mutant: str | None = None) -> RecordedRun:
     """Return a replay that pins the faults injected in `result`."""
     rule = result.violations[0].rule if result.violations else ""
-    return Replay(result.seed, replace(options, plan=result.faults), rule, result.trace_hash, commit, mutant)
+    return RecordedRun(result.seed, replace(options, plan=result.faults), rule, result.trace_hash, commit, mutant)
 
 
-def write_replay(replay: Replay, path: Path) -> None:
+def write_replay(replay: RecordedRun, path: Path) -> None:
     """Write a replay file, creating its directory if necessary."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(msgspec.json.format(msgspec.json.encode(replay)) + b"\n")
 
 
-def read_replay(path: Path) -> Replay:
+def read_replay(path: Path) -> RecordedRun:
     """Read a replay file. Raise `LocalError`, naming the field, if it is invalid."""
     if path.stat().st_size > MAX_BYTES:
         raise LocalError(f"{path}: is larger than {MAX_BYTES} bytes")
     try:
-        replay = msgspec.json.decode(path.read_bytes(), type=Replay)
+        replay = msgspec.json.decode(path.read_bytes(), type=RecordedRun)
         Simulation(replay.seed, replay.options)  # Only the seed's network shows which nodes a fault may name.
     except MissingEngineError:
         raise

@@ -13,7 +13,7 @@ from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.primitives import Digest, Epoch, Height, View
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.divergence import (
-    Difference,
+    StateDifference,
     list_differences,
     read_states,
 )
@@ -37,7 +37,7 @@ class Transcript(Observer):
         """The first execution of each height, with its time and node."""
         self.submissions: dict[Digest, tuple[float, int, str]] = {}
         """The time, the node and the status of the first answer to each item."""
-        self.differences: list[Difference] = []
+        self.differences: list[StateDifference] = []
         """The keys in which a validator's state differs from the reference, after the first block that showed any."""
         simulation.observers.add(self)
         simulation.recorder.listener = _Listener(self._record_action)
@@ -68,7 +68,7 @@ class Transcript(Observer):
         if node.replica and node.replica.engine.height == self._simulation.reference.height and not self.differences:
             self.differences = self._compare(node.replica.engine)
 
-    def _compare(self, engine: ExecutionEngine) -> list[Difference]:
+    def _compare(self, engine: ExecutionEngine) -> list[StateDifference]:
         actual = read_states(engine)
         return list_differences(engine.height, self._simulation.reference.read_states(actual), actual)
 

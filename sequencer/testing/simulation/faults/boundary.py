@@ -13,11 +13,11 @@ from sequencer.protocol.host.effects import Effect, PersistBlock, PersistEpoch, 
 from sequencer.testing.simulation.allocation import CANDIDATE_COUNT
 from sequencer.testing.simulation.faults.fault import (
     MAX_END_US,
-    Fault,
     FaultContext,
     FaultFields,
     FaultKind,
     PlanContext,
+    SimulatedFault,
 )
 from sequencer.testing.simulation.faults.process import inject_crash
 from sequencer.testing.simulation.runtime.crash_points import CRASH_POINTS, ScheduledCrash, Survival
@@ -45,7 +45,7 @@ def _draw_all(context: PlanContext) -> FaultFields:
     return _draw(context, tuple(range(context.validators)))
 
 
-def _inject(is_simultaneous: bool, fault: Fault, context: FaultContext) -> None:
+def _inject(is_simultaneous: bool, fault: SimulatedFault, context: FaultContext) -> None:
     """Crash each node at the step that `magnitude` encodes, or all of them when the first one gets there."""
     trigger, point = divmod(fault.magnitude % (len(TRIGGERS) * len(CRASH_POINTS)), len(CRASH_POINTS))
     for node in fault.nodes:
@@ -57,7 +57,7 @@ def _inject(is_simultaneous: bool, fault: Fault, context: FaultContext) -> None:
         )
 
 
-def _kill(fault: Fault, context: FaultContext, nodes: tuple[int, ...]) -> None:
+def _kill(fault: SimulatedFault, context: FaultContext, nodes: tuple[int, ...]) -> None:
     for node in nodes:
         restart_us = context.scheduler.now_us + context.rng.randint(0, fault.end_us - fault.start_us)
         if context.crash(node, context.rng.choice(tuple(Survival)), restart_us):
@@ -72,7 +72,7 @@ def _draw_absence(context: PlanContext) -> FaultFields:
 
 
 KINDS = (
-    FaultKind("boundary_crash", (2, 5), _draw_group, partial(_inject, False), needs_epochs=True),
-    FaultKind("boundary_crash_all", (1, 2), _draw_all, partial(_inject, True), needs_epochs=True),
-    FaultKind("absence", (1, 1), _draw_absence, inject_crash, needs_epochs=True),
+    FaultKind("power_cut_at_boundary", (2, 5), _draw_group, partial(_inject, False), needs_epochs=True),
+    FaultKind("power_cut_all_at_boundary", (1, 2), _draw_all, partial(_inject, True), needs_epochs=True),
+    FaultKind("power_cut_candidate", (1, 1), _draw_absence, inject_crash, needs_epochs=True),
 )

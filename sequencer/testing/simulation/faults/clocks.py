@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from sequencer.testing.simulation.faults.fault import Fault, FaultContext, FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
 
 MAX_SKEW_MS = 150
 """The largest offset for a reliable validator. It keeps such validators within the allowed clock drift."""
@@ -25,7 +25,7 @@ def _draw_skew(context: PlanContext) -> FaultFields:
     return (*span, (context.draw_node(),), (), context.rng.choice((-1, 1)) * context.rng.randint(50, MAX_SKEW_MS))
 
 
-def _inject_skew(fault: Fault, context: FaultContext) -> None:
+def _inject_skew(fault: SimulatedFault, context: FaultContext) -> None:
     """Shift the wall clock by `magnitude` milliseconds until the fault ends."""
     for node in fault.nodes:
         clock = context.nodes[node].clock
@@ -33,7 +33,7 @@ def _inject_skew(fault: Fault, context: FaultContext) -> None:
         context.scheduler.call_at(fault.end_us, clock.set_shift, 0)
 
 
-def _inject_jump(fault: Fault, context: FaultContext) -> None:
+def _inject_jump(fault: SimulatedFault, context: FaultContext) -> None:
     """Shift the wall clock by `magnitude` milliseconds, and reverse the sign halfway through the fault."""
     for node in fault.nodes:
         clock = context.nodes[node].clock
@@ -47,7 +47,7 @@ def _draw_drift(context: PlanContext) -> FaultFields:
     return (*context.draw_span(1_000, 12_000), context.draw_group(), (), context.rng.choice(RATES))
 
 
-def _inject_drift(fault: Fault, context: FaultContext) -> None:
+def _inject_drift(fault: SimulatedFault, context: FaultContext) -> None:
     """Run the monotonic clock at `magnitude` thousandths of its nominal rate."""
     for node in fault.nodes:
         context.nodes[node].set_clock_rate(fault.magnitude, partial(context.record_fired, node))

@@ -8,18 +8,18 @@ from __future__ import annotations
 
 from functools import partial
 
-from sequencer.testing.simulation.faults.fault import Fault, FaultContext, FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.node import SlowSync
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 
 
-def _draw_slow_fsync(context: PlanContext) -> FaultFields:
+def _draw_stall_writes(context: PlanContext) -> FaultFields:
     max_delay_us = context.rng.randint(100, 2_000) * MILLISECOND
     return (*context.draw_span(300, 6_000), context.draw_group(), (), max_delay_us)
 
 
-def _inject_slow_fsync(fault: Fault, context: FaultContext) -> None:
+def _inject_stall_writes(fault: SimulatedFault, context: FaultContext) -> None:
     """Prolong each sync by up to `magnitude` microseconds."""
     for node in fault.nodes:
         slow = SlowSync(context.rng, fault.magnitude, partial(context.record_fired, node))
@@ -27,18 +27,18 @@ def _inject_slow_fsync(fault: Fault, context: FaultContext) -> None:
         context.scheduler.call_at(fault.end_us, context.nodes[node].slow_syncs.remove, slow)
 
 
-def _draw_full_disk(context: PlanContext) -> FaultFields:
+def _draw_disk_errors(context: PlanContext) -> FaultFields:
     return (*context.draw_span(500, 5_000), (context.draw_node(),), (), 0)
 
 
-def _inject_full_disk(fault: Fault, context: FaultContext) -> None:
+def _inject_disk_errors(fault: SimulatedFault, context: FaultContext) -> None:
     """Crash the node at its next write, and restart it when the fault ends."""
     for node in fault.nodes:
         context.nodes[node].on_disk_full = partial(_on_disk_full, fault, context, node)
         context.scheduler.call_at(fault.end_us, _free_space, context, node)
 
 
-def _on_disk_full(fault: Fault, context: FaultContext, node: int) -> None:
+def _on_disk_full(fault: SimulatedFault, context: FaultContext, node: int) -> None:
     if context.crash(node, Survival.TORN, fault.end_us):
         context.record_fired(node)
 
@@ -51,7 +51,7 @@ def _draw_corruption(context: PlanContext) -> FaultFields:
     return (*context.draw_span(300, 3_000), context.draw_unreliable(), (), 0)
 
 
-def _inject_lost_fsync(fault: Fault, context: FaultContext) -> None:
+def _inject_lost_fsync(fault: SimulatedFault, context: FaultContext) -> None:
     """Crash the node and undo its last vote log sync. It has already sent those votes, so it may equivocate."""
     for node in fault.nodes:
         context.crash(node, Survival.NOTHING, fault.end_us)
@@ -60,7 +60,7 @@ def _inject_lost_fsync(fault: Fault, context: FaultContext) -> None:
             context.record_fired()
 
 
-def _inject_vote_log_corruption(fault: Fault, context: FaultContext) -> None:
+def _inject_vote_log_corruption(fault: SimulatedFault, context: FaultContext) -> None:
     """Crash the node and flip a bit in its vote log. The node becomes faulty if the corruption is undetectable."""
     for node in fault.nodes:
         store = context.nodes[node].store
@@ -71,7 +71,7 @@ def _inject_vote_log_corruption(fault: Fault, context: FaultContext) -> None:
                 context.mark_faulty(node)
 
 
-def _inject_bit_rot(fault: Fault, context: FaultContext) -> None:
+def _inject_bit_rot(fault: SimulatedFault, context: FaultContext) -> None:
     """Damage one stored block or batch and any stored states, and restart the node half of the time."""
     for node in fault.nodes:
         context.nodes[node].store.corrupt_states(context.rng)
@@ -89,7 +89,7 @@ def _on_damaged_state(context: FaultContext, node: int) -> None:
     context.nodes[node].states_discarded += 1
 
 
-def _inject_empty_disk(fault: Fault, context: FaultContext) -> None:
+def _inject_empty_disk(fault: SimulatedFault, context: FaultContext) -> None:
     """Restart the node on an empty disk. Without a vote log it must sync as a non-voting observer."""
     for node in fault.nodes:
         context.crash(node, Survival.NOTHING, fault.end_us)
@@ -98,8 +98,8 @@ def _inject_empty_disk(fault: Fault, context: FaultContext) -> None:
 
 
 KINDS = (
-    FaultKind("slow_fsync", (1, 3), _draw_slow_fsync, _inject_slow_fsync),
-    FaultKind("full_disk", (1, 3), _draw_full_disk, _inject_full_disk),
+    FaultKind("stall_writes", (1, 3), _draw_stall_writes, _inject_stall_writes),
+    FaultKind("disk_errors", (1, 3), _draw_disk_errors, _inject_disk_errors),
     FaultKind("lost_fsync", (1, 1), _draw_corruption, _inject_lost_fsync),
     FaultKind("vote_log_corruption", (1, 1), _draw_corruption, _inject_vote_log_corruption),
     FaultKind("empty_disk", (1, 1), _draw_corruption, _inject_empty_disk),

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 
-from sequencer.testing.simulation.faults.fault import Fault, FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.fault import FaultFields, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.faults.network import inject_delay, inject_partition
 from sequencer.testing.simulation.faults.process import inject_crash, inject_pause
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
@@ -25,15 +25,17 @@ def _draw_delay(context: PlanContext) -> FaultFields:
     return start_us, end_us, sources, group, context.rng.randint(500, 5_000) * MILLISECOND
 
 
-def plan_outage(rng: random.Random, executors: tuple[int, ...]) -> Fault:
+def plan_outage(rng: random.Random, executors: tuple[int, ...]) -> SimulatedFault:
     """Return an outage so long that validators with a short retention prune the executors' next block (A49)."""
     start_us = rng.randint(2 * SECOND, 8 * SECOND)
-    return Fault(rng.choice(("executor_crash", "executor_isolation")), 9, start_us, start_us + 20 * SECOND, executors)
+    return SimulatedFault(
+        rng.choice(("power_cut_executor", "partition_executor")), 9, start_us, start_us + 20 * SECOND, executors
+    )
 
 
 KINDS = (
-    FaultKind("executor_crash", (1, 3), _draw_group, inject_crash, targets_executors=True),
-    FaultKind("executor_pause", (1, 2), _draw_group, inject_pause, targets_executors=True),
-    FaultKind("executor_isolation", (1, 2), _draw_group, inject_partition, targets_executors=True),
-    FaultKind("executor_delay", (1, 2), _draw_delay, inject_delay, targets_executors=True),
+    FaultKind("power_cut_executor", (1, 3), _draw_group, inject_crash, targets_executors=True),
+    FaultKind("pause_executor", (1, 2), _draw_group, inject_pause, targets_executors=True),
+    FaultKind("partition_executor", (1, 2), _draw_group, inject_partition, targets_executors=True),
+    FaultKind("delay_executor", (1, 2), _draw_delay, inject_delay, targets_executors=True),
 )

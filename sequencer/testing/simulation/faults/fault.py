@@ -1,6 +1,6 @@
 """The types that describe a simulated fault.
 
-A `FaultKind` draws `Fault` values before the run and injects them during it. Each kind and each fault has its own
+A `FaultKind` draws its faults before the run and injects them during it. Each kind and each fault has its own
 random stream, so shrinking a failed run can remove a fault without changing the others. A fault *fires* when it affects
 a correct validator.
 
@@ -29,7 +29,7 @@ ANY_PAIR_SHARE = 0.2
 """The probability that a faulty connection is drawn from all validators rather than only the correct ones."""
 
 
-class Fault(Struct, frozen=True, forbid_unknown_fields=True):
+class SimulatedFault(Struct, frozen=True, forbid_unknown_fields=True):
     """One planned fault. Times are in microseconds of virtual time."""
 
     kind: str
@@ -46,7 +46,7 @@ class Fault(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 FaultFields: TypeAlias = tuple[int, int, tuple[int, ...], tuple[int, ...], int]
-"""The randomly drawn fields of a `Fault`: (start_us, end_us, nodes, targets, magnitude)."""
+"""The randomly drawn fields of a `SimulatedFault`: (start_us, end_us, nodes, targets, magnitude)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +124,7 @@ class FaultKind:
     """The minimum and maximum number of faults in a run that enables this kind."""
     draw: Callable[[PlanContext], FaultFields]
     """Draws one fault. A result without nodes is discarded."""
-    inject: Callable[[Fault, FaultContext], None]
+    inject: Callable[[SimulatedFault, FaultContext], None]
     """Starts the fault and schedules its end. It is called at the fault's `start_us`."""
     is_pairwise: bool = False
     """Whether a fault needs exactly one node and one different target."""
@@ -133,7 +133,7 @@ class FaultKind:
     needs_epochs: bool = False
     """Whether only the runs with short epochs can have it."""
 
-    def verify(self, fault: Fault) -> None:
+    def verify(self, fault: SimulatedFault) -> None:
         """Raise `LocalError` if the fault, which may come from a replay file, cannot be injected."""
         if not fault.start_us <= fault.end_us < HEAL_US:
             raise LocalError(f"plan: {fault.kind} {fault.number}: end_us must be {fault.start_us}..{HEAL_US - 1}")

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from sequencer.testing.simulation.faults.fault import Fault, FaultContext, LastingFaults
+from sequencer.testing.simulation.faults.fault import FaultContext, LastingFaults, SimulatedFault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.network import SimulatedNetwork
@@ -20,7 +20,7 @@ from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, Scheduler
 
 
-class FaultInjector:
+class FaultScheduler:
     """Schedules faults and counts how often they affect correct validators.
 
     `faulty` is the set of validators that are exempt from the invariants. It is shared with the checkers, and a fault
@@ -45,7 +45,7 @@ class FaultInjector:
         self._nodes = nodes
         self._faulty = faulty
 
-    def schedule(self, plan: Sequence[Fault]) -> None:
+    def schedule(self, plan: Sequence[SimulatedFault]) -> None:
         """Schedule the start of each fault and the final recovery."""
         for fault in plan:
             self._scheduler.call_at(fault.start_us, CATALOGUE[fault.kind].inject, fault, self._make_context(fault))
@@ -60,7 +60,7 @@ class FaultInjector:
         """End the lasting fault of a link."""
         self._network.heal(self.lasting.broken.pop(pair))
 
-    def _make_context(self, fault: Fault) -> FaultContext:
+    def _make_context(self, fault: SimulatedFault) -> FaultContext:
         rng = random.Random(f"{self._seed}/fault/{ALL_FAULTS.index(fault.kind)}/{fault.number}")
         record_fired: Callable[..., None] = partial(self._record_fired, fault.kind)
         if CATALOGUE[fault.kind].targets_executors:

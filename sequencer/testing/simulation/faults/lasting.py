@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import partial
 from itertools import product
 
-from sequencer.testing.simulation.faults.fault import Fault, FaultContext, FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 
@@ -24,7 +24,7 @@ def _draw_crash(context: PlanContext) -> FaultFields:
     return start_us, start_us, (context.draw_node(),), (), 0
 
 
-def _inject_crash(fault: Fault, context: FaultContext) -> None:
+def _inject_crash(fault: SimulatedFault, context: FaultContext) -> None:
     for node in fault.nodes:
         context.lasting.down.add(node)
         context.crash(node, Survival.PREFIX, HEAL_US)
@@ -42,7 +42,7 @@ def _draw_link_loss(context: PlanContext, *, of_executor: bool) -> FaultFields:
     return start_us, start_us, (node,), tuple(sorted(targets)), 0
 
 
-def _inject_link_loss(fault: Fault, context: FaultContext) -> None:
+def _inject_link_loss(fault: SimulatedFault, context: FaultContext) -> None:
     for ends in product(fault.nodes, fault.targets):
         pair = (min(ends), max(ends))
         if pair[0] != pair[1] and pair not in context.lasting.broken:
@@ -51,7 +51,7 @@ def _inject_link_loss(fault: Fault, context: FaultContext) -> None:
 
 
 KINDS = (
-    FaultKind("lasting_crash", (1, 2), _draw_crash, _inject_crash),
+    FaultKind("lasting_power_cut", (1, 2), _draw_crash, _inject_crash),
     FaultKind("lasting_link_loss", (1, 4), partial(_draw_link_loss, of_executor=False), _inject_link_loss),
     FaultKind(
         "lasting_executor_link_loss",

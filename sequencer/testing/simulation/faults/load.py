@@ -6,7 +6,7 @@ A simulated node uses no CPU time. It measures no load and keeps the full pace, 
 from __future__ import annotations
 
 from sequencer.protocol.host.events import LoadMeasured
-from sequencer.testing.simulation.faults.fault import Fault, FaultContext, FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 
 INTERVAL_US = 250 * MILLISECOND
@@ -18,7 +18,7 @@ def _draw_spare_cpu(context: PlanContext) -> FaultFields:
     return (*context.draw_span(2_000, 10_000), context.draw_group(), (), context.rng.choice((0, 60)))
 
 
-def _inject_spare_cpu(fault: Fault, context: FaultContext) -> None:
+def _inject_spare_cpu(fault: SimulatedFault, context: FaultContext) -> None:
     """Report loads of up to `magnitude` percent until the fault ends, and then a full load."""
     for node in fault.nodes:
         handle = context.nodes[node].handle

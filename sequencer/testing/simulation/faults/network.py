@@ -8,20 +8,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import product
 
-from sequencer.protocol.host.peer_messages import Stream
+from sequencer.protocol.host.peer_messages import StreamKind
 from sequencer.testing.simulation.faults.fault import (
     MAX_END_US,
-    Fault,
     FaultContext,
     FaultFields,
     FaultKind,
     PlanContext,
+    SimulatedFault,
 )
 from sequencer.testing.simulation.runtime.network import Impairment
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
 
 
-def _impair(fault: Fault, context: FaultContext, impairment: Impairment) -> None:
+def _impair(fault: SimulatedFault, context: FaultContext, impairment: Impairment) -> None:
     """Impair every link from `nodes` to `targets` until the fault ends."""
     for source in fault.nodes:
         for target in fault.targets:
@@ -40,7 +40,7 @@ def _draw_delay(context: PlanContext) -> FaultFields:
     return (*context.draw_span(300, 6_000), nodes or (one,), targets or (other,), max_delay_us)
 
 
-def inject_delay(fault: Fault, context: FaultContext) -> None:
+def inject_delay(fault: SimulatedFault, context: FaultContext) -> None:
     """Delay each message by up to `magnitude` microseconds."""
     _impair(fault, context, Impairment(context.rng, context.record_fired, fault.magnitude))
 
@@ -63,9 +63,9 @@ def _draw_reorder(context: PlanContext) -> FaultFields:
     return (*context.draw_span(3_000, 10_000), (one, other), (one, other), max_delay_us)
 
 
-def _inject_reorder(fault: Fault, context: FaultContext) -> None:
+def _inject_reorder(fault: SimulatedFault, context: FaultContext) -> None:
     """Delay one stream by up to `magnitude` microseconds, so that the other stream overtakes it."""
-    stream = context.rng.choice((Stream.VOTES, Stream.DATA))
+    stream = context.rng.choice((StreamKind.VOTES, StreamKind.DATA))
     _impair(
         fault,
         context,
@@ -78,7 +78,7 @@ def _draw_asymmetric(context: PlanContext) -> FaultFields:
     return (*context.draw_span(2_000, 8_000), (one,), (other,), 0)
 
 
-def _inject_asymmetric(fault: Fault, context: FaultContext) -> None:
+def _inject_asymmetric(fault: SimulatedFault, context: FaultContext) -> None:
     """Hold all messages in one direction until the fault ends, and then deliver them or break the connection."""
     _impair(fault, context, Impairment(context.rng, context.record_fired, 0, hold_until_us=fault.end_us))
     if context.rng.random() < 0.5:
@@ -92,7 +92,7 @@ def _draw_loss(context: PlanContext) -> FaultFields:
     return start_us, start_us, (one,), (other,), 0
 
 
-def _inject_loss(fault: Fault, context: FaultContext) -> None:
+def _inject_loss(fault: SimulatedFault, context: FaultContext) -> None:
     """Break a connection, which loses its messages in flight."""
     left, right = sorted((*fault.nodes, *fault.targets))
     context.network.break_connection(left, right, context.record_fired)
@@ -103,7 +103,7 @@ def _draw_duplicate(context: PlanContext) -> FaultFields:
     return (*context.draw_span(2_000, 5_000), (one,), (other,), 0)
 
 
-def _inject_duplicate(fault: Fault, context: FaultContext) -> None:
+def _inject_duplicate(fault: SimulatedFault, context: FaultContext) -> None:
     """Break a connection, and deliver its last messages again after the reconnection."""
     left, right = sorted((*fault.nodes, *fault.targets))
     for source, target in ((left, right), (right, left)):
@@ -128,7 +128,7 @@ def _draw_isolation(context: PlanContext) -> FaultFields:
     return (*context.draw_span(500, 8_000), (context.draw_node(),), (), 0)
 
 
-def inject_partition(fault: Fault, context: FaultContext) -> None:
+def inject_partition(fault: SimulatedFault, context: FaultContext) -> None:
     """Disconnect `nodes` from all other nodes."""
     others = [node for node in range(len(context.nodes)) if node not in fault.nodes]
     _disconnect(context, product(fault.nodes, others), fault.end_us)
@@ -141,7 +141,7 @@ def _draw_bridge(context: PlanContext) -> FaultFields:
     return (*context.draw_span(1_000, 8_000), tuple(order[:half]), tuple(order[half:-1]), 0)
 
 
-def _inject_partial_partition(fault: Fault, context: FaultContext) -> None:
+def _inject_partial_partition(fault: SimulatedFault, context: FaultContext) -> None:
     """Disconnect `nodes` from `targets`."""
     _disconnect(context, product(fault.nodes, fault.targets), fault.end_us)
 
@@ -155,14 +155,14 @@ def _draw_eclipse(context: PlanContext) -> FaultFields:
 
 KINDS = (
     FaultKind("delay", (1, 4), _draw_delay, inject_delay),
-    FaultKind("one_way_slow", (1, 3), _draw_one_way_slow, inject_delay),
-    FaultKind("gst", (1, 1), _draw_gst, inject_delay),
+    FaultKind("delay_one_way", (1, 3), _draw_one_way_slow, inject_delay),
+    FaultKind("delay_until_gst", (1, 1), _draw_gst, inject_delay),
     FaultKind("reorder", (2, 4), _draw_reorder, _inject_reorder),
-    FaultKind("asymmetric", (2, 4), _draw_asymmetric, _inject_asymmetric, is_pairwise=True),
+    FaultKind("partition_one_way", (2, 4), _draw_asymmetric, _inject_asymmetric, is_pairwise=True),
     FaultKind("connection_loss", (3, 12), _draw_loss, _inject_loss, is_pairwise=True),
     FaultKind("duplicate", (2, 4), _draw_duplicate, _inject_duplicate, is_pairwise=True),
     FaultKind("partition", (1, 2), _draw_partition, inject_partition),
-    FaultKind("isolation", (1, 3), _draw_isolation, inject_partition),
-    FaultKind("bridge", (1, 3), _draw_bridge, _inject_partial_partition),
-    FaultKind("eclipse", (2, 3), _draw_eclipse, _inject_partial_partition),
+    FaultKind("partition_one", (1, 3), _draw_isolation, inject_partition),
+    FaultKind("partition_around_hub", (1, 3), _draw_bridge, _inject_partial_partition),
+    FaultKind("partition_eclipse", (2, 3), _draw_eclipse, _inject_partial_partition),
 )

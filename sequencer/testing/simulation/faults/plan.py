@@ -10,7 +10,7 @@ import random
 from collections.abc import Sequence
 
 from sequencer.testing.simulation.faults import boundary, clocks, disk, executors, lasting, load, network, process
-from sequencer.testing.simulation.faults.fault import Fault, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.fault import FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.faults.roles import Roles
 
 SWARM_SHARE = 0.3
@@ -36,9 +36,9 @@ def plan_faults(
     kinds: Sequence[str],
     executor_count: int = 0,
     has_epochs: bool = False,
-) -> tuple[Fault, ...]:
+) -> tuple[SimulatedFault, ...]:
     """Return the faults of the allowed `kinds` for one seed, sorted by start time."""
-    plan: list[Fault] = []
+    plan: list[SimulatedFault] = []
     correct = tuple(index for index in range(validators) if index not in roles.byzantine)
     followers = tuple(range(validators, validators + executor_count))
     for name in kinds:
@@ -49,6 +49,8 @@ def plan_faults(
     return tuple(sorted(plan, key=lambda fault: (fault.start_us, ALL_FAULTS.index(fault.kind), fault.number)))
 
 
-def _draw_kind(kind: FaultKind, context: PlanContext) -> list[Fault]:
-    faults = [Fault(kind.name, number, *kind.draw(context)) for number in range(context.rng.randint(*kind.counts))]
+def _draw_kind(kind: FaultKind, context: PlanContext) -> list[SimulatedFault]:
+    faults = [
+        SimulatedFault(kind.name, number, *kind.draw(context)) for number in range(context.rng.randint(*kind.counts))
+    ]
     return [fault for fault in faults if fault.nodes]

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from sequencer.testing.simulation.faults.fault import Fault, FaultContext, FaultFields, FaultKind, PlanContext
+from sequencer.testing.simulation.faults.fault import FaultContext, FaultFields, FaultKind, PlanContext, SimulatedFault
 from sequencer.testing.simulation.runtime.crash_points import CRASH_POINTS, CrashPoint, ScheduledCrash, Survival
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND
 
@@ -19,7 +19,7 @@ MAX_SKIP = 12
 """The maximum number of times that a node passes a crash point before it crashes there."""
 
 
-def _kill(context: FaultContext, fault: Fault, node: int, survival: Survival = Survival.PREFIX) -> None:
+def _kill(context: FaultContext, fault: SimulatedFault, node: int, survival: Survival = Survival.PREFIX) -> None:
     """Crash the node, and restart it up to half a second after the fault ends."""
     if context.crash(node, survival, fault.end_us + context.rng.randint(0, SECOND // 2)):
         context.record_fired(node)
@@ -29,7 +29,7 @@ def _draw_crash(context: PlanContext) -> FaultFields:
     return (*context.draw_span(300, context.rng.choice((2_000, 8_000))), context.draw_group(), (), 0)
 
 
-def inject_crash(fault: Fault, context: FaultContext) -> None:
+def inject_crash(fault: SimulatedFault, context: FaultContext) -> None:
     """Crash the nodes until the fault ends."""
     for node in fault.nodes:
         _kill(context, fault, node)
@@ -51,7 +51,7 @@ def _draw_crash_point(context: PlanContext) -> FaultFields:
     return (*context.draw_span(300, 4_000), (context.draw_node(),), (), magnitude)
 
 
-def _inject_crash_point(fault: Fault, context: FaultContext) -> None:
+def _inject_crash_point(fault: SimulatedFault, context: FaultContext) -> None:
     """Schedule a crash. `magnitude` encodes both the crash point and the number of passes to skip."""
     skip, point = divmod(fault.magnitude, len(CRASH_POINTS))
     for node in fault.nodes:
@@ -65,14 +65,14 @@ def _draw_in_sync(context: PlanContext) -> FaultFields:
     return (*context.draw_span(300, 4_000), (context.draw_node(),), (), context.rng.randint(0, 3))
 
 
-def _inject_in_sync(survival: Survival, fault: Fault, context: FaultContext) -> None:
+def _inject_in_sync(survival: Survival, fault: SimulatedFault, context: FaultContext) -> None:
     """Schedule a crash during a disk sync, after `magnitude` syncs have completed."""
     for node in fault.nodes:
         kill = partial(_kill_in_sync, survival, context, fault, node)
         context.nodes[node].scheduled_crash = ScheduledCrash(CrashPoint.SYNCING, fault.magnitude, kill)
 
 
-def _kill_in_sync(survival: Survival, context: FaultContext, fault: Fault, node: int) -> None:
+def _kill_in_sync(survival: Survival, context: FaultContext, fault: SimulatedFault, node: int) -> None:
     """Crash the node, and count the fault as fired only if a record was lost."""
     store = context.nodes[node].store
     lost_before = store.disk.lost_bytes
@@ -85,7 +85,7 @@ def _draw_pause(context: PlanContext) -> FaultFields:
     return (*context.draw_span(200, context.rng.choice((1_500, 6_000))), context.draw_group(), (), 0)
 
 
-def inject_pause(fault: Fault, context: FaultContext) -> None:
+def inject_pause(fault: SimulatedFault, context: FaultContext) -> None:
     """Suspend the nodes, as SIGSTOP would, until the fault ends."""
     for node in fault.nodes:
         context.nodes[node].pause(partial(context.record_fired, node))
@@ -93,11 +93,11 @@ def inject_pause(fault: Fault, context: FaultContext) -> None:
 
 
 KINDS = (
-    FaultKind("crash", (1, 4), _draw_crash, inject_crash),
-    FaultKind("outage", (1, 1), _draw_outage, inject_crash),
-    FaultKind("crash_all", (1, 2), _draw_crash_all, inject_crash),
-    FaultKind("crash_point", (2, 6), _draw_crash_point, _inject_crash_point),
-    FaultKind("unsynced_loss", (1, 3), _draw_in_sync, partial(_inject_in_sync, Survival.NOTHING)),
-    FaultKind("torn_write", (1, 3), _draw_in_sync, partial(_inject_in_sync, Survival.TORN)),
+    FaultKind("power_cut", (1, 4), _draw_crash, inject_crash),
+    FaultKind("power_cut_long", (1, 1), _draw_outage, inject_crash),
+    FaultKind("power_cut_all", (1, 2), _draw_crash_all, inject_crash),
+    FaultKind("power_cut_at_step", (2, 6), _draw_crash_point, _inject_crash_point),
+    FaultKind("power_cut_in_sync", (1, 3), _draw_in_sync, partial(_inject_in_sync, Survival.NOTHING)),
+    FaultKind("power_cut_torn_write", (1, 3), _draw_in_sync, partial(_inject_in_sync, Survival.TORN)),
     FaultKind("pause", (1, 4), _draw_pause, inject_pause),
 )

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.parameters import Parameters
-from sequencer.protocol.primitives import TableBounds
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.simulation.checkers.history import Violation
+from sequencer.testing.simulation.checkers.history import RuleViolation
 from sequencer.testing.simulation.floods import clients, data, votes
 from sequencer.testing.simulation.floods.harness import PARAMETERS, FloodHarness
 
@@ -69,7 +69,7 @@ FLOODS: dict[str, Flood] = {
 class FloodResult:
     """The result of a flood, which passes if both fields are empty."""
 
-    violations: list[Violation]
+    violations: list[RuleViolation]
     unfilled: TableBounds
     """The (peak size, bound) of each targeted table that stayed below `FULL_SHARE`, leaving its bound untested."""
 

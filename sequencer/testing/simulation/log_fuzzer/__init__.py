@@ -1,5 +1,6 @@
-"""Randomized tests of atomicity on external rollups, without consensus or networking.
+"""Check execution on the random logs of `sequencer_spec.draws`, without consensus or networking.
 
-A case generates a log in which executors lag, crash and sign false verdicts, and compares several execution engines
-with the reference interpreter after every block. The entry point is `case.run_case`.
+`sequencer conformance --random` compares one node with the executable specification on such logs. This package also
+checks invariants on the specification's own state, which finds a fault that both implementations share, and runs
+engines that execute different rollups. The entry point is `runner.check_log`.
 """

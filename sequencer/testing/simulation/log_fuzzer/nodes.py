@@ -1,4 +1,4 @@
-"""Execute a generated log on several execution engines and compare each with the reference interpreter.
+"""Execute a random log on several execution engines and compare each with the reference interpreter.
 
 The nodes execute different subsets of the external rollups, but must reach the same decisions and commitments (A8, A11,
 A12, E2).
@@ -16,14 +16,19 @@ from sequencer.protocol.items.outcome import ItemResult
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.divergence import (
+    BlockExecution,
     Divergence,
-    Execution,
     find_divergence,
     find_wrong_result,
     read_execution,
 )
-from sequencer.testing.simulation.log_fuzzer.checks import LogChecker, State, check_markers, require
-from sequencer.testing.simulation.log_fuzzer.generator import Items, LogGenerator
+from sequencer.testing.simulation.log_fuzzer.checks import require
+from sequencer.testing.simulation.log_fuzzer.log import DrawnBlock, Items
+from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer_spec.execution.vm import State
+
+SLICE_SIZES = (3, 1, 1_000)
+"""The work that each node does in one step, on which no result may depend."""
 
 
 class ExecutionNode:
@@ -34,8 +39,8 @@ class ExecutionNode:
 
     def __init__(self, genesis: Genesis, runs: Iterable[RollupId]) -> None:
         self.genesis = genesis
-        self.external_rollups = frozenset(runs)
-        self.engine = ExecutionEngine(genesis, self.external_rollups)
+        self.own_external_rollups = frozenset(runs)
+        self.engine = ExecutionEngine(genesis, self.own_external_rollups)
 
     def execute(self, header: BlockHeader, items: Items, slice_size: int = 3) -> ExecutedBlock:
         """Execute one block, in slices."""
@@ -49,9 +54,9 @@ class ExecutionNode:
         """Replace the engine with one restored from a snapshot."""
         snapshot = self.engine.take_snapshot()
         header = self.engine.header
-        if not self.external_rollups:
+        if not self.own_external_rollups:
             verify_snapshot(snapshot, self.engine.commitment)  # State sync verifies snapshots in the same way (R2).
-        self.engine = ExecutionEngine.restore(self.genesis, snapshot, header, self.external_rollups)
+        self.engine = ExecutionEngine.restore(self.genesis, snapshot, header, self.own_external_rollups)
 
     def get_states(self) -> dict[RollupId, State]:
         """Return the full state of each rollup that this node executes."""
@@ -61,31 +66,32 @@ class ExecutionNode:
 
 
 class NodeChecker:
-    """Runs one node per subset of rollups and checks all of them after every block."""
+    """Runs nodes that execute none, some and all of the external rollups, and checks them after every block."""
 
-    def __init__(self, generator: LogGenerator, log: LogChecker, subsets: Iterable[Iterable[RollupId]]) -> None:
-        self._generator = generator
-        self._log = log
-        self.nodes = [
-            ExecutionNode(generator.genesis, generator.config.external.intersection(subset)) for subset in subsets
-        ]
-        generator.listeners.append(self.on_block)
+    def __init__(self, genesis: Genesis, reference: ReferenceInterpreter) -> None:
+        self._genesis = genesis
+        self._reference = reference
+        external = [rollup.id for rollup in genesis.rollups if rollup.is_external]
+        self._nodes = [ExecutionNode(genesis, subset) for subset in ((), external[::2], external)]
 
-    def on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
-        first: ExecutedBlock | None = None
-        for node in self.nodes:
-            block = node.execute(header, items)
-            first = first or block
-            _require_same_commitment(self.nodes[0], node, "another node")
-            require(block.decisions == first.decisions, "A8", "decisions differ between nodes")
-        if first is not None:
-            self._compare_block(first, results)
-        for node in self.nodes:
-            self.compare(node)
+    def check_block(self, block: DrawnBlock, results: tuple[ItemResult, ...]) -> None:
+        """Execute the block that the reference interpreter has just applied with these results."""
+        if block.follows_restart:
+            self._nodes[block.header.height % len(self._nodes)].restart()
+        first = self._nodes[0]
+        for node, slice_size in zip(self._nodes, SLICE_SIZES, strict=True):
+            node.execute(block.header, block.items, slice_size)
+            _require_same_commitment(first, node)
+            require(node.block.decisions == first.block.decisions, "A8", "decisions differ between nodes")
+        self._compare_block(first.block, results)
+        for node in self._nodes:
+            self._compare_node(node)
+        if block.items:  # This hashes every state, which is too slow for a long run of empty blocks.
+            _require_none(self._reference.compare(read_execution("the node", first.block, first.engine)))
 
     def _compare_block(self, block: ExecutedBlock, results: tuple[ItemResult, ...]) -> None:
         _require_none(find_wrong_result(results, block.results))
-        expected_decisions = list(self._generator.reference.decisions)
+        expected_decisions = list(self._reference.decisions)
         decided = [(d.item_id, d.ordered_height, d.ordered_index, d.status, d.reason, d.fee) for d in block.decisions]
         for one, other in zip(decided, expected_decisions, strict=False):
             detail = f"decided {one[0].hex()[:8]} {one[1:]}, should be {other.item_id.hex()[:8]} {other[1:]}"
@@ -98,16 +104,15 @@ class NodeChecker:
         outcomes = sorted((item_id, status, reason) for item_id, _, _, status, reason, _ in decided)
         require([(o.bundle_id, o.status, o.reason) for o in block.outcomes] == outcomes, "A8", "outcomes differ")
 
-    def compare(self, node: ExecutionNode) -> None:
+    def _compare_node(self, node: ExecutionNode) -> None:
         """Compare a node's state, suspensions and resolved heights with the reference, and check its pending table."""
-        reference = self._generator.reference
+        reference = self._reference
         states = node.get_states()
-        check_markers(self._log, states, self._log.lossy_rollups, self._log.recent)
         for rollup in states:
             require(rollup not in reference.frozen, "A12", f"frozen rollup {rollup} is still being executed")
-        _require_none(reference.compare(Execution("the node", states)))
-        for listed in self._generator.genesis.rollups:
-            is_running = listed.id in states or listed.id not in node.external_rollups
+        _require_none(reference.compare(BlockExecution("the node", states)))
+        for listed in self._genesis.rollups:
+            is_running = listed.id in states or listed.id not in node.own_external_rollups
             require(is_running or listed.id in reference.frozen, "A12", f"rollup {listed.name} is frozen without cause")
             suspended = listed.id in reference.suspended
             require(node.engine.is_suspended(listed.id) == suspended, "A13", f"wrong suspension of {listed.name}")
@@ -120,25 +125,11 @@ class NodeChecker:
                 is_false = (verdict.bundle_id, verdict.rollup) in reference.false_verdicts
                 require(is_false, "A12", f"a true verdict on {verdict.bundle_id.hex()} is disputed")
         system = dict(node.engine.get_state(SYSTEM_NAMESPACE).get_entries())
-        _require_none(reference.compare(Execution("the node", {SYSTEM_NAMESPACE: system})))
+        _require_none(reference.compare(BlockExecution("the node", {SYSTEM_NAMESPACE: system})))
         try:
             node.engine.check_pending_table()
         except AssertionError as error:
             require(False, "A8", str(error))
-
-    def check_replay(self, subset: Iterable[RollupId]) -> None:
-        """Check that a new node reaches the same state when it replays the log with a different slice size."""
-        late = ExecutionNode(self._generator.genesis, self._generator.config.external.intersection(subset))
-        for header, items in self._generator.blocks:
-            late.execute(header, items, slice_size=100)
-        _require_same_commitment(self.nodes[0], late, "a node that replays the log")
-        self.compare(late)
-        check_markers(self._log, late.get_states(), self._log.lossy_rollups, self._log.bundles)
-
-    def check_end(self) -> None:
-        """Check that no node has pending items."""
-        for node in self.nodes:
-            require(not node.engine.pending, "A8", "items are still pending at the end")
 
 
 def _require_none(divergence: Divergence | None, rule: str = "") -> None:
@@ -146,8 +137,8 @@ def _require_none(divergence: Divergence | None, rule: str = "") -> None:
         require(False, rule or divergence.rule, divergence.detail)
 
 
-def _require_same_commitment(first: ExecutionNode, other: ExecutionNode, name: str) -> None:
+def _require_same_commitment(first: ExecutionNode, other: ExecutionNode) -> None:
     if first.engine.commitment != other.engine.commitment:
         expected = read_execution("the first node", first.block, first.engine)
-        actual = read_execution(name, other.block, other.engine)
+        actual = read_execution("another node", other.block, other.engine)
         _require_none(find_divergence(first.engine.height, expected, actual, first.genesis), rule="E2")

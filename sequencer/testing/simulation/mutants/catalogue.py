@@ -19,6 +19,7 @@ from sequencer.testing.simulation import scenarios
 from sequencer.testing.simulation.mutants.edits import ALWAYS, DROP, NEVER, Edit
 from sequencer.testing.simulation.mutants.runner import HALT, Mutant
 from sequencer.testing.simulation.options import SimulationOptions
+from sequencer_spec.draws.logs.network import Feature
 
 _MUTATED_EPOCHS = SimulationOptions(byzantine=1, behaviours=("field_mutator",), epochs="always")
 
@@ -329,34 +330,36 @@ _ATOMICITY = (
         "A9",
         Edit("$VERDICTS.get($_)", "next(iter($VERDICTS.values()), None)"),
         killed_by=("A8", "A9"),
+        seed=1,
     ),
     Mutant(
-        "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=1
+        "ancestors_untracked", "A9", (Edit("$_", "[]"), Edit("$_", "0")), killed_by=("A3", "A8", "A9", "A11"), seed=0
     ),
-    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=1),
-    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=2),
-    Mutant("sequence_reused", "A6", NEVER, seed=2),
+    Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=0),
+    Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
+    Mutant("sequence_reused", "A6", NEVER, seed=1),
     Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
     Mutant(
         "timeout_depends_on_node",
         "A8",
         Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - len(block.vms) % 2)"),
         killed_by=("A8", "E2"),
+        seed=2,
     ),
-    Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",)),
-    Mutant("suspension_not_lifted", "A13", DROP, seed=16),
-    Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True")),
+    Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",), seed=2),
+    Mutant("suspension_not_lifted", "A13", DROP, seed=18),
+    Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True"), seed=2),
     Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
     Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
-    Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING"), seed=2),
+    Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING"), seed=19),
     Mutant("no_refund", "A17", DROP),
-    Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), seed=8, killed_by=("A9",)),
-    Mutant("access_set_optional", "A7", NEVER, seed=10),
-    Mutant("undeclared_leg_claims_rollup", "A7", NEVER, seed=10, killed_by=("A26",)),
+    Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), killed_by=("A9",), seed=0),
+    Mutant("access_set_optional", "A7", NEVER, seed=11),
+    Mutant("undeclared_leg_claims_rollup", "A7", NEVER, killed_by=("A26",), seed=1),
     Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13")),
-    Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13"), seed=7),
+    Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13"), seed=0),
     Mutant("held_keys_free", "A25", Edit("$_ + $_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17")),
-    Mutant("pending_limits_ignored", "A3", ALWAYS),
+    Mutant("pending_limits_ignored", "A3", ALWAYS, seed=21),
     Mutant(
         "transfer_delivered_twice",
         "A19",
@@ -395,14 +398,6 @@ _DEADLINES = (
         Edit("min($ELAPSED + $_, $LIMIT)", "min($ELAPSED, $LIMIT)"),
         options=_WITH_EXECUTORS,
         seed=1,
-    ),
-    Mutant(
-        "old_blocking_limit_kept",
-        "U4",
-        DROP,
-        killed_by=("I30",),
-        options=SimulationOptions(external="always", upgrades="always"),
-        seed=6,
     ),
 )
 
@@ -497,7 +492,7 @@ _EVM = (
 
 _WITH_OPTIMISTIC = SimulationOptions(optimistic="always")
 _WATCHING = (
-    Mutant("window_ignores_price", "W11", Edit("upload_price", "0"), options=_WITH_OPTIMISTIC, seed=1),
+    Mutant("window_ignores_price", "W11", Edit("upload_price", "0"), options=_WITH_OPTIMISTIC, seed=8),
     Mutant("watcher_overlooks_fraud", "W13", Edit("assertion", "None"), killed_by=("I28",), options=_WITH_OPTIMISTIC),
     Mutant(
         "liable_bond_released",
@@ -509,11 +504,10 @@ _WATCHING = (
     ),
 )
 
-# The log fuzzer finds these by comparing the system state with the reference interpreter's, which it reports as W6.
 _SECURITY = (
     Mutant("secured_burn_accepted", "W3", NEVER),
     Mutant("steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26")),
-    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("A19",), seed=15),
+    Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("A19",), seed=24),
     Mutant(
         "void_slashed_at_assertion",
         "W7",
@@ -523,15 +517,25 @@ _SECURITY = (
             " for seat in context.get_segment(assertion.segment).iterate_signers(step)], 'W7', None)",
         ),
         killed_by=("W5", "K3"),
-        seed=14,
+        seed=21,
     ),
-    Mutant("challenged_assertion_unchecked", "W12", Edit("$A is not None and $_", "$A is not None"), killed_by=("W8",)),
     Mutant(
-        "challenged_step_unchecked", "W12", Edit("not $A or $_", "not $A or index >= len(digests)"), killed_by=("W10",)
+        "challenged_assertion_unchecked",
+        "W12",
+        Edit("$A is not None and $_", "$A is not None"),
+        killed_by=("W8",),
+        seed=2,
     ),
-    Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W10",), seed=3),
-    Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W10",), seed=8),
-    Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("A17",)),
+    Mutant(
+        "challenged_step_unchecked",
+        "W12",
+        Edit("not $A or $_", "not $A or index >= len(digests)"),
+        killed_by=("W10",),
+        seed=40,
+    ),
+    Mutant("incomplete_witness_accepted", "W12", Edit("$_ is None or $B", "$B"), killed_by=("W10",), seed=18),
+    Mutant("later_assertions_kept", "W12", Edit("range($FIRST, $_)", "($FIRST,)"), killed_by=("W10",), seed=61),
+    Mutant("failed_challenge_refunded", "W12", Edit("is_fraud", "True"), killed_by=("A17",), seed=13),
 )
 
 _WITH_VALIDITY = SimulationOptions(validity="always", faults=())
@@ -565,8 +569,8 @@ GROUPS: dict[str, tuple[Mutant, ...]] = {
     "epochs": _EPOCHS,
     "encryption": _ENCRYPTION,
     "evm": _EVM,
-    "atomicity": tuple(replace(mutant, external=True) for mutant in _ATOMICITY),
-    "security": (*_WATCHING, *(replace(mutant, external=True, options=_WITH_OPTIMISTIC) for mutant in _SECURITY)),
+    "atomicity": tuple(replace(mutant, log_features=Feature.EXTERNAL) for mutant in _ATOMICITY),
+    "security": (*_WATCHING, *(replace(mutant, log_features=Feature.OPTIMISTIC) for mutant in _SECURITY)),
     "validity": _VALIDITY,
     "prices": _PRICES,
 }

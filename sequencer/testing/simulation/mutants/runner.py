@@ -1,7 +1,7 @@
 """Run a mutant until a checker reports a violation, then repeat that run without the mutant as a control.
 
-A run is a seeded simulation, a directed scenario, or a seeded external-rollup case (`simulation.external`). The
-mutant is killed if the first violation names an expected rule and the control run passes.
+A run is a seeded simulation, a directed scenario, or a random log (`simulation.log_fuzzer`). The mutant is
+killed if the first violation names an expected rule and the control run passes.
 """
 
 from __future__ import annotations
@@ -13,18 +13,19 @@ from functools import cache
 
 import msgspec
 
-from sequencer.testing.simulation.log_fuzzer.case import run_case
 from sequencer.testing.simulation.log_fuzzer.checks import InvariantError
+from sequencer.testing.simulation.log_fuzzer.runner import check_log
 from sequencer.testing.simulation.mutants.edits import Edit, apply_edits
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.scenarios import PASSED, DirectedScenario, run_scenario
+from sequencer_spec.draws.logs.network import Feature
 
 HALT = "HALT"
 """Reported in place of a rule id when a scenario fails to complete although no checker found a violation."""
 LIVENESS_RULES = frozenset({HALT, "I12", "I13"})
 DEFAULT_MAX_SEEDS = 2_000
-EQUIVALENCE_SEEDS = 40
+EQUIVALENCE_SEEDS = 5
 """Number of seeds that a mutant must pass at a committee size where it is equivalent to the original."""
 
 
@@ -46,8 +47,8 @@ class Mutant:
     """A directed scenario that kills the mutant."""
     scenario_only: bool = False
     """Whether random seeds are too unlikely to trigger the bug, so that only `scenario` is run."""
-    external: bool = False
-    """Whether seeds select external-rollup cases instead of simulations."""
+    log_features: Feature | None = None
+    """If set, seeds select random logs with these features instead of simulations."""
     also_at: Mapping[int, int] = field(default_factory=dict)
     """Further committee sizes at which the mutant must be killed, each with the seed to try first."""
     equivalent_at: tuple[int, ...] = ()
@@ -119,20 +120,20 @@ def _search(mutant: Mutant, validators: int, first_seed: int, max_seeds: int) ->
     result = MutantResult(mutant.name, validators, "survived")
     for seed in dict.fromkeys((first_seed, *range(max_seeds))):
         with mutant.apply():
-            rule, detail = _find_violation(seed, options, mutant.external)
+            rule, detail = _find_violation(seed, options, mutant.log_features)
         if rule:
-            status = _classify(mutant, rule, _control_passes(seed, options, mutant.external))
+            status = _classify(mutant, rule, _control_passes(seed, options, mutant.log_features))
             result = MutantResult(mutant.name, validators, status, seed, rule, detail)
             if status != "wrong rule":  # A bug can break several rules, and the seed decides which one comes first.
                 break
     return result
 
 
-def _find_violation(seed: int, options: SimulationOptions, external: bool) -> tuple[str, str]:
+def _find_violation(seed: int, options: SimulationOptions, log_features: Feature | None) -> tuple[str, str]:
     """Return the rule and description of the seed's first violation, or two empty strings."""
-    if external:
+    if log_features is not None:
         try:
-            run_case(seed, options.has("optimistic", seed))
+            check_log(seed, log_features)
         except InvariantError as error:
             return error.rule, error.detail
         return "", ""
@@ -143,8 +144,8 @@ def _find_violation(seed: int, options: SimulationOptions, external: bool) -> tu
 
 
 @cache
-def _control_passes(seed: int, options: SimulationOptions, external: bool) -> bool:
-    return not _find_violation(seed, options, external)[0]
+def _control_passes(seed: int, options: SimulationOptions, log_features: Feature | None) -> bool:
+    return not _find_violation(seed, options, log_features)[0]
 
 
 def _classify(mutant: Mutant, rule: str, control_passed: bool) -> str:

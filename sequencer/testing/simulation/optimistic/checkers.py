@@ -19,10 +19,10 @@ from sequencer.protocol.security.records import Progress, read_progress, read_se
 from sequencer.testing.invariants import sum_fees
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.executors.behaviours import Executor
-from sequencer.testing.simulation.log_fuzzer.challenges import find_lie, list_open_assertions
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE
+from sequencer.testing.simulation.optimistic.challenges import find_lie, list_open_assertions
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.steps import Applied, Void
@@ -102,13 +102,13 @@ class FinalityChecker(SecuredChecker):
         addresses = {bytes.fromhex(key[2:]) for key in state if key.startswith("a/")} - {WITHDRAWALS_ADDRESS}
         return Counter({ETHER: sum(read_account(state, address).balance for address in addresses) // WEI_PER_GWEI})
 
-    def list_obligations(self) -> Iterator[Obligation]:
+    def list_obligations(self) -> Iterator[OwedProgress]:
         """Yield the first segment that has no true assertion (I29)."""
         assertions = list_open_assertions(self._reference, OPTIMISTIC_ROLLUP)
         lies = (assertion.segment for assertion in assertions if find_lie(self._reference, assertion) is not None)
         covered = next(lies, len(self._secured.assertions))
         if self.is_watched and covered < len(self._secured.segments):
-            yield Obligation("I29", f"segment {covered} has no true assertion", self._height)
+            yield OwedProgress("I29", f"segment {covered} has no true assertion", self._height)
 
     def check_end(self) -> None:
         """Check that the assertions whose windows have passed are final."""

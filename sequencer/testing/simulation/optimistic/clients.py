@@ -20,10 +20,10 @@ from sequencer.protocol.pricing import Resource, make_price_rule
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address
 from sequencer.protocol.security.uploads import make_upload_legs
 from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE
-from sequencer.testing.simulation.client import STOP_US, Client
+from sequencer.testing.simulation.client import STOP_US, SimulatedClient
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.executors.workload import make_marked_leg
-from sequencer.testing.simulation.log_fuzzer import challenges
+from sequencer.testing.simulation.optimistic import challenges
 from sequencer.testing.simulation.optimistic.allocation import (
     ACCOMPLICE,
     OPTIMISTIC_ROLLUP,
@@ -71,7 +71,7 @@ class OptimisticClients:
         self._embedded = self._genesis.rollups[0].id
         self._users = [scheme.make_signer(name).public_key for name in USERS]
 
-    def start(self, client: Client) -> None:
+    def start(self, client: SimulatedClient) -> None:
         """Schedule each sender's first turn."""
         senders: dict[str, Draw] = {WATCHER: self._draw_bond}
         for name, key in zip(USERS, USER_KEYS, strict=True):

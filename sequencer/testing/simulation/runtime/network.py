@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from math import log
 from typing import NamedTuple, Protocol
 
-from sequencer.protocol.host.peer_messages import PeerMessage, Stream, get_stream
+from sequencer.protocol.host.peer_messages import PeerMessage, StreamKind, get_stream
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, Scheduler
 
 DIAL_DELAY_US = (200 * MILLISECOND, 1_200 * MILLISECOND)
@@ -62,7 +62,7 @@ class Impairment:
     on_fired: FaultCallback
     max_extra_us: int
     """Largest additional delay."""
-    stream: Stream | None = None
+    stream: StreamKind | None = None
     """The affected stream, or None for both."""
     hold_until_us: int = 0
     """No message arrives before this virtual time."""
@@ -372,7 +372,7 @@ def _break(link: Link, on_loss: FaultCallback | None) -> None:
 
 def _queue(link: Link, message: PeerMessage, arrival_us: int) -> int:
     """Reserve and return an arrival time that preserves the order of the message's stream."""
-    if get_stream(message) is Stream.VOTES:
+    if get_stream(message) is StreamKind.VOTES:
         if arrival_us <= link.votes_us:
             arrival_us = link.votes_us + 1
         link.votes_us = arrival_us

@@ -70,7 +70,7 @@ from sequencer.testing.simulation.runtime.clock import NodeClock
 from sequencer.testing.simulation.runtime.crash_points import CrashPoint, ScheduledCrash, Survival
 from sequencer.testing.simulation.runtime.follower_server import SimulatedFollowerServer
 from sequencer.testing.simulation.runtime.network import Route, SimulatedNetwork
-from sequencer.testing.simulation.runtime.peers import PeerDirectory
+from sequencer.testing.simulation.runtime.peers import SimulatedPeerDirectory
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.testing.simulation.runtime.store import StoreHarness, StoreRecord
 
@@ -158,7 +158,7 @@ class Observer:
 
 
 @dataclass(slots=True)
-class Environment:
+class SharedServices:
     """The services that all nodes of a simulation share."""
 
     scheduler: Scheduler
@@ -190,7 +190,7 @@ class SlowSync:
 class SimulatedNode:
     """One node process. Its store survives a crash, and its replica is rebuilt by `boot`."""
 
-    def __init__(self, environment: Environment, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
+    def __init__(self, environment: SharedServices, config: ReplicaConfig, index: int, wall_offset_ms: int) -> None:
         self.index = index
         self.store = StoreHarness(config.genesis, environment.max_inline_bytes, is_validator=config.executor is None)
         self.on_damaged_state: Callable[[], None] | None = None
@@ -219,7 +219,7 @@ class SimulatedNode:
         self._scheduler = environment.scheduler
         self._rng = random.Random(f"{environment.seed}/node/{index}")
         self.config = config
-        self.directory = PeerDirectory(environment.owners, config.genesis.committee.size)
+        self.directory = SimulatedPeerDirectory(environment.owners, config.genesis.committee.size)
         self._followers = SimulatedFollowerServer(self, environment.scheduler, environment.network)
         self._incarnation = 0
         self._effects = EffectQueue()
@@ -601,7 +601,7 @@ class SimulatedNode:
         self._followers.on_block(effect.manifest.header.height)
 
     def _on_check_items(self, effect: CheckItems) -> None:
-        rules = (self.config if self.replica is None else self.replica.engine).genesis.item_rules
+        rules = (self.config.genesis if self.replica is None else self.replica.engine.amended_genesis).item_rules
         event = ItemsChecked(effect.request, tuple(self._environment.check_item(item, rules) for item in effect.items))
         delay_us = self._rng.randint(0, MAX_CHECK_US)
         self._scheduler.call_after(delay_us, self._handle_if_current, self._incarnation, event)

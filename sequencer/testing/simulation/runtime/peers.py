@@ -2,7 +2,7 @@
 
 Two nodes share the validator mesh if each lists the other as a validator. A node that is not a member, or that is cut
 off, requests data from the open hosts that it knows. The genesis validators also serve as every node's seed peers. A
-node that is cut off uses one of its own followers too (F9).
+node that is cut off uses discovered peers too (F9).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ FIRST_SEED_ID = 2**31
 """A node that is known only as a seed peer has this id plus its node number."""
 
 
-class PeerDirectory:
+class SimulatedPeerDirectory:
     """One node's mapping between the ids that its replica uses and the numbers of simulated nodes."""
 
     def __init__(self, owners: Mapping[PublicKey, int], seed_count: int) -> None:
@@ -28,8 +28,8 @@ class PeerDirectory:
         """The id of each node that the current membership lists."""
         self.is_following = False
         """Whether the node uses connections outside the mesh. Like a real one, it then keeps them."""
-        self.fallback: int | None = None
-        """The follower whose turn it is."""
+        self.discovered: tuple[int, ...] = ()
+        """The nodes that it has chosen from its address book."""
 
     def update(self, membership: Membership) -> None:
         self.ids = {
@@ -47,9 +47,9 @@ class PeerDirectory:
         return self._nodes.get(peer, peer % FIRST_SEED_ID)
 
 
-def find_route(source: int, own: PeerDirectory, target: int, other: PeerDirectory) -> Route:
+def find_route(source: int, own: SimulatedPeerDirectory, target: int, other: SimulatedPeerDirectory) -> Route:
     """Return how the node `source`, with the directory `own`, uses a connection to `target`."""
     if target in own.ids and source in other.ids:
         return Route(own.ids[target], is_mesh=True)
-    is_used = (own.is_following and own.knows(target)) or target == own.fallback
+    is_used = (own.is_following and own.knows(target)) or target in own.discovered
     return Route(own.ids.get(target, FIRST_SEED_ID + target) if is_used else None, is_mesh=False)

@@ -8,15 +8,11 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from sequencer.execution.engine.commitments import matches_commitment
-from sequencer.execution.engine.snapshot import EngineSnapshot
 from sequencer.node.store.block_store import BLOCK_DIRECTORY, INDEX_FILE
 from sequencer.node.store.claims import CLAIMS_DIRECTORY
-from sequencer.node.store.continuation import continue_store
 from sequencer.node.store.disk import AppendFile
 from sequencer.node.store.encoding import Frame, FrameKind, decode_stored_block, encode_vote_record, scan_frames
 from sequencer.node.store.node_store import (
@@ -49,8 +45,6 @@ MAX_VOTE_LOG_RECORDS = 128
 STATE_CACHE_BYTES = 16 << 10
 SYNC_FAILURE_SHARE = 0.5
 """The probability with which a crash interrupts the work in progress at each of its syncs."""
-CONTINUATION_FAILURE_SHARE = 0.1
-"""The probability of a crash at each sync of the move to a continuation. It is low because there are many syncs."""
 
 
 class StoreHarness:
@@ -136,28 +130,6 @@ class StoreHarness:
         if self._store is None:
             return
         self.disk.should_fail = lambda: survival is Survival.NOTHING or rng.random() < SYNC_FAILURE_SHARE
-        self._lose_power_during(work, survival, rng)
-
-    def continue_with(self, genesis: Genesis, snapshot: EngineSnapshot | None) -> None:
-        """Move a stopped node's store to a continuation (U4)."""
-        self._options = replace(self._options, retain_heights=genesis.parameters.retain_heights)
-        continue_store(
-            self.disk.root,
-            self.disk,
-            genesis,
-            snapshot,
-            is_validator=self._is_validator,
-            options=self._options,
-            database=self.database,
-        )
-        self.update_durable()
-
-    def interrupt_continuation(self, genesis: Genesis, snapshot: EngineSnapshot | None, rng: random.Random) -> None:
-        """Cut the power at a random sync within `continue_with`, or after it."""
-        self.disk.should_fail = lambda: rng.random() < CONTINUATION_FAILURE_SHARE
-        self._lose_power_during([partial(self.continue_with, genesis, snapshot)], rng.choice(list(Survival)), rng)
-
-    def _lose_power_during(self, work: Iterable[Callable[[], None]], survival: Survival, rng: random.Random) -> None:
         try:
             for call in work:
                 call()

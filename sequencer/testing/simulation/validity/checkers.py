@@ -13,7 +13,7 @@ from sequencer.protocol.security.payments import read_validity
 from sequencer.protocol.security.records import make_void_key, read_progress
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.validity.allocation import SEAT_COUNTS
@@ -53,11 +53,11 @@ class ValidityChecker(SecuredChecker):
         if not is_marked or read_progress(system.get, rollup).voids != len(item_ids):
             self._report("I28", f"the steps of rollup {rollup} that are proven void are not those that its VM refuses")
 
-    def list_obligations(self, executors: Sequence[Executor]) -> Iterator[Obligation]:
+    def list_obligations(self, executors: Sequence[Executor]) -> Iterator[OwedProgress]:
         """Yield each rollup's first segment that is not final, if one of `executors` can serve a prover (I29)."""
         for number, rollup in self._reference.proven.items():
             if rollup.final < len(rollup.segments) and find_engines(executors, number):
-                yield Obligation("I29", f"segment {rollup.final} of rollup {number} is not final", self._height)
+                yield OwedProgress("I29", f"segment {rollup.final} of rollup {number} is not final", self._height)
 
     def count(self) -> dict[str, int]:
         """Return how often each feature was exercised."""

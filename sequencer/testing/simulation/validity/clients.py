@@ -17,7 +17,7 @@ from sequencer.protocol.security.payments import read_backlog
 from sequencer.protocol.security.uploads import ValidityProof, make_announced_legs, make_upload_legs
 from sequencer.protocol.validity.poseidon import pack
 from sequencer.testing.simulated_proofs import MARKER, SimulatedCircuits
-from sequencer.testing.simulation.client import Client
+from sequencer.testing.simulation.client import SimulatedClient
 from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.reference import ReferenceInterpreter
@@ -66,7 +66,7 @@ class ValidityClients:
         self._users = [scheme.make_signer(name).public_key for name in USERS]
         self._saved_folds: dict[tuple[Address, RollupId], SavedFold] = {}
 
-    def start(self, client: Client) -> None:
+    def start(self, client: SimulatedClient) -> None:
         """Schedule each sender's first turn. The honest provers go on after the others have stopped."""
         arguments = self._scheduler, self._rng, self._reference, client, NONCE_KEY
         senders = Senders(*arguments)

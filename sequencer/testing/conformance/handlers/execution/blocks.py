@@ -50,7 +50,7 @@ def _read_shares(shares: Sequence[str]) -> list[ValidatorShares]:
     return [decode(read_hex(share, "shares"), ValidatorShares, "shares") for share in shares]
 
 
-class Chain:
+class CaseChain:
     """An engine, and the bundles that it has been given."""
 
     def __init__(self, given: Json) -> None:
@@ -62,7 +62,9 @@ class Chain:
 
     @property
     def names(self) -> dict[RollupId, str]:
-        return {SYSTEM_NAMESPACE: SYSTEM_NAME} | {rollup.id: rollup.name for rollup in self.engine.genesis.rollups}
+        return {SYSTEM_NAMESPACE: SYSTEM_NAME} | {
+            rollup.id: rollup.name for rollup in self.engine.amended_genesis.rollups
+        }
 
     def restart(self, header: BlockHeader) -> None:
         self.engine = ExecutionEngine.restore(self.genesis, self.engine.take_snapshot(), header, self.executes, _VMS)
@@ -85,7 +87,7 @@ class Chain:
             time_ms=time_ms,
             flags=compute_flags(parent, time_ms, closing_time_ms) | FLAG_LAGGING * block.get("is_lagging", False),
         )
-        checked = [(item, check_item(item, self.engine.genesis.item_rules, verify_ed25519)) for item in items]
+        checked = [(item, check_item(item, self.engine.amended_genesis.item_rules, verify_ed25519)) for item in items]
         bundles = [item for _, item in checked if isinstance(item, SignedBundle)]
         forced = [entry for _, item in checked if isinstance(item, CertifiedRange) for _, entry in item.items]
         bundles += [entry for entry in forced if isinstance(entry, SignedBundle)]
@@ -106,7 +108,7 @@ class Chain:
         return executed
 
     def render_states(self) -> dict[str, Json]:
-        namespaces = [SYSTEM_NAMESPACE, *self.engine.genesis.item_rules.embedded_rollups]
+        namespaces = [SYSTEM_NAMESPACE, *self.engine.amended_genesis.item_rules.embedded_rollups]
         return {self.names[namespace]: _render_state(self.engine.get_state(namespace)) for namespace in namespaces}
 
     def render_roots(self) -> dict[str, Json]:
@@ -121,7 +123,7 @@ class Chain:
 def run_genesis(given: Json) -> Json:
     """Return the system state, the roots and the commitment of height 0."""
     try:
-        chain = Chain(given)
+        chain = CaseChain(given)
     except (DecodeError, LocalError):
         return {"valid": False}
     system = chain.render_states()[SYSTEM_NAME]
@@ -130,7 +132,7 @@ def run_genesis(given: Json) -> Json:
 
 def run_blocks(given: Json) -> Json:
     """Execute the blocks and report on the listed ones."""
-    chain = Chain(given)
+    chain = CaseChain(given)
     reports = []
     for block in given["blocks"]:
         reports.append(run_until(chain, block))
@@ -139,7 +141,7 @@ def run_blocks(given: Json) -> Json:
     return {"blocks": reports}
 
 
-def run_until(chain: Chain, block: Json) -> Json:
+def run_until(chain: CaseChain, block: Json) -> Json:
     """Execute a listed block and the empty ones before it, and report on them."""
     states = chain.render_states()
     roots = chain.render_roots()
@@ -165,7 +167,7 @@ def run_until(chain: Chain, block: Json) -> Json:
         "published": [
             {"rollup": chain.names[leg.rollup], "signer": to_hex(leg.signer), "entry": to_hex(entry)}
             for leg in legs
-            for entry in (() if leg.gas or leg.rollup == SYSTEM_NAMESPACE else leg.entries)
+            for entry in (() if leg.gas or leg.client_gas or leg.rollup == SYSTEM_NAMESPACE else leg.entries)
         ],
         "changes": _find_changes(states, chain.render_states()),
         "resolved_heights": [entry.resolved_height for entry in executed[-1].exec_entries],
@@ -216,6 +218,7 @@ _SUBJECTS = (
     "blocking",
     "certificates",
     "claims",
+    "client_legs",
     "clients",
     "conditions",
     "development",

@@ -24,7 +24,7 @@ def _run_blocks(given: Json) -> Json:
     genesis = Genesis.from_bytes(from_hex(given["genesis"]))
     engine = ExecutionEngine(genesis)
     reports = []
-    budgets = (ENCRYPTED_BUDGET, *genesis.item_rules.evm_rollups.values())
+    budgets = (ENCRYPTED_BUDGET, *genesis.item_rules.embedded_evm_rollups)
     meter_keys = [f"meter/{budget}/{resource}" for budget in budgets for resource in ("gas", "state")]
     for height, block in enumerate(given["blocks"], 1):
         parent = engine.header

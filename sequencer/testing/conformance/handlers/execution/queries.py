@@ -11,14 +11,14 @@ from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import LocalError, UnknownEpochError
 from sequencer.protocol.items.attestation import HeartbeatAttestation
 from sequencer.protocol.primitives import RollupId
-from sequencer.testing.conformance.handlers.execution.blocks import Chain, run_until
+from sequencer.testing.conformance.handlers.execution.blocks import CaseChain, run_until
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.vm.evm.execution import run_to_end
 from sequencer.vm.steps import StepVM, replay_step
 
 
 def _run_queries(given: Json) -> Json:
-    chain = Chain(given)
+    chain = CaseChain(given)
     answers = []
     for block in given["blocks"]:
         run_until(chain, block)
@@ -30,7 +30,7 @@ def _run_queries(given: Json) -> Json:
 class _Answers:
     """Answers a case's queries, such as those for proofs, about the block that was executed last."""
 
-    def __init__(self, chain: Chain, executes: RollupId) -> None:
+    def __init__(self, chain: CaseChain, executes: RollupId) -> None:
         self._chain = chain
         self._engine = chain.engine
         self._executes = executes
@@ -89,7 +89,7 @@ class _Answers:
 
     def answer_rollup(self, rollup: RollupId) -> Json:
         engine = self._engine
-        seats = range(len(self._engine.genesis.get_rollup(rollup).executors))
+        seats = range(len(self._engine.amended_genesis.get_rollup(rollup).executors))
         unbonded = [seat for seat in seats if engine.lacks_bond(rollup, seat)]
         return {"suspended": engine.is_suspended(rollup), "frozen": engine.is_frozen(rollup), "unbonded": unbonded}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sequencer.api.encoding import to_hex
-from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.ledger import ValidityLedger
 from sequencer.protocol.validity.state import list_genesis_balances, make_domain
 from sequencer.protocol.validity.step import NOBODY, Payment, hash_balance_key
 from sequencer.testing.conformance.handlers.execution.blocks import run_blocks
@@ -13,7 +13,7 @@ from sequencer.testing.simulated_proofs import accept_simulated_proofs
 
 def _run_steps(given: Json) -> Json:
     domain = make_domain(from_hex(given["network_id"]), given["rollup"])
-    ledger = Ledger(domain, list_genesis_balances((key, int(value)) for key, value in given["state"].items()))
+    ledger = ValidityLedger(domain, list_genesis_balances((key, int(value)) for key, value in given["state"].items()))
     first = ledger.state.compute_digest(domain)
     for number, step in enumerate(given["steps"]):
         payer, recipient = (hash_balance_key(step[role]) if step[role] else NOBODY for role in ("payer", "recipient"))

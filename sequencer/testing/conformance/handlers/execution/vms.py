@@ -1,25 +1,28 @@
-"""The handlers for the blocks of geth rollups and the states of forked and recovering rollups."""
+"""The handlers for the blocks of geth and client rollups, and the states of forked and recovering rollups."""
 
 from __future__ import annotations
 
 from functools import partial
 
 from sequencer.api.encoding import to_hex
+from sequencer.api.execution import describe_block
 from sequencer.execution.engine.genesis_state import make_genesis_states
+from sequencer.node.executor.geth.contents import BlockContents, GethAccount, GethReceipt, find_failed_bundle, judge
+from sequencer.node.executor.remote.adapter import ClientBlockRecord
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.rollup_state import StateOffer, StateRequirement
-from sequencer.protocol.codec import decode
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.state import read_bytes, read_head_hash
-from sequencer.protocol.host.execution_api import GethAccount, GethReceipt
+from sequencer.protocol.host.execution_api import ClientBlock
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.wrapper import read_wrapper
 from sequencer.testing.conformance.vectors import Json, from_hex
 from sequencer.vm.evm.factory import make_rollup_factory
 from sequencer.vm.evm.upstream import NotLoadedError, Upstream
-from sequencer.vm.geth.contents import BlockContents, find_false_yes, judge
 
 
 def _fill_geth_block(given: Json) -> Json:
@@ -34,9 +37,8 @@ def _fill_geth_block(given: Json) -> Json:
     accounts = {from_hex(key): GethAccount(nonce, int(wei), has_code) for key, (nonce, wei, has_code) in senders}
     contents = BlockContents(rollup, accounts, given["base_fee"], given["timestamp"])
     rules = Genesis.from_bytes(from_hex(given["genesis"])).item_rules
-    wrappers = [
-        read_wrapper(decode(from_hex(wrapper), Bundle, "wrappers"), rules, (rollup,)) for wrapper in given["wrappers"]
-    ]
+    bundles = [decode(from_hex(wrapper), Bundle, "wrappers") for wrapper in given["wrappers"]]
+    wrappers = [read_wrapper(bundle, rules, (rollup,)) for bundle in bundles]
     failures = list(map(contents.add, wrappers))
     receipts = [get_receipt(transaction.hash) for transaction in contents.transactions]
     admitted = {
@@ -44,11 +46,20 @@ def _fill_geth_block(given: Json) -> Json:
     }
     for index, wrapper in admitted.items():
         failures[index] = judge(wrapper, rollup, iter(receipts))
+    by_id = {bundles[index].id: wrapper for index, wrapper in admitted.items()}
     return {
         "reasons": [failure.reason if failure else "" for failure in failures],
         "transactions": [to_hex(receipt.hash) for receipt in receipts],
-        "freezes": find_false_yes(list(admitted.values()), rollup, receipts) is not None,
+        "freezes": find_failed_bundle(by_id, rollup, receipts) is not None,
     }
+
+
+def _make_client_record(given: Json) -> Json:
+    bundles = tuple(decode(from_hex(data), Bundle, "bundles") for data in given["bundles"])
+    block = ClientBlock(given["number"], from_hex(given["parent"]), given["time_ms"], position=b"", bundles=bundles)
+    described = describe_block(block, given["rollup"], client_parent=ZERO_DIGEST)
+    record = ClientBlockRecord.from_block(block.parent, described, from_hex(given["client_hash"]))
+    return {"record": to_hex(encode(record)), "hash": to_hex(record.compute_hash())}
 
 
 def _look_up(values: Json, key: str) -> bytes | None:
@@ -93,4 +104,9 @@ def _select_offers(given: Json) -> Json:
     return {"roots": sorted({to_hex(offer.root) for offer in requirement.select(offers, verify_ed25519)})}
 
 
-HANDLERS = {"state_offers": _select_offers, "geth_block": _fill_geth_block, "evm_forks": _access_forks}
+HANDLERS = {
+    "state_offers": _select_offers,
+    "geth_block": _fill_geth_block,
+    "client_record": _make_client_record,
+    "evm_forks": _access_forks,
+}

@@ -60,7 +60,7 @@ from sequencer.testing.simulation.runtime.scratch import remove_new_directories
 from sequencer.testing.simulation.runtime.store import StoreHarness
 
 _MAX_REQUEST_WAIT_MS = 10_000
-_VOTES_STREAM = tuple(body for body, row in messages.MESSAGE_TYPES.items() if row.stream is messages.Stream.VOTES)
+_VOTES_STREAM = tuple(body for body, row in messages.MESSAGE_TYPES.items() if row.stream is messages.StreamKind.VOTES)
 
 
 def _read_config(given: Json) -> ReplicaConfig:
@@ -114,7 +114,8 @@ class _Driver(ReplicaDriver):
         self._needed_state: Json = None
         self._is_installing = False
         self._responses = 0
-        self._client = ScriptedClient()
+        rollup = config.executor.rollup if config.executor else 0
+        self._client = ScriptedClient(rollup, lambda: self._replica.engine.amended_genesis.item_rules)
         self._keys = config.keys
         self._boot(replace(config, keys=()) if given.get("late_keys") else config)
         for peer in sorted(
@@ -251,7 +252,9 @@ class _Driver(ReplicaDriver):
     def _gossip(self, items: Iterable[bytes]) -> None:
         """Validate a message as a running node does. Whether it would be forwarded is not observed."""
         wanted = tuple(filter(self._replica.wants_gossiped_item, items))
-        self._replica.is_worth_gossiping(check_items(wanted, self._replica.engine.genesis.item_rules, verify_ed25519))
+        self._replica.is_worth_gossiping(
+            check_items(wanted, self._replica.engine.amended_genesis.item_rules, verify_ed25519)
+        )
         self._handle(events.ItemsGossiped(wanted))
 
     def _flood(self, flood: Json) -> None:
@@ -298,7 +301,7 @@ class _Driver(ReplicaDriver):
             case out.PublishExecutorVotes(votes):
                 self._published.update(*map(_describe_entry, votes))
             case out.PublishItems(items) if self._replica.config.executor is not None:
-                for checked in check_items(items, self._replica.engine.genesis.item_rules, verify_ed25519):
+                for checked in check_items(items, self._replica.engine.amended_genesis.item_rules, verify_ed25519):
                     assert isinstance(checked, SignedBundle)
                     self._published.update(_describe_entry(checked.bundle))
             case out.PublishItems(items):
@@ -336,7 +339,7 @@ class _Driver(ReplicaDriver):
                 return events.PeerDisconnected(peer)
             case out.CheckItems(request, items):
                 return events.ItemsChecked(
-                    request, check_items(items, self._replica.engine.genesis.item_rules, verify_ed25519)
+                    request, check_items(items, self._replica.engine.amended_genesis.item_rules, verify_ed25519)
                 )
             case out.Continue():
                 return events.Continued()

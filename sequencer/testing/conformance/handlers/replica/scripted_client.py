@@ -2,26 +2,29 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Iterator
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from hashlib import sha256
 
-from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
+from sequencer.node.executor.geth.contents import GethAccount, GethReceipt
+from sequencer.protocol.chain.genesis import ItemRules
+from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.host.events import ExecutionClientResponded
+from sequencer.protocol.primitives import Digest, RollupId
+from sequencer.testing.ethereum_client import EthereumClient
 
 BASE_FEE = 10**9
 BALANCE = 2**128
 
 
-class ScriptedClient:
+class ScriptedClient(EthereumClient):
     """Responds to a replica's calls while its status is `ready`."""
 
-    def __init__(self) -> None:
+    def __init__(self, rollup: RollupId, get_rules: Callable[[], ItemRules]) -> None:
+        super().__init__(rollup, sha256().digest())
+        self._get_rules = get_rules
         self._is_ready = True
         self._held: api.ExecutionCall | None = None
-        self._head = api.GethHead(0, (sha256().digest(),), BASE_FEE, ())
         self._transactions: list[Transaction] = []
 
     def set_status(self, status: str) -> ExecutionClientResponded | None:
@@ -38,26 +41,25 @@ class ScriptedClient:
         if not self._is_ready or isinstance(call, api.FetchBlocks):
             self._held = call
             return None
-        return ExecutionClientResponded(call, self._compute_result(call))
+        result = self.head if isinstance(call, api.OpenClient) else self.run(call, self._get_rules())
+        return ExecutionClientResponded(call, result)
 
-    def _compute_result(self, call: api.ExecutionCall) -> api.ExecutionCallResult:
-        match call:
-            case api.ReadAccounts(_, addresses):
-                nonces = Counter(transaction.sender for transaction in self._transactions)
-                return api.GethAccounts({address: api.GethAccount(nonces[address], BALANCE) for address in addresses})
-            case api.SimulateBlock(_, _, transactions):
-                return api.SimulatedBlock(tuple(_run(transactions, list(self._transactions))))
-            case api.SealBlock(parent, timestamp, extra_data, raws, needs_receipts):
-                receipts = tuple(_run(map(decode_transaction, raws), self._transactions))
-                digest = sha256(parent + timestamp.to_bytes(8) + extra_data + b"".join(raws)).digest()
-                self._head = api.GethHead(self._head.number + 1, (*self._head.hashes, digest), BASE_FEE, receipts)
-                return replace(self._head, hashes=(digest,), receipts=receipts if needs_receipts else ())
-            case _:
-                return self._head
+    def get_base_fee(self) -> int:
+        return BASE_FEE
+
+    def read_account(self, address: bytes) -> GethAccount:
+        return GethAccount(sum(transaction.sender == address for transaction in self._transactions), BALANCE)
+
+    def execute(
+        self, block: api.ClientBlock, transactions: Sequence[Transaction], *, is_final: bool
+    ) -> tuple[Digest, Sequence[GethReceipt]]:
+        receipts = list(_run(transactions, self._transactions if is_final else self._transactions.copy()))
+        body = b"".join(transaction.raw for transaction in transactions)
+        return sha256(block.parent + block.timestamp.to_bytes(8) + block.position + body).digest(), receipts
 
 
-def _run(transactions: Iterable[Transaction], earlier: list[Transaction]) -> Iterator[api.GethReceipt]:
+def _run(transactions: Iterable[Transaction], earlier: list[Transaction]) -> Iterator[GethReceipt]:
     for transaction in transactions:
         reverts = bool(transaction.data) and any(chunk.data == transaction.data for chunk in earlier)
         earlier.append(transaction)
-        yield api.GethReceipt(transaction.hash, not reverts, (), b"" if reverts else None)
+        yield GethReceipt(transaction.hash, not reverts, (), b"" if reverts else None)

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from sequencer.api.encoding import to_hex
 from sequencer.node.store.interface import StoreEffect
+from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock, Proposal
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
@@ -21,7 +22,7 @@ from sequencer.protocol.host import events
 from sequencer.protocol.host import peer_messages as messages
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.item import check_items
-from sequencer.protocol.primitives import Digest, Instant, TableBounds
+from sequencer.protocol.primitives import Digest, Instant
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica

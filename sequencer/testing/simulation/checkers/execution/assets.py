@@ -74,7 +74,7 @@ class AssetChecker(LogObserver):
             for asset in ASSETS:
                 total = self._held[rollup, asset] - self._undelivered[rollup, asset]
                 if (actual := sum(int(value) for key, value in entries if _holds(key, asset))) != total:
-                    name = engine.genesis.get_rollup(rollup).name
+                    name = engine.amended_genesis.get_rollup(rollup).name
                     detail = f"the supply of {asset} on {name} should be {total}, but is {actual}"
                     self._history.report_shared("A20", engine.height, detail)
 

@@ -12,7 +12,7 @@ from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 
 _EXCLUSIONS = ("UNFUNDED", "PENDING_FULL", "STATE_FULL", "STATE_UNFUNDED", "DEPOSIT_UNFUNDED")
@@ -65,7 +65,7 @@ class InboxChecker(Observer):
     def _check_supply(self, engine: ExecutionEngine) -> None:
         """Add up all ether. Reserves stand for the balances of external rollups, and of EVM rollups (I27)."""
         rules = self._history.genesis.item_rules
-        opaque = (*rules.executor_sets, *rules.evm_rollups.values())
+        opaque = (*rules.executor_sets, *rules.embedded_evm_rollups)
         held = [f"in_transit/{ETHER}", *(f"reserve/{rollup}/{ETHER}" for rollup in opaque)]
         supply = sum(int(engine.get_system_value(key) or 0) for key in held)
         for namespace in (SYSTEM_NAMESPACE, *rules.embedded_rollups):
@@ -76,10 +76,10 @@ class InboxChecker(Observer):
                 "B5", self._height, f"{supply} gwei exist, but {self._deposited} were deposited"
             )
 
-    def list_obligations(self, entry_count: int) -> Iterator[Obligation]:
+    def list_obligations(self, entry_count: int) -> Iterator[OwedProgress]:
         """Yield the execution of the inbox's first `entry_count` entries, unless it has happened (B4)."""
         if self._count < entry_count:
-            yield Obligation("B4", f"the log has only {self._count} of {entry_count} inbox entries", self._height)
+            yield OwedProgress("B4", f"the log has only {self._count} of {entry_count} inbox entries", self._height)
 
     def check_end(self, nodes: Sequence[SimulatedNode]) -> None:
         """Check that no correct node has stopped signing ranges (B7)."""

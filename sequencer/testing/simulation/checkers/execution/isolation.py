@@ -18,7 +18,7 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.verdict_lists import ListId, get_list_id
 from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND, Scheduler
 from sequencer.testing.simulation.workload import FOREVER
@@ -126,11 +126,11 @@ class IsolationChecker(LogObserver):
         elif deadline is not None and self._height >= deadline:
             self._report(f"the bystander's transaction {signed.id.hex()[:8]} has not committed in time")
 
-    def list_obligations(self) -> Iterator[Obligation]:
+    def list_obligations(self) -> Iterator[OwedProgress]:
         """Yield the bystander's transaction if it has not committed."""
         if self._probe is not None:
             name = self._probe[0].id.hex()[:8]
-            yield Obligation("I31", f"the bystander's transaction {name} has not committed", self._height)
+            yield OwedProgress("I31", f"the bystander's transaction {name} has not committed", self._height)
 
     def _report(self, detail: str) -> None:
         self._history.report_shared("I31", self._height, detail)

@@ -14,7 +14,7 @@ from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.divergence import (
-    Execution,
+    BlockExecution,
 )
 from sequencer.testing.simulation.checkers.execution.log import LogObserver
 from sequencer.testing.simulation.checkers.history import RunHistory
@@ -80,5 +80,5 @@ class SecuredChecker(LogObserver):
             self._report("I28", f"the withdrawals are not the {withdrawn} gwei of the true results that are final")
 
     def _check_reference(self, system: dict[str, StateValue]) -> None:
-        if divergence := self._reference.compare(Execution("the node", {SYSTEM_NAMESPACE: system})):
+        if divergence := self._reference.compare(BlockExecution("the node", {SYSTEM_NAMESPACE: system})):
             self._history.report_divergence(divergence, self._height)

@@ -12,7 +12,7 @@ from sequencer.protocol.primitives import Address, Epoch
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.evidence import EvidenceChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import Obligation
+from sequencer.testing.simulation.checkers.liveness import OwedProgress
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer_spec.execution.staking import Stake
@@ -82,12 +82,12 @@ class StakingChecker(Observer):
         for account in sorted(slashed - faulty):
             history.report_shared("I24", 0, f"the correct validator {account.hex()[:8]} was slashed")
 
-    def list_obligations(self, accusers: Collection[int]) -> Iterator[Obligation]:
+    def list_obligations(self, accusers: Collection[int]) -> Iterator[OwedProgress]:
         """Yield the equivocators that are not slashed although one of the `accusers` has stored evidence (I24)."""
         slashed = self._list_slashed()
         for account, holders in self._evidence.equivocators.items():
             if account not in slashed and not holders.isdisjoint(accusers):
-                yield Obligation("I24", f"the proven equivocator {account.hex()[:8]} is not slashed")
+                yield OwedProgress("I24", f"the proven equivocator {account.hex()[:8]} is not slashed")
 
     def _list_slashed(self) -> set[Address]:
         staking = self._reference.staking

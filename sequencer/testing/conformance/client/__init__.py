@@ -1,0 +1,6 @@
+"""Check a program that serves the execution protocol (specs/execution-protocol.md).
+
+samples  the transactions that the program's author supplies
+session  starts copies of the program, and sends them blocks
+checks   the requirements
+"""

@@ -1,0 +1,55 @@
+"""Check the outcomes that a node owes in a case, whichever steps it takes to reach them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+
+from sequencer.testing.conformance.binding import list_results
+from sequencer.testing.conformance.comparison import Difference
+from sequencer.testing.conformance.vectors import Json, Obligation
+
+
+def find_unmet_obligation(obligations: Iterable[Obligation], output: Json) -> tuple[Obligation, Difference] | None:
+    """Return the first obligation that the output {start, steps} does not meet, and what the output has instead."""
+    results = list_results(output)
+    for obligation in obligations:
+        if actual := _describe_breach(obligation, results):
+            path = f"the results {obligation.first} to {obligation.last}, where 0 is the startup"
+            expected = f"{'no' if obligation.forbidden else 'a'} result like {json.dumps(obligation.pattern)}"
+            return obligation, Difference(path, expected, actual)
+    return None
+
+
+def _describe_breach(obligation: Obligation, results: list[Json]) -> str | None:
+    numbers = range(obligation.first, obligation.last + 1)
+    if len(results) <= obligation.last or not all(isinstance(results[number], dict) for number in numbers):
+        return "a missing or malformed result"
+    matching = [number for number in numbers if matches(obligation.pattern, results[number])]
+    if obligation.forbidden:
+        return f"result {matching[0]} is like that" if matching else None
+    return None if matching else "no such result"
+
+
+def matches(pattern: Json, value: Json) -> bool:
+    """Return whether a JSON value matches a pattern, as docs/guides/conformance.md defines it."""
+    match pattern:
+        case "*":
+            return True
+        case {"not": excluded}:
+            return not matches(excluded, value)
+        case {"contains": wanted}:
+            return isinstance(value, list) and any(matches(wanted, element) for element in value)
+        case dict():
+            return isinstance(value, dict) and all(_has_member(value, name, pattern[name]) for name in pattern)
+        case list():
+            return isinstance(value, list) and len(value) == len(pattern) and all(map(matches, pattern, value))
+        case str():
+            return isinstance(value, str) and fnmatchcase(value, pattern)
+        case _:
+            return type(value) is type(pattern) and bool(value == pattern)
+
+
+def _has_member(members: dict[str, Json], name_pattern: str, pattern: Json) -> bool:
+    return any(matches(name_pattern, name) and matches(pattern, value) for name, value in members.items())

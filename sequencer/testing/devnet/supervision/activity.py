@@ -1,0 +1,134 @@
+"""Record what has happened on a devnet, so that a script that has tested nothing does not pass."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from sequencer.api.encoding import to_json
+from sequencer.node.home.home import Home
+from sequencer.node.http.jsonrpc import Params
+from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE
+from sequencer.node.stop_record import STOP_FILE, StopCause
+from sequencer.testing.devnet.process import NodeHandle, read_log_tail
+from sequencer.testing.devnet.supervision.blocks import BlockSummary
+
+CRASH_LOG_LINES = 25
+
+
+@dataclass(slots=True)
+class Activity:
+    """The faults, attacks, transactions and crashes since the supervisor started."""
+
+    homes: Sequence[Home]
+    children: Sequence[NodeHandle]
+    """The supervisor's own lists, which it keeps up to date."""
+    _faults: Counter[str] = field(default_factory=Counter)
+    _scheduled_power_cuts: list[NodeHandle] = field(default_factory=list)
+    """The runs of nodes that were to lose their power at a later sync."""
+    _disturbed_clients: set[str] = field(default_factory=set)
+    """The executors on which a fault explains a failed call to the execution client."""
+    _actions: set[tuple[str, str]] = field(default_factory=set)
+    """The behaviours that have acted, each after the name of its node."""
+    _legs: Counter[str] = field(default_factory=Counter)
+    _blocks: int = 0
+    _crashes: dict[str, str] = field(default_factory=dict)
+    """The first crash of each node."""
+    _last_exits: dict[str, NodeHandle] = field(default_factory=dict)
+
+    def on_fault(self, event: Mapping[str, Any]) -> None:
+        kind = event["kind"]
+        if kind == "power_cut":  # It counts as a fault once it has happened.
+            if event.get("at_sync") is not None:
+                self._scheduled_power_cuts += [child for child in self.children if child.name in event["nodes"]]
+        elif kind not in ("heal", "resume", "l1_outage_ended"):
+            self._faults[kind] += 1
+        if kind in ("kill_client", "pause", "stall_writes"):
+            self._disturbed_clients.update(event["nodes"])
+
+    def on_action(self, node: str, behaviour: str) -> None:
+        self._actions.add((node, behaviour))
+
+    def on_block(self, summary: BlockSummary) -> None:
+        self._blocks += 1
+        self._legs.update(dict(summary.items_by_rollup))
+
+    def on_exit(self, child: NodeHandle) -> None:
+        """Note why a node has exited, before a restart hides it."""
+        if self._last_exits.get(child.name) is child:
+            return
+        self._last_exits[child.name] = child
+        if child.has_lost_power:
+            self._faults["power_cut"] += 1
+        has_crashed = child.is_user_node and child.exit_code is not None and child.exit_code >= 0
+        with suppress(OSError):
+            has_crashed |= (child.home / STOP_FILE).read_text(errors="replace").strip() == StopCause.CRASH
+        if has_crashed:
+            self._crashes.setdefault(child.name, f"{child.name} crashed; {read_log_tail(child.home, CRASH_LOG_LINES)}")
+
+    async def serve(self, method: str, params: Params) -> object:
+        """Return lists of phrases: what was `exercised` or `unused`, the `crashes` and the `missed_power_cuts`."""
+        for child in self.children:
+            if not child.is_running:
+                self.on_exit(child)
+        legs = ", ".join(f"{count} on {rollup}" for rollup, count in sorted(self._legs.items()))
+        faults = ", ".join(f"{count} {kind}" for kind, count in sorted(self._faults.items()))
+        actions = [f"{behaviour} on {node}" for node, behaviour in sorted(self._actions)]
+        programs = [f"your program on {child.name}" for child in self.children if child.is_user_node]
+        spared = [child.name for child in self._scheduled_power_cuts if not child.has_lost_power]
+        result = {
+            "exercised": [
+                f"{self._blocks} blocks",
+                f"legs: {legs or 0}",
+                f"faults: {faults or 0}",
+                *actions,
+                *programs,
+            ],
+            "missed_power_cuts": [f"a power_cut of {name} whose sync never came" for name in spared],
+            "crashes": [*self._crashes.values(), *self._list_vm_errors()[:1]],
+            "unused": list(self._list_unused()),
+        }
+        return to_json(result)
+
+    def _list_vm_errors(self) -> list[str]:
+        """Describe the exceptions of plug-ins and the failures of clients, which their nodes survive."""
+        errors = []
+        for home in self.homes:
+            name = home.config.name
+            has_plugin = any(rollup.plugin is not None for rollup in home.genesis.rollups)
+            for entry in _read_log(home.path / EVENT_LOG_FILE, "vm_error") if has_plugin else ():
+                errors.append(f"a plug-in raised an exception on {name}, in block {entry['height']}: {entry['error']}")
+            rollup = home.config.executor.rollup
+            if rollup and home.genesis.get_rollup_by_name(rollup).is_client and name not in self._disturbed_clients:
+                for entry in _read_log(home.path / EVENT_LOG_FILE, "execution_client_failed"):
+                    errors.append(f"the client of {name} failed: {entry['reason']}")
+        return errors
+
+    def _list_unused(self) -> Iterator[str]:
+        for home, child in zip(self.homes, self.children, strict=True):
+            for behaviour in filter(None, (*home.config.devnet.behaviours, home.config.executor.behaviour)):
+                if (child.name, behaviour) not in self._actions:
+                    yield f"the behaviour {behaviour} of {child.name} never acted; run longer, or create its occasion"
+            if child.is_user_node and not self._has_signed(child.name):
+                yield f"your program on {child.name} never sent a signed message to {self.children[0].name}"
+        for rollup in self.homes[0].genesis.rollups:
+            if (rollup.plugin is not None or rollup.is_client) and not self._legs[rollup.name]:
+                yield f"the rollup {rollup.name} never got a transaction; send one"
+
+    def _has_signed(self, name: str) -> bool:
+        return any(_read_log(self.homes[0].path / WIRE_LOG_FILE, name))
+
+
+def _read_log(path: Path, value: str) -> Iterator[dict[str, Any]]:
+    """Yield the entries of a log of JSON lines that have a field with this value."""
+    for part in (path.with_name(f"{path.name}.1"), path):
+        with suppress(FileNotFoundError), part.open(errors="replace") as lines:
+            for line in lines:
+                if f'"{value}"' in line:
+                    with suppress(ValueError):  # A crash can tear a line.
+                        yield json.loads(line)

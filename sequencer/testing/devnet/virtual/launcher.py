@@ -1,0 +1,113 @@
+"""Run the command `sequencer devnet` in a world, so that both kinds of devnet have the same options and supervisor."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import Any
+
+import trio
+from typer import TyperException
+
+from sequencer.node.home.home import Home
+from sequencer.node.stop_record import unwrap_exception_group
+from sequencer.protocol.chain.kinds import CLIENT_VM, GETH_VM
+from sequencer.protocol.errors import LocalError
+from sequencer.testing.devnet.errors import DevnetError, NeedsRealProcessesError
+from sequencer.testing.devnet.fault_types import NodeFaults
+from sequencer.testing.devnet.supervision.supervisor import DevnetSupervisor
+from sequencer.testing.devnet.virtual.node import VirtualNode
+from sequencer.testing.devnet.virtual.world import World
+
+
+def run_command(arguments: Sequence[str], launcher: VirtualLauncher | None = None) -> None:
+    """Run a `sequencer` command in the calling thread, where a real devnet would start a process for it.
+
+    Raises:
+        DevnetError: The command failed.
+    """
+    command = resolve_name("sequencer.cli.main:build_command")()
+    try:
+        with command.make_context("sequencer", list(arguments), obj=launcher) as context:
+            command.invoke(context)
+    except DevnetError:
+        raise
+    except TyperException as error:
+        raise DevnetError(f"options: {error.format_message()}", "usage") from None
+    except LocalError as error:
+        raise DevnetError(str(error), "failed") from error
+
+
+class VirtualLauncher:
+    """Starts the nodes and the supervisor as tasks of a world, and writes the supervisor's reports to a log."""
+
+    def __init__(self, world: World, log: Path, resources: ExitStack) -> None:
+        self.world = world
+        self.nodes: dict[str, VirtualNode] = {}
+        """The latest run of each node."""
+        self.resources = resources
+        """Holds what must last until the devnet has stopped."""
+        self._log = resources.enter_context(log.open("a", buffering=1))
+        self._scope = trio.CancelScope()
+        self._startup_ended = trio.Event()
+        self._stopped = trio.Event()
+        self._failure: BaseException | None = None
+
+    def check_homes(self, homes: Sequence[Home]) -> None:
+        """Raise `NeedsRealProcessesError` if one of these nodes cannot run in virtual time."""
+        for rollup in (rollup for home in homes for rollup in home.genesis.rollups):
+            if rollup.plugin is not None:
+                reason = "whose nondeterminism would stay hidden if all nodes shared one interpreter"
+                raise NeedsRealProcessesError(f"the VM plug-in {rollup.vm}, {reason},")
+            if rollup.vm in (GETH_VM, CLIENT_VM):
+                raise NeedsRealProcessesError(f"the execution client of the rollup {rollup.name}")
+
+    def start_node(self, name: str, home: Path, faults: NodeFaults) -> VirtualNode:
+        self.nodes[name] = VirtualNode(self.world, name, home, faults)
+        return self.nodes[name]
+
+    async def start(self, supervisor: DevnetSupervisor) -> None:
+        """Run the supervisor until `resources` is closed, and return once the devnet is ready."""
+        self.world.scheduler.nursery.start_soon(self._supervise, supervisor)
+        self.resources.callback(trio.run, self._stop)
+        await self._startup_ended.wait()
+        self._raise_failure()
+
+    async def _supervise(self, supervisor: DevnetSupervisor) -> None:
+        try:
+            with self._scope:
+                await supervisor.run()
+        except Exception as error:  # noqa: BLE001  # The script's thread raises it.
+            self._failure = unwrap_exception_group(error)
+        finally:
+            self._startup_ended.set()
+            self._stopped.set()
+
+    async def _stop(self) -> None:
+        self._scope.cancel()
+        await self._stopped.wait()
+        self._raise_failure()
+
+    def _raise_failure(self) -> None:
+        failure = self._failure
+        self._failure = None
+        if failure is not None:
+            raise failure
+
+    def on_ready(self, ready: Mapping[str, Any], seconds: float) -> None:
+        self._startup_ended.set()
+
+    def on_node_exited(self, name: str, message: str, has_quorum: bool) -> None:
+        self.on_fault({"kind": "exit", "nodes": [name], "message": message})
+
+    def on_fault(self, fault: Mapping[str, Any]) -> None:
+        self._log.write(json.dumps({"time": time.time(), **fault}) + "\n")
+
+    def _ignore(self, event: object) -> None:
+        """Leave an event out of the log, because the nodes' own logs have it."""
+
+    on_block = on_call = on_relay = on_stopped = _ignore
