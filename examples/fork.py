@@ -51,11 +51,11 @@ def main(is_json: bool = False) -> int:
     """Run the example and return its exit status."""
     log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
     log("Starting two upstream chains, each with a pool of gold and dollars.")
-    with Devnet(validators=1, rollups=ROLLUPS, profile="development") as upstream:
+    with Devnet(validators=1, rollups=ROLLUPS, profile="development", strict=False) as upstream:
         market = trio.run(deploy, upstream.ready["rpc"])
         options = [word for each in upstream.ready["rollups"] for word in ("--fork", "{name}={eth_rpc}".format(**each))]
         log(f"\nsequencer devnet {' '.join(options)}")
-        with Devnet(rollups=ROLLUPS, profile="development", options=options) as fork:
+        with Devnet(rollups=ROLLUPS, profile="development", options=options, strict=False) as fork:
             result = trio.run(trade, market, upstream.ready["rpc"], fork.ready["rpc"], log)
     if is_json:
         print(json.dumps(result))

@@ -137,7 +137,7 @@ def run(devnet: Devnet, swaps: int, log: Callable[[str], object]) -> dict[str, o
 def main(is_json: bool = False, swaps: int = DEFAULT_ENCRYPTED_SWAPS) -> int:
     """Run the example and return its exit status."""
     log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
-    with Devnet(rollups=ROLLUP, byzantine={ATTACKER: "sandwiching_validator"}) as devnet:
+    with Devnet(rollups=ROLLUP, byzantine={ATTACKER: "sandwiching_validator"}, strict=False) as devnet:
         result = run(devnet, swaps, log)
     if is_json:
         print(json.dumps(result))

@@ -107,7 +107,9 @@ def main(is_json: bool = False, uses_geth: bool = False) -> int:
     """Run the example and return its exit status."""
     log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
     external = f"{EXTERNAL}:{'geth' if uses_geth else 'evm'}:executors=1"
-    with Devnet(validators=1, rollups=f"{external},{EMBEDDED}:evm,{BUILT_IN}:transfer,{DATA}:data") as devnet:
+    with Devnet(
+        validators=1, rollups=f"{external},{EMBEDDED}:evm,{BUILT_IN}:transfer,{DATA}:data", strict=False
+    ) as devnet:
         result = trio.run(run, devnet, log)
     if is_json:
         print(json.dumps(result))

@@ -29,7 +29,7 @@ FEE_BUDGET = 2_000_000
 
 async def estimate_prices(client: Client, rollup: str) -> dict[str, int]:
     """Return prices near the pools', which earlier trades may have moved. A real owner needs an independent source."""
-    pools = await fetch_pools(client, ("copper", "gold", "silver"), (await client.get_status()).certified_height)
+    pools = await fetch_pools(client, ("copper", "gold", "silver"))
     prices = {"gold": GOLD_PRICE}
     for asset in ("silver", "copper"):
         route = find_route(Order(Holding(rollup, "gold"), Holding(rollup, asset), GOLD // 4), pools)

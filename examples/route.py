@@ -64,7 +64,7 @@ async def sell(session: ExampleSession, order: Order, solver: Solver, bob: Solve
     client, pair = session.client, (order.source, order.target)
 
     async def choose() -> Route | Quote:
-        height = session.height or (await client.get_status()).certified_height
+        height = session.height or None
         quote = await bob.quote(order)
         fill = find_best_fill(order, await fetch_pools(client, ASSETS, height), [quote] if quote else [])
         if fill is None:

@@ -65,7 +65,7 @@ def get_stakes(devnet: Devnet) -> dict[str, Any]:
 def main(is_json: bool = False) -> int:
     """Run the example and return its exit status."""
     log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
-    with Devnet(rollups="alpha", options=["--epoch-seconds", str(EPOCH_SECONDS)]) as devnet:
+    with Devnet(rollups="alpha", options=["--epoch-seconds", str(EPOCH_SECONDS)], strict=False) as devnet:
         try:
             result = run(devnet, log)
         except TimeoutError as error:

@@ -46,7 +46,9 @@ def make_devnet() -> Devnet:
         f"{NORTH}:transfer:executors=3:security=validity:gas_per_second=50000000,"
         f"{SOUTH}:transfer:executors=1:security=validity"
     )
-    return Devnet(1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-transfers"), options=["--durability", "os"])
+    return Devnet(
+        1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-transfers"), options=["--durability", "os"], strict=False
+    )
 
 
 @dataclass

@@ -99,15 +99,19 @@ class Quote:
     amount_out: int
 
 
-async def fetch_pools(client: Client, assets: Iterable[str], height: Height) -> list[Pool]:
+async def fetch_pools(client: Client, assets: Iterable[str], height: Height | None = None) -> list[Pool]:
     """Return the pools between `assets` on all embedded rollups, with reserves that are proven at a recent `height`.
+
+    The default is the latest certified height.
 
     Raises:
         VerificationError: The node returned an invalid proof.
     """
 
     async def fetch_reserve(rollup: str, asset: str, other: str) -> int:
+        nonlocal height
         proven = await client.get_state_proof("state", rollup=rollup, key=make_reserve_key(asset, other), height=height)
+        height = proven.height  # All reserves must belong to one state.
         return proven.value if isinstance(proven.value, int) else 0
 
     pairs = list(combinations(sorted(set(assets)), 2))

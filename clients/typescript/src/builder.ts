@@ -9,12 +9,13 @@ import {
   type Condition,
   type Operation,
 } from "./bundle.js";
-import { check } from "./codec.js";
+import { check, checkFields } from "./codec.js";
 import { getNamespace, type Genesis } from "./genesis.js";
 
 const DEFAULT_VALID_SECONDS = 600n;
 const DEFAULT_DECIDE_WITHIN = 64;
 const BUILT_IN_VMS = ["key_value", "transfer", "amm", "data"];
+const HEADER_FIELDS = ["payer", "nonceKey", "sequence", "validFrom", "validUntil", "decideWithin", "deps"];
 
 export interface LegRequest {
   /** A rollup's name, or `system` for a system item (A27). */
@@ -63,6 +64,16 @@ export function suggestMaxPrice(genesis: Genesis, prices: Prices, legs: Bundle["
 /** Returns an operation, such as `operation("transfer", "gold", bob.address, 7n)`. specs/rpc.md lists the built-in ones. */
 export const operation = (name: string, ...args: Argument[]): Operation => ({ name, arguments: args });
 
+/** Returns the memo with which a transaction on a client rollup runs only in a leg that this account has signed (A59). */
+export const makeBinding = (signer: Hex) => `sequencer:${signer.slice(2).toLowerCase()}`;
+
+/** Returns a leg with signed transactions in a client rollup's own format, which may use `gas` together (A58). */
+export function clientLeg(leg: { rollup: string; signer?: Hex; transactions: Hex[]; gas: bigint }): LegRequest {
+  checkFields(leg, "leg", ["rollup", "signer", "transactions", "gas"]);
+  const { transactions, gas, ...rest } = leg;
+  return { ...rest, operations: [operation("execute", gas)], entries: transactions };
+}
+
 /** Returns the state key of an account's balance on a built-in VM. */
 export const balanceKey = (asset: string, address: Hex) => `balance/${asset}/${address.slice(2).toLowerCase()}`;
 
@@ -74,10 +85,12 @@ export function chooseValidUntil(blockTimeMs = 0n): bigint {
 
 /** Builds an unsigned bundle offline. Throws a MalformedError that names the first invalid field. */
 export function buildBundle(genesis: Genesis, request: BundleRequest): Bundle {
+  checkFields(request, "bundle", [...HEADER_FIELDS, "legs", "noWait", "maxPrice"]);
   const { payer, sequence, validFrom, nonceKey = 0, deps = [], noWait = false, maxPrice = DEFAULT_MAX_PRICE } = request;
   const rollups = request.legs.map((leg) => genesis.rollups.find(({ name }) => name === leg.rollup));
   const touchesExternal = rollups.some((rollup) => rollup?.kind === "external");
   const legs = request.legs.map((leg, i) => {
+    checkFields(leg, `bundle.legs[${i}]`, ["rollup", "signer", "conditions", "operations", "access", "entries"]);
     const { signer = payer, conditions = [], operations = [], entries = [] } = leg;
     const rollup = getNamespace(genesis, leg.rollup, `bundle.legs[${i}].rollup`);
     const isBuiltIn = BUILT_IN_VMS.includes(rollups[i]?.vm ?? "");

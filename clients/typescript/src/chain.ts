@@ -48,7 +48,7 @@ export function verifyChain(light: LightClient, { commitments, certificate }: Ch
   const last = commitments.at(-1)!;
   commitments.slice(0, -1).forEach((entry, i) => {
     const child = commitments[i + 1]!;
-    ensure(entry.genesisHash === light.genesis.genesisHash, otherGenesis("the proof"));
+    ensure(entry.genesisHash === last.genesisHash, otherGenesis("the proof"));
     const isNamed = entry.epoch === last.epoch && entry.validatorsHash === last.validatorsHash;
     ensure(isNamed || entry.epoch < last.epoch, "the proof is from another committee");
     const isLinked = child.height === entry.height + 1n && child.parent === hashCommitment(entry);

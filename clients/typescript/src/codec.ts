@@ -17,6 +17,14 @@ export function check(condition: unknown, path: string, expected: string): asser
   if (!condition) throw new MalformedError(path, `must be ${expected}`);
 }
 
+/** Refuses the fields of an object that are not `known`. Plain JavaScript would otherwise lose them in silence. */
+export function checkFields(object: object, path: string, known: string[]): void {
+  check(typeof object === "object" && object !== null, path, "an object");
+  for (const [name, value] of Object.entries(object)) {
+    check(value === undefined || known.includes(name), `${path}.${name}`, `omitted; the fields are ${known.join(", ")}`);
+  }
+}
+
 /** Restricts a codec to the objects that satisfy a predicate. `expected` completes the sentence "must be …". */
 export function refine<T>(codec: Codec<T>, holds: (object: T) => boolean, expected: string): Codec<T> {
   return {

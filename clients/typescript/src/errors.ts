@@ -16,11 +16,14 @@ export class VerificationError extends Error {
   override name = "VerificationError";
 }
 
-/** The light client needs further epoch changes, or the epoch precedes its starting point. */
+/** The light client needs further epoch changes or an upgrade, or the epoch precedes its starting point. */
 export class UnknownEpochError extends VerificationError {
   override name = "UnknownEpochError";
-  constructor(readonly epoch: bigint) {
-    super(`the committee of epoch ${epoch} is not known`);
+  constructor(
+    readonly epoch: bigint,
+    message = `the committee of epoch ${epoch} is not known`,
+  ) {
+    super(message);
   }
 }
 
@@ -41,6 +44,14 @@ export class TrustExpiredError extends Error {
   override name = "TrustExpiredError";
   constructor(epoch: bigint) {
     super(`trust in epoch ${epoch} has expired; pass a recent \`trust\`, as \`sequencer proof sync\` prints it`);
+  }
+}
+
+/** The node has a genesis that the client cannot or must not follow, so the client sends it nothing more (U6). */
+export class OutdatedGenesisError extends Error {
+  override name = "OutdatedGenesisError";
+  constructor(genesisHash: Hex, problem: string) {
+    super(`the node follows another genesis of this network, ${genesisHash}, but ${problem}`);
   }
 }
 
@@ -95,9 +106,19 @@ export class DecryptionError extends Error {
   }
 }
 
-/** The simulation that estimates the gas of an EVM bundle aborted. Nothing was sent. */
+/** The simulation of a bundle of Ethereum transactions aborted. Nothing was sent. */
 export class SimulationError extends Error {
   override name = "SimulationError";
+  /** What the failed leg returned, which viem's `decodeErrorResult` decodes. */
+  readonly revertData?: Hex;
+  constructor(
+    readonly reason: string,
+    legs: { error?: string; revertData?: Hex }[],
+  ) {
+    const failed = legs.find(({ error }) => error);
+    super(`${reason}: ${failed?.error ?? "aborted"}`);
+    this.revertData = failed?.revertData;
+  }
 }
 
 export function ensure(condition: unknown, message: string): asserts condition {
@@ -106,4 +127,4 @@ export function ensure(condition: unknown, message: string): asserts condition {
 
 /** Describes an object that was signed under another genesis than the client's. */
 export const otherGenesis = (subject: string) =>
-  `${subject} is from another network or genesis; after an upgrade, get the new genesis hash from the operators and connect again`;
+  `${subject} is from another network or genesis; after an upgrade, call syncEpochs()`;

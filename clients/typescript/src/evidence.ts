@@ -75,10 +75,10 @@ export interface ProvenOffence {
 /** Verifies an evidence file. Throws a MalformedError or a VerificationError unless it proves an offence. */
 export function verifyEvidence(root: TrustRoot, proof: Uint8Array): ProvenOffence {
   const light = toLightClient(root);
-  const { genesisHash, parameters } = light.genesis;
   const file = decodeFile(evidenceFile, proof);
   const epoch = "header" in file ? file.header.epoch : file.epoch;
   const signer = "payload" in file ? file.header.lane : file.signer;
+  const { genesisHash, parameters } = light.getGenesis(epoch);
   const members = light.getMembers(epoch);
   const offender = members[signer];
   ensure(offender, "the signer is not in the committee");

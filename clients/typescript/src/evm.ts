@@ -1,6 +1,6 @@
 /** Binds and signs bundles of Ethereum transactions (specs/evm.md). */
 import { concat, encodeAbiParameters, keccak256, pad, parseAbiParameters, toHex, zeroAddress, zeroHash } from "viem";
-import type { Address, Hex, LocalAccount } from "viem";
+import { parseTransaction, type Address, type Hex, type LocalAccount } from "viem";
 import * as c from "./codec.js";
 import { MAX_U64 } from "./encoding.js";
 import type { Genesis, Rollup } from "./genesis.js";
@@ -43,7 +43,7 @@ export type EvmBody = c.Decoded<typeof evmBody>;
 const transactions = c.list(c.bytes(1, 65_536), 16, 1);
 
 export interface EvmLeg {
-  /** The name of an embedded EVM rollup or, in a wrapper, of any Ethereum rollup. */
+  /** The name of an Ethereum rollup. `signEvmBundle` takes only embedded ones. */
   rollup: string;
   account: Pick<LocalAccount, "address" | "signTransaction">;
   nonce: number;
@@ -56,6 +56,15 @@ export interface EvmLeg {
   maxFeePerGas?: bigint;
   /** The tip in wei, which buys priority in the mempool. The default is 0. */
   maxPriorityFeePerGas?: bigint;
+}
+
+const FEE_FIELDS = ["maxFeePerGas", "maxPriorityFeePerGas"];
+export const LEG_FIELDS = ["rollup", "account", "nonce", "gas", "to", "data", "value", ...FEE_FIELDS];
+
+/** A signed transaction with the id of its rollup. */
+export interface SignedLeg {
+  rollup: number;
+  raw: Hex;
 }
 
 export interface EvmBundle {
@@ -102,8 +111,27 @@ export function evmBinding(
   return keccak256(encodeAbiParameters(BINDING, [networkId, validUntil, extra, bound]));
 }
 
+/** Refuses a condition unless it has exactly the fields of its kind. */
+function checkCondition(entry: EvmCondition, path: string): void {
+  c.check(Object.hasOwn(CONDITION_KINDS, entry.kind), `${path}.kind`, `one of ${Object.keys(CONDITION_KINDS).join(", ")}`);
+  const fields = ["rollup", "kind", "value"];
+  if (["storage", "balance", "nonce", "codeHash"].includes(entry.kind)) fields.push("address");
+  if (entry.kind === "storage") fields.push("slot");
+  c.checkFields(entry, path, fields);
+  for (const name of fields) c.check(name in entry, `${path}.${name}`, "given");
+}
+
+/** Returns the hash of the bundle whose transactions have these hashes. */
+export const bundleHash = (hashes: Hex[]) => keccak256(concat(hashes));
+
 /** Signs every leg offline. Throws a MalformedError that names the first invalid field. Only a plaintext has a marker (H5). */
 export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, payerMarker?: Hex): Promise<SignedBundle> {
+  c.checkFields(bundle, "bundle", ["legs", "validUntil", "conditions"]);
+  for (const [i, leg] of bundle.legs.entries()) {
+    c.checkFields(leg, `bundle.legs[${i}]`, LEG_FIELDS);
+    getEvmRollup(genesis, leg.rollup, `bundle.legs[${i}].rollup`);
+  }
+  bundle.conditions?.forEach((entry, i) => checkCondition(entry, `bundle.conditions[${i}]`));
   // A deadline of 0 would denote a plain transaction.
   c.bigUint(1n, MAX_U64).write(bundle.validUntil, "bundle.validUntil");
   c.check(bundle.legs.length >= 1 && bundle.legs.length <= 16, "bundle.legs", "a list of 1..16 elements");
@@ -119,19 +147,25 @@ export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, payerMa
   }));
   const fields = { validUntil: bundle.validUntil, conditions };
   const body = evmBody.write(fields, "bundle");
-  const legs = bundle.legs.map((leg, i) => {
-    const { id, evmChainId } = getEvmRollup(genesis, leg.rollup, `bundle.legs[${i}].rollup`);
+  const signed = await signTransactions(genesis, bundle.legs, fields, payerMarker);
+  const legs = signed.map(({ rollup, raw }) => ({ rollup, digest: keccak256(raw) }));
+  const raws = signed.map(({ raw }) => raw);
+  return {
+    id: bundleHash(legs.map(({ digest }) => digest)),
+    kind: ItemKind.EVM_BUNDLE,
+    legs,
+    item: encodeItem(ItemKind.EVM_BUNDLE, body, transactions.write(raws, "bundle.legs")),
+  };
+}
+
+/** Binds and signs the legs of a bundle that has only transactions, on any Ethereum rollups. */
+export async function signTransactions(genesis: Genesis, requests: EvmLeg[], body: EvmBody, payerMarker?: Hex) {
+  const legs = requests.map((leg, i) => {
+    const { id, evmChainId } = getEvmRollup(genesis, leg.rollup, `bundle.legs[${i}].rollup`, true);
     return { ...leg, namespace: id, chainId: evmChainId, from: leg.account.address, nonce: BigInt(leg.nonce) };
   });
-
-  const signed = await signLegs(legs, evmBinding(genesis.networkId, fields, legs), payerMarker);
-  const hashes = signed.map((transaction) => keccak256(transaction));
-  return {
-    id: keccak256(concat(hashes)),
-    kind: ItemKind.EVM_BUNDLE,
-    legs: legs.map(({ namespace }, i) => ({ rollup: namespace, digest: hashes[i]! })),
-    item: encodeItem(ItemKind.EVM_BUNDLE, body, transactions.write(signed, "bundle.legs")),
-  };
+  const raws = await signLegs(legs, evmBinding(genesis.networkId, body, legs), payerMarker);
+  return legs.map(({ namespace }, i): SignedLeg => ({ rollup: namespace, raw: raws[i]! }));
 }
 
 /** Returns the raw transactions of the legs, each with the marker of a binding. */
@@ -158,6 +192,11 @@ export async function signLegs(
         value,
       }),
     );
+  }
+  // The client finds a bundle by any of its transactions, so a remote signer must not return one of another bundle.
+  for (const [i, raw] of signed.entries()) {
+    const marker = parseTransaction(raw).accessList?.find(({ address }) => address.toLowerCase() === MARKER);
+    c.check(marker?.storageKeys[0] === binding, `bundle.legs[${i}].account`, "a signer that keeps the access list");
   }
   return signed;
 }

@@ -1,7 +1,7 @@
-export { balanceKey, buildBundle, operation, type BundleRequest, type LegRequest } from "./builder.js";
+export { balanceKey, buildBundle, clientLeg, makeBinding, operation, type BundleRequest, type LegRequest } from "./builder.js";
 export { bundleId, requiredSigners, signBundle } from "./bundle.js";
 export type { Access, Argument, Bundle, Condition, Leg, Operation, Reference } from "./bundle.js";
-export { Client, type EvmBundleRequest } from "./client.js";
+export { Client, type ClientOptions } from "./client.js";
 export type { StateValue } from "./codec.js";
 export { seedToAccount, type Account } from "./crypto.js";
 export type { Publication } from "./data.js";
@@ -18,6 +18,7 @@ export {
   ForkError,
   MalformedError,
   NotFinalError,
+  OutdatedGenesisError,
   RpcError,
   SimulationError,
 } from "./errors.js";
@@ -27,7 +28,9 @@ export { signEvmBundle, type EvmBundle, type EvmCondition, type EvmLeg } from ".
 export { decodeGenesis, type Genesis, type Rollup } from "./genesis.js";
 export type { ItemIdentity, SignedBundle } from "./item.js";
 export { LightClient, type LightClientOptions } from "./light.js";
+export type { SendOptions, TransactionRequest } from "./preparation.js";
 export { verifyReceipt, type Inclusion, type Outcome, type Receipt } from "./receipts.js";
+export type { BundleOutcome, LegOutcome } from "./reports.js";
 export { verifyProof, type ProofKind, type ProofRequest, type Proven } from "./requests.js";
 export { verifyState, type ProvenState, type StateQuery } from "./state.js";
 export { BlockVerifier, type FinalBlock } from "./stream.js";

@@ -1,5 +1,6 @@
 /** Follows committee changes and decides whose certificates to believe (specs/light-client.md). */
 import { checkHandover, epochChange, verifyCommitment, verifyL1Certificate } from "./certificates.js";
+import { commitmentCertificate, verifyCertificate } from "./certificates.js";
 import { hashCommitment } from "./commitment.js";
 import type { Certificate } from "./certificates.js";
 import type { Commitment } from "./commitment.js";
@@ -10,6 +11,7 @@ import type { Genesis, Member } from "./genesis.js";
 
 const DEVELOPMENT_TIME_MS = 1_767_225_600_000n;
 const MAX_EPOCHS = 2048n;
+const MAX_PREDECESSORS = 32;
 const MAX_CERTIFICATES = 1024;
 const DEFAULT_MAX_AGE_MS = 120_000;
 
@@ -22,9 +24,25 @@ export interface LightClientOptions {
   now?: () => number;
 }
 
+/** Returns the epoch and the digest of a starting point. */
+export function parseTrust(trust: string): [bigint, string] {
+  const match = /^(\d{1,19}):(0x[0-9a-f]{64})$/.exec(trust.toLowerCase());
+  c.check(match, "trust", "of the form EPOCH:0xDIGEST");
+  return [BigInt(match[1]!), match[2]!];
+}
+
+/** Returns the closing commitment of `genesis` that a planned upgrade continues, or throws a VerificationError. */
+function getHalt(genesis: Genesis, { predecessor }: Genesis): Commitment {
+  ensure(predecessor && !predecessor.isRecovery, "only a planned upgrade can be proven");
+  ensure(predecessor.commitment.genesisHash === genesis.genesisHash, "the successor continues another genesis");
+  return predecessor.commitment;
+}
+
 export class LightClient {
   #ends = new Map<bigint, { closing: Commitment; next: Member[] }>();
   #certificates = new Map<string, Certificate>();
+  /** The earlier genesis files, newest first. They verify old proofs. */
+  #predecessors: Genesis[] = [];
   #epoch: bigint;
   #trustedDigest?: string;
   #newestTimeMs = 0n;
@@ -38,9 +56,7 @@ export class LightClient {
     [this.#isExpiring, this.#now] = [isExpiring && genesis.foundingTimeMs > DEVELOPMENT_TIME_MS, now];
     this.#epoch = genesis.firstEpoch;
     if (trust === undefined) return;
-    const match = /^(\d{1,19}):(0x[0-9a-f]{64})$/.exec(trust.toLowerCase());
-    c.check(match, "trust", "of the form EPOCH:0xDIGEST");
-    [this.#epoch, this.#trustedDigest] = [BigInt(match[1]!), match[2]];
+    [this.#epoch, this.#trustedDigest] = parseTrust(trust);
   }
 
   /** The epoch whose end `apply` expects. */
@@ -73,11 +89,60 @@ export class LightClient {
     [this.#epoch, this.#trustedDigest] = [this.#epoch + 1n, undefined];
   }
 
+  /** The digest of the `trust` option, until the end of that epoch has been applied. */
+  get trustedDigest(): string | undefined {
+    return this.#trustedDigest;
+  }
+
+  /** Continues under a planned upgrade, given all epoch changes before it and a certificate of its first epoch (U6). */
+  follow(successor: Genesis, encodedCertificate: Uint8Array): void {
+    const halt = getHalt(this.genesis, successor);
+    const last = this.#ends.get(this.#epoch - 1n);
+    ensure(last && hashCommitment(last.closing) === hashCommitment(halt), "the successor does not continue the chain");
+    const certificate = c.deserialize(commitmentCertificate, encodedCertificate, "certificate");
+    verifyCertificate(successor.genesisHash, this.#epoch, last.next, certificate);
+    this.checkTrust(); // The old parameters decide this.
+    this.#adopt(successor);
+  }
+
+  /** Applies the end of the trusted epoch, which ran under the last of these consecutive upgrades, if any (U6). */
+  startAfterUpgrades(successors: Genesis[], data: Uint8Array): void {
+    const { commitment } = c.deserialize(epochChange, data, "change");
+    ensure(this.#trustedDigest === hashCommitment(commitment), "the epoch change is not the trusted one");
+    let newest = this.genesis;
+    for (const successor of successors) {
+      getHalt(newest, successor);
+      newest = successor;
+    }
+    ensure(commitment.genesisHash === newest.genesisHash, "the upgrades do not lead to the trusted epoch");
+    for (const successor of successors) this.#adopt(successor);
+    this.apply(data);
+  }
+
+  #adopt(successor: Genesis): void {
+    const { rollups } = this.genesis;
+    this.#predecessors = [this.genesis, ...this.#predecessors].slice(0, MAX_PREDECESSORS);
+    // A genesis file does not list the rollups that have registered.
+    const isAmended = rollups.some(({ firstHeight }) => firstHeight !== undefined);
+    this.genesis = isAmended ? { ...successor, rollups } : successor;
+  }
+
+  /** Returns whether this is the hash of the client's genesis, or of an earlier one that it has followed. */
+  hasGenesis(hash: string): boolean {
+    return [this.genesis, ...this.#predecessors].some(({ genesisHash }) => genesisHash === hash);
+  }
+
+  /** Returns the genesis under which an epoch's committee signs, as far as the client knows. */
+  getGenesis(epoch: bigint): Genesis {
+    return [this.genesis, ...this.#predecessors].find(({ firstEpoch }) => firstEpoch <= epoch) ?? this.genesis;
+  }
+
   /** Returns the committee of an epoch, or throws an UnknownEpochError. */
   getMembers(epoch: bigint): Member[] {
-    const { firstEpoch } = this.genesis;
+    const genesis = this.getGenesis(epoch);
+    const { firstEpoch } = genesis;
     ensure(epoch >= firstEpoch, `epoch ${epoch} precedes the last upgrade; use the genesis of that time`);
-    const listed = epoch === firstEpoch ? this.genesis.members : this.genesis.nextMembers;
+    const listed = epoch === firstEpoch ? genesis.members : genesis.nextMembers;
     const members = epoch < firstEpoch + 2n ? listed : this.#ends.get(epoch - 1n)?.next;
     if (!members || this.#trustedDigest !== undefined) throw new UnknownEpochError(epoch);
     return members;
@@ -90,7 +155,7 @@ export class LightClient {
   accept(signed: Commitment, certificate: Certificate): void {
     const { epoch, height } = signed;
     const [start, end, members] = [this.#ends.get(epoch - 1n), this.#ends.get(epoch), this.getMembers(epoch)];
-    verifyCommitment(this.genesis.genesisHash, members, signed, certificate);
+    verifyCommitment(this.getGenesis(epoch).genesisHash, members, signed, certificate);
     const isInEpoch = height > (start?.closing.height ?? -1n) && height <= (end?.closing.height ?? height);
     ensure(isInEpoch, `height ${height} is not in epoch ${epoch}`);
     if (this.#isExpired(epoch)) this.checkTrust();
@@ -120,8 +185,9 @@ export class LightClient {
 
   #isExpired(epoch: bigint): boolean {
     if (!this.#isExpiring) return false;
-    const { epochMs, unbondingMs } = this.genesis.parameters;
-    const earliestMs = this.genesis.timeMs + (epoch - this.genesis.firstEpoch) * BigInt(epochMs);
+    const genesis = this.getGenesis(epoch);
+    const { epochMs, unbondingMs } = genesis.parameters;
+    const earliestMs = genesis.timeMs + (epoch - genesis.firstEpoch) * BigInt(epochMs);
     const startMs = this.#ends.get(epoch - 1n)?.closing.timeMs ?? earliestMs;
     const endMs = this.#ends.get(epoch)?.closing.timeMs ?? startMs + BigInt(epochMs);
     return BigInt(this.#now()) >= endMs + (BigInt(unbondingMs) * 2n) / 3n;

@@ -5,7 +5,7 @@ import { commitment, hashCommitment } from "./commitment.js";
 import { namespaceEntry } from "./chain.js";
 import * as c from "./codec.js";
 import { dataProof, verifyData, type Publication } from "./data.js";
-import { ensure, RpcError, otherGenesis } from "./errors.js";
+import { ensure, RpcError, UnknownEpochError, otherGenesis } from "./errors.js";
 import { hashCommittee } from "./genesis.js";
 import type { LightClient } from "./light.js";
 import { listRoot } from "./merkle.js";
@@ -63,7 +63,7 @@ export class BlockVerifier {
   /**
    * Returns the blocks that a message makes final, which are none unless it has a certificate.
    *
-   * @throws UnknownEpochError if the light client has to follow epoch changes. The message can then be added again.
+   * @throws UnknownEpochError if the light client has to follow epoch changes or an upgrade. Then add the message again.
    * @throws RpcError if the message is the node's error.
    * @throws VerificationError or MalformedError if the message is false.
    */
@@ -76,7 +76,9 @@ export class BlockVerifier {
     const { commitment: header, certificate, leaves, outcomes } = message;
     const { height, timeMs, epoch } = header;
     ensure(height === this.#nextHeight + BigInt(this.#uncertified.length), `block ${height} is not the next one`);
-    ensure(header.genesisHash === this.light.genesis.genesisHash, otherGenesis("the block"));
+    if (header.genesisHash !== this.light.getGenesis(epoch).genesisHash) {
+      throw new UnknownEpochError(epoch, otherGenesis("the block"));
+    }
     ensure(
       header.validatorsHash === hashCommittee(epoch, this.light.getMembers(epoch)),
       "the block has another committee",

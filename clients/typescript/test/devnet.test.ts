@@ -2,18 +2,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createPublicClient, encodeFunctionData, http, parseAbi, parseEther, toHex, zeroHash, type Hex } from "viem";
-import { privateKeyToAccount } from "viem/accounts";
+import { mnemonicToAccount, privateKeyToAccount } from "viem/accounts";
 import {
   balanceKey,
   Client,
+  clientLeg,
+  makeBinding,
   MalformedError,
   operation,
   seedToAccount,
   signBundle,
-  signEvmBundle,
 } from "sequencer-client";
 import { BlockVerifier, encryptBundle, VerificationError, verifyReceipt, verifyState } from "sequencer-client";
-import type { Account, EvmBundleRequest, EvmCondition, FinalBlock, LegRequest, Receipt } from "sequencer-client";
+import type { Account, EvmCondition, FinalBlock, LegRequest, Receipt } from "sequencer-client";
 
 const url = process.env.RPC!;
 const client = await Client.connect(url);
@@ -26,8 +27,6 @@ const newAddress = (size = 32) => toHex(crypto.getRandomValues(new Uint8Array(si
 const sign = async (...legs: LegRequest[]) =>
   signBundle(await client.prepareBundle({ payer: alice.address, legs }), [bob, alice]);
 const send = async (...legs: LegRequest[]) => client.sendAndWait(await sign(...legs));
-const sendEvm = async (request: EvmBundleRequest) =>
-  client.sendAndWait(await signEvmBundle(genesis, await client.prepareEvmBundle(request)));
 const pay = (rollup: string, to: Hex, amount: bigint) => ({
   rollup,
   operations: [operation("transfer", "gold", to, amount)],
@@ -36,6 +35,8 @@ const goldAfter = async ({ decidedHeight: height }: Receipt, rollup: string, own
   (await client.getState({ rollup, key: balanceKey("gold", owner), height })).value;
 const ether = (rollup: string, address: Hex) =>
   createPublicClient({ transport: http(`${url}/evm/${rollup}`) }).getBalance({ address });
+const nonceOf = (rollup: string, { address }: { address: Hex }) =>
+  createPublicClient({ transport: http(`${url}/evm/${rollup}`) }).getTransactionCount({ address });
 const isRefusal = (error: unknown) => error instanceof VerificationError || error instanceof MalformedError;
 
 function* withOneBitFlipped(data: Uint8Array) {
@@ -142,7 +143,7 @@ test("a proof is refused for another request or network, and after a change to a
   await assert.rejects(Client.connect(url, { genesisHash: zeroHash }), VerificationError);
 });
 
-test("an EVM bundle with true conditions commits on both chains, also when it is sent again", async () => {
+test("an EVM bundle with true conditions commits on both chains", async () => {
   const to = newAddress(20);
   const conditions: EvmCondition[] = [
     { rollup: "evm-b", kind: "balance", address: to, value: 0n },
@@ -150,12 +151,8 @@ test("an EVM bundle with true conditions commits on both chains, also when it is
     { rollup: "evm-a", kind: "timestampMin", value: 1n },
   ];
   const legs = ["evm-a", "evm-b", "evm-a"].map((rollup) => ({ rollup, account, to, value: 5n }));
-  const bundle = await signEvmBundle(
-    genesis,
-    await client.prepareEvmBundle({ legs: [...legs, { rollup: "evm-b", account }], conditions }),
-  );
-  assert.equal((await client.sendAndWait(bundle)).status, "committed");
-  assert.equal((await client.sendAndWait(bundle)).status, "committed");
+  const { status } = await client.sendBundle([...legs, { rollup: "evm-b", account }], { conditions });
+  assert.equal(status, "committed");
   assert.deepEqual([await ether("evm-a", to), await ether("evm-b", to)], [10n, 5n]);
 });
 
@@ -165,17 +162,80 @@ test("an EVM bundle that would abort is sent only with explicit gas limits, and 
     { rollup: "evm-a", account, to, value: parseEther("1") },
     { rollup: "evm-b", account, data: "0x5f5ffd" as const }, // The constructor reverts.
   ];
-  await assert.rejects(sendEvm({ legs }), { name: "SimulationError", message: /NO:evm-b:REVERT@legs\[1\]/ });
-  const receipt = await sendEvm({ legs: legs.map((leg) => ({ ...leg, gas: 100_000n })) });
+  await assert.rejects(client.sendBundle(legs), { name: "SimulationError", message: /NO:evm-b:REVERT@legs\[1\]/ });
+  const receipt = await client.sendBundle(legs.map((leg) => ({ ...leg, gas: 100_000n })));
   assert.deepEqual([receipt.status, receipt.reason], ["aborted", "NO:evm-b:REVERT@legs[1]"]);
   assert.equal(await ether("evm-a", to), 0n);
 });
 
 test("a false EVM condition aborts the bundle", async () => {
   const conditions = [{ rollup: "evm-b", kind: "blockNumberMax", value: 0n } as const];
-  const receipt = await sendEvm({ legs: [{ rollup: "evm-a", account, to: account.address }], conditions });
+  const receipt = await client.sendBundle([{ rollup: "evm-a", account, to: account.address }], { conditions });
   assert.deepEqual([receipt.status, receipt.reason], ["aborted", "NO:evm-b:CONDITION@conditions[0]"]);
 });
+
+test("sendBundle refuses unknown fields and the options that the rollups cannot honour", async () => {
+  const [inner, outer] = ["evm-a", "outer"].map((rollup) => ({ rollup, account, to: account.address }));
+  const conditions = [{ rollup: "evm-a", kind: "blockNumberMax", value: 0n }];
+  const cases: [string, unknown[], object][] = [
+    ["options.conditions", [inner, outer], { conditions }],
+    ["options.conditions", [inner, outer], { conditions, payer: alice }],
+    ["options.encrypt", [inner], { encrypt: true }],
+    ["options.payer", [inner], { payer: alice }],
+    ["options.payer", [outer], { payer: alice.address }],
+    ["options.payer", [inner, pay("alpha", bob.address, 1n)], {}],
+    ["options.signers", [outer], { signers: [bob] }],
+    ["bundle.legs[0].conditions", [{ ...outer, conditions }], {}],
+    ["bundle.legs[1].condition", [outer, { rollup: "alpha", condition: [] }], { payer: alice }],
+    ["bundle.conditions[0].address", [inner], { conditions: [{ rollup: "evm-a", kind: "balance", value: 0n }] }],
+  ];
+  for (const [path, legs, options] of cases) {
+    await assert.rejects(client.sendBundle(legs as LegRequest[], options), { name: "MalformedError", path });
+  }
+});
+
+test("a failing bundle on an external rollup has its revert data, with a gateway and with a payer", async () => {
+  const legs = [{ rollup: "outer", account, data: "0x60045ffd" as const, gas: 100_000n }];
+  await assert.rejects(client.sendBundle(legs), { name: "SimulationError", revertData: "0x00000000" });
+  const outcome = await client.sendBundle(legs, { payer: alice });
+  assert.deepEqual([outcome.status, outcome.legs[0]!.revertData], ["aborted", "0x00000000"]);
+});
+
+test("the id of a bundle that a gateway has wrapped gives its proof", async () => {
+  const { id } = await client.sendBundle([{ rollup: "outer", account, to: account.address }]);
+  assert.ok(await client.getProof({ kind: "inclusion", id }));
+});
+
+test("a gateway cannot pass off the wrapper of another bundle", async (t) => {
+  const legs = [{ rollup: "outer", account, to: account.address }];
+  const options = { validUntil: 2n ** 32n };
+  const result = await client.request("seq_getRawBundle", [(await client.sendBundle(legs, options)).id]);
+  const { fetch } = globalThis;
+  t.mock.method(globalThis, "fetch", (target: string, request: { body: string }) =>
+    /seq_(get|send)RawBundle/.test(request.body) ? Response.json({ result }) : fetch(target, request),
+  );
+  await assert.rejects(client.sendBundle(legs, options), VerificationError);
+});
+
+for (const rollup of ["evm-b", "outer"]) {
+  test(`concurrent bundles of one sender commit on ${rollup}`, async () => {
+    const to = newAddress(20);
+    await Promise.all([1n, 2n].map((value) => client.sendBundle([{ rollup, account, to, value }])));
+    assert.equal(await ether(rollup, to), 3n);
+  });
+
+  test(`the outcome on ${rollup} is found after another signer has changed the bundle's hash`, async () => {
+    const other = mnemonicToAccount(`${"test ".repeat(11)}junk`, { addressIndex: 1 });
+    const to = newAddress(20);
+    const fields = { to, value: 1n, gas: 50_000n, maxFeePerGas: 10n ** 10n };
+    const own = { ...fields, rollup: "evm-a", account, nonce: await nonceOf("evm-a", account) };
+    const theirs = { ...fields, rollup, account: other, nonce: await nonceOf(rollup, other) };
+    const options = { validUntil: 2n ** 32n };
+    const changed = await client.sendBundle([{ ...theirs, maxPriorityFeePerGas: 1n }, own], options);
+    const outcome = await client.sendBundle([theirs, own], options);
+    assert.deepEqual([outcome.status, outcome.id, await ether("evm-a", to)], ["committed", changed.id, 1n]);
+  });
+}
 
 test("a mixed bundle carries a message from an embedded to an external EVM rollup beside a payment", async () => {
   const abi = parseAbi(["function send(uint256, address, bytes32, bytes)", "function take(uint256, address, bytes32)"]);
@@ -189,8 +249,7 @@ test("a mixed bundle carries a message from an embedded to an external EVM rollu
     pay("alpha", payee, 3n),
     { ...call, rollup: "outer", data: take },
   ];
-  const wrapper = await client.prepareWrapper({ payer: alice.address, legs });
-  const receipt = await client.sendAndWait(await signBundle(wrapper, [alice]));
+  const { receipt } = await client.sendBundle(legs, { payer: alice });
   assert.equal(receipt.status, "committed");
   assert.equal(await goldAfter(receipt, "alpha", payee), 3n);
 });
@@ -209,6 +268,18 @@ test("an encrypted bundle commits, and no request has its content or its id befo
   assert.deepEqual([await goldAfter(receipt, "alpha", carol), await goldAfter(receipt, "beta", carol)], [7n, 8n]);
 });
 
+test("a leg on a client rollup commits with other legs, aborts them, and can be plain or encrypted", async () => {
+  const onBook = (amount: number, memo = makeBinding(alice.address)) =>
+    clientLeg({ rollup: "book", transactions: [toHex(`alice bob ${amount} ${memo}`)], gas: 50_000n });
+  assert.equal((await send(pay("alpha", bob.address, 1n), onBook(1e9))).reason, "NO:book:REVERT@legs[1]");
+  const mixed = await client.sendBundle([{ rollup: "evm-a", account, to: account.address }, onBook(1)], { payer: alice });
+  assert.equal(mixed.status, "committed");
+  const plain = await client.prepareBundle({ payer: alice.address, legs: [onBook(1, "unbound")], decideWithin: 0 });
+  assert.equal((await client.sendAndWait(await signBundle(plain, [alice]))).status, "committed");
+  const encrypted = await client.encryptBundle({ payer: alice.address, legs: [onBook(1)] }, [alice]);
+  assert.equal((await client.sendEncrypted(encrypted)).status, "committed");
+});
+
 test("a bundle for other recipients does not run, and a system item is not encrypted", async () => {
   const bundle = await client.prepareBundle({ payer: alice.address, legs: [pay("alpha", bob.address, 1n)] });
   const members = [...genesis.members, ...genesis.members];
@@ -221,7 +292,8 @@ test("a bundle for other recipients does not run, and a system item is not encry
 test("an encrypted EVM bundle commits, and the effects of its transaction are proven", async () => {
   const to = newAddress(20);
   const legs = ["evm-a", "evm-b"].map((rollup) => ({ rollup, account, to, value: 5n, gas: 100_000n }));
-  const encrypted = await client.encryptEvmBundle(await client.prepareEvmBundle({ legs }), alice);
+  const numbered = await Promise.all(legs.map(async (leg) => ({ ...leg, nonce: await nonceOf(leg.rollup, account) })));
+  const encrypted = await client.encryptEvmBundle({ legs: numbered, validUntil: 2n ** 40n }, alice);
   const receipt = await client.sendEncrypted(encrypted);
   assert.deepEqual([receipt.status, await ether("evm-b", to)], ["committed", 5n]);
   const { digest: id, rollup } = receipt.legs[1]!;

@@ -158,6 +158,20 @@ export const HANDLERS: Record<string, Handler> = {
     return { height: String(height), epoch: Number(epoch) };
   }),
 
+  successor: verifier((input) => {
+    const light = follow(input);
+    if (input.trust) {
+      const successors = input.trust.successors.map((genesis: Hex) => genesisOf({ genesis }));
+      light.startAfterUpgrades(successors, hexToBytes(input.trust.change));
+    }
+    for (const step of input.steps) {
+      if (step.change) light.apply(hexToBytes(step.change));
+      else light.follow(genesisOf(step), hexToBytes(step.certificate));
+    }
+    if (input.receipt) openReceipt(light, hexToBytes(input.receipt));
+    return { genesis_hash: light.genesis.genesisHash };
+  }),
+
   current_state: verifier((input) => {
     const light = follow(input);
     const states = input.files.map((file: Hex) => openState(light, hexToBytes(file)));

@@ -12,6 +12,7 @@ const failure = (code: number) => ({ error: { code, message: "failed", data: { r
 /** Answers the n-th call of a method with the n-th entry of its script, and then repeats the last. */
 function sendTo(t: TestContext, sends: object[], statuses: object[], timeoutMs = 30_000) {
   t.mock.method(globalThis, "fetch", async (_: string, { body }: { body: string }) => {
+    if (JSON.parse(body).method === "seq_status") return Response.json({ result: {} });
     const script = JSON.parse(body).method === "seq_sendTransaction" ? sends : statuses;
     const response = script.length > 1 ? script.shift() : script[0];
     if (response === LOST) throw LOST;
@@ -45,3 +46,19 @@ for (const [name, first] of Object.entries({ accepted, unanswered: LOST, "timed 
 
 test("the wait survives a broken connection", (t) =>
   assert.rejects(sendTo(t, [accepted], [LOST, status("expired")]), { name: "DroppedError" }));
+
+test("a node that has upgraded unnoticed takes nothing from a pinned client", async (t) => {
+  let nodeHash = "0x01";
+  t.mock.method(globalThis, "fetch", async (url: string, { body }: { body: string }) => {
+    const { method } = JSON.parse(body);
+    if (method === "seq_status") return Response.json({ result: { genesis_hash: nodeHash, network_id: zeroHash } });
+    if (method !== "seq_sendTransaction") return Response.json(status("unknown"));
+    nodeHash = "0x02";
+    if (new URL(url).searchParams.get("genesis_hash") !== "0x01") return Response.json(accepted);
+    return Response.json({ error: { code: -32008, message: "refused", data: { network_id: zeroHash } } });
+  });
+  const genesis = { genesisHash: "0x01", networkId: zeroHash } as unknown as Genesis;
+  const client = new Client("http://node.invalid/?key=secret", genesis, { pinGenesis: true });
+  const bundle = { id: zeroHash, kind: 1, legs: [], item: "0x" as const };
+  await assert.rejects(client.sendAndWait(bundle), { name: "OutdatedGenesisError" });
+});

@@ -1,0 +1,76 @@
+/** Sends JSON-RPC requests, and decides which failures are worth another attempt. */
+import type { Hex } from "viem";
+import { anyBytes } from "./codec.js";
+import { MalformedError, RpcError, TransportError } from "./errors.js";
+
+const UNAVAILABLE = -32002;
+const LIMIT_EXCEEDED = -32005;
+const OTHER_GENESIS = -32008;
+const MAX_BACKOFF_MS = 2000;
+export const DROPPED_STATUSES = ["replaced", "expired", "evicted", "inadmissible"];
+const REQUEST_TIMEOUT_MS = 15_000;
+export const POLL_INTERVAL_MS = 100;
+
+export async function post<T>(url: string, method: string, params: object, signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS)) {
+  const body = JSON.stringify({ jsonrpc: "2.0", id: 1, method, params });
+  let response: { result?: T; error?: { code: number; message: string; data?: unknown } } | null;
+  try {
+    const headers = { "content-type": "application/json" };
+    response = await (await fetch(url, { method: "POST", headers, body, signal })).json();
+  } catch (cause) {
+    throw new TransportError(`${method} got no response from ${url}`, { cause });
+  }
+  if (response?.error) throw new RpcError(response.error.code, response.error.message, response.error.data);
+  if (response?.result === undefined) throw new TransportError(`${method} got no JSON-RPC response from ${url}`);
+  return response.result;
+}
+
+export const parseBytes = (hex: Hex, path: string) => anyBytes.write(hex, path) as Uint8Array;
+const hasCode = (error: unknown, code: number): error is RpcError => error instanceof RpcError && error.code === code;
+export const mayHaveBeenProcessed = (error: unknown) => error instanceof TransportError || hasCode(error, UNAVAILABLE);
+export const isOtherGenesis = (error: unknown): error is RpcError => hasCode(error, OTHER_GENESIS);
+export const isTransient = (error: unknown) =>
+  mayHaveBeenProcessed(error) || hasCode(error, LIMIT_EXCEEDED) || isOtherGenesis(error);
+
+function suggestedDelayMs(error: unknown): number {
+  if (!hasCode(error, LIMIT_EXCEEDED)) return 0;
+  const data = error.data as { retry_after_ms?: number; retry_after_seconds?: number } | undefined;
+  return Number(data?.retry_after_ms ?? 1000 * (data?.retry_after_seconds ?? 0)) || 0;
+}
+
+/** Paces the requests of one wait, and ends them at its deadline. */
+export class Poller {
+  lastError: unknown;
+  #failures = 0;
+  readonly #deadline: number;
+
+  constructor(
+    readonly url: string,
+    timeoutMs: number,
+  ) {
+    if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
+      throw new MalformedError("options.timeoutMs", "must be a number of milliseconds");
+    }
+    this.#deadline = performance.now() + timeoutMs;
+  }
+
+  get remainingMs(): number {
+    return Math.max(0, Math.ceil(this.#deadline - performance.now()));
+  }
+
+  /** Calls a method. With `genesisHash`, a node that has another genesis refuses the call. */
+  call<T>(method: string, params: object, genesisHash?: Hex): Promise<T> {
+    const separator = this.url.includes("?") ? "&" : "?";
+    const url = genesisHash === undefined ? this.url : `${this.url}${separator}genesis_hash=${genesisHash}`;
+    return post<T>(url, method, params, AbortSignal.timeout(Math.min(this.remainingMs, REQUEST_TIMEOUT_MS)));
+  }
+
+  /** Waits until the next attempt is due. The pause grows while attempts end with an `error`. */
+  async pause(error?: unknown): Promise<void> {
+    this.#failures = error ? this.#failures + 1 : 0;
+    this.lastError = error ?? this.lastError;
+    const backoffMs = Math.min(POLL_INTERVAL_MS * 2 ** this.#failures, MAX_BACKOFF_MS);
+    const delayMs = Math.max(backoffMs, suggestedDelayMs(error));
+    await new Promise((resolve) => setTimeout(resolve, Math.min(delayMs, this.remainingMs)));
+  }
+}

@@ -1,0 +1,1 @@
+"""Execution clients that let other kinds of chain join a bundle (specs/execution-protocol.md)."""

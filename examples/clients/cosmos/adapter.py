@@ -1,0 +1,218 @@
+"""Serve the execution protocol for a Cosmos SDK application.
+
+ABCI has no dry run, so a trial is a `FinalizeBlock` without a `Commit`. If the same block becomes final, only the
+`Commit` remains. Before any other block, a stock binary must restart, whereas one with the wrapper in `go/rewind`
+reloads its stores.
+
+Run: `python -m examples.clients.cosmos.adapter BINARY GENESIS`.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import shutil
+from collections.abc import Sequence
+from dataclasses import dataclass
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+from google.protobuf.json_format import ParseDict
+from google.protobuf.timestamp_pb2 import Timestamp
+from v4_proto.tendermint.types.params_pb2 import ConsensusParams
+
+from examples.clients.cosmos.application import Application
+from examples.clients.cosmos.transactions import check_leg
+from sequencer.sdk import LocalError
+from sequencer.sdk.execution_server import ExecutionBlock, ExecutionFailure, ExecutionHead, get_data_directory, serve
+
+_WRAPPER_PROBE = "/sequencer/rewinds"
+_DECODING_ERROR = ("sdk", 2)
+_QUERY_PATH = re.compile(r"/[\w.]+\.Query/\w+")
+
+
+@dataclass(frozen=True)
+class _Transaction:
+    """A transaction that may run, with the position of its bundle in the block and the index of its leg."""
+
+    data: bytes
+    bundle: int
+    leg: int
+
+
+class CosmosChain:
+    """An application behind the three methods. Implements `Chain`.
+
+    Args:
+        binary: A program with the SDK's command `start`.
+        genesis: The text of the chain's `genesis.json`. It is committed as the empty block 0.
+        directory: Where the application keeps its state.
+    """
+
+    def __init__(self, binary: Path, genesis: str, directory: Path) -> None:
+        self._home = directory.absolute() / "application"
+        self._application = Application(binary.absolute(), self._home)
+        self._initial_height = int(json.loads(genesis).get("initial_height", 1)) or 1
+        self._uncommitted_request: dict[str, object] | None = None
+        self._uncommitted_results: Sequence[Any] = ()
+        if not (self._home / "initialized").exists():
+            self._initialize(genesis)
+        elif (self._home / "config/genesis.json").read_text() != genesis:
+            raise LocalError(f"{self._home} has another genesis; pass that one, or use an empty directory")
+        else:
+            self._restart()
+        self._has_wrapper = self._application.call("query", path=_WRAPPER_PROBE).value == _WRAPPER_PROBE.encode()
+
+    def close(self) -> None:
+        """Stop the application."""
+        self._application.stop()
+
+    def get_head(self) -> ExecutionHead:
+        if not self._application.is_running:
+            self._restart()
+        info = self._application.call("info")
+        number = info.last_block_height - self._initial_height
+        failure_file = self._get_failure_file(number)
+        failed = failure_file.read_bytes() if failure_file.exists() else None
+        return ExecutionHead(number, info.last_block_app_hash, failed)
+
+    def try_block(self, block: ExecutionBlock) -> list[ExecutionFailure | None]:
+        transactions, results = _select_transactions(block)
+        if all(block.bundles[transaction.bundle].plain for transaction in transactions):
+            # No result depends on the application, and a run might cost a restart.
+            return results
+        return self._run(block, transactions, results)
+
+    def commit_block(self, block: ExecutionBlock) -> ExecutionHead:
+        results = self._run(block, *_select_transactions(block))
+        failed = next((bundle.id for bundle, result in zip(block.bundles, results, strict=False) if result), None)
+        self._store_failure(block.number, failed)
+        self._commit()
+        return self.get_head()
+
+    def query(self, path: str, request: str) -> str:
+        """Answer a module's gRPC query at the head, or raise `LocalError`. Both messages are protobuf in hex."""
+        # Other paths, such as the one for simulations, can read the writes of a trial.
+        if not _QUERY_PATH.fullmatch(path):
+            raise LocalError("the path must name a module's query, such as /cosmos.bank.v1beta1.Query/Balance")
+        height = self._initial_height + self.get_head().number
+        data = bytes.fromhex(request.removeprefix("0x"))
+        response = self._application.call("query", path=path, data=data, height=height)
+        if response.code:
+            raise LocalError(f"{path} has failed: {response.log}")
+        return f"0x{response.value.hex()}"
+
+    def _run(
+        self, block: ExecutionBlock, transactions: list[_Transaction], results: list[ExecutionFailure | None]
+    ) -> list[ExecutionFailure | None]:
+        """Run the transactions, and return `results` up to the first bundle that the application refuses."""
+        time = Timestamp()
+        time.FromMilliseconds(block.time_ms)
+        outcomes = self._finalize(block.number, time, [transaction.data for transaction in transactions])
+        for transaction, outcome in zip(transactions, outcomes, strict=True):
+            if outcome.code and not block.bundles[transaction.bundle].plain:
+                is_malformed = (outcome.codespace, outcome.code) == _DECODING_ERROR
+                failure = ExecutionFailure(transaction.leg, "MALFORMED" if is_malformed else "REVERT", outcome.log)
+                # The later bundles have seen this one's fees and sequence numbers, so their results are void.
+                return [*results[: transaction.bundle], failure]
+        return results
+
+    def _finalize(self, number: int, time: Timestamp, transactions: list[bytes]) -> Sequence[Any]:
+        """Make this the application's uncommitted block, and return the `ExecTxResult` of each transaction."""
+        # A transaction can read the block's hash, which therefore must not cover later transactions.
+        block_hash = sha256(f"{number} {time.ToNanoseconds()}".encode()).digest()
+        request = {"height": self._initial_height + number, "time": time, "hash": block_hash, "txs": transactions}
+        if request != self._uncommitted_request:
+            if self._uncommitted_request is not None and not self._has_wrapper:
+                self._restart()
+            self._uncommitted_results = self._application.call("finalize_block", **request).tx_results
+            self._uncommitted_request = request
+        return self._uncommitted_results
+
+    def _commit(self) -> None:
+        self._application.call("commit")
+        self._uncommitted_request = None
+
+    def _restart(self) -> None:
+        self._uncommitted_request = None
+        self._application.restart()
+
+    def _initialize(self, genesis_text: str) -> None:
+        # The SDK cannot repeat a first commit that a crash has interrupted.
+        shutil.rmtree(self._home, ignore_errors=True)
+        self._home.mkdir(mode=0o700)  # The socket has no other protection.
+        (self._home / "config").mkdir()
+        (self._home / "config/genesis.json").write_text(genesis_text)
+        genesis = json.loads(genesis_text)
+        time = Timestamp()
+        time.FromJsonString(genesis["genesis_time"])
+        self._restart()
+        self._application.call(
+            "init_chain",
+            time=time,
+            chain_id=genesis["chain_id"],
+            consensus_params=_read_consensus_params(genesis),
+            app_state_bytes=json.dumps(genesis["app_state"], ensure_ascii=False).encode(),
+            initial_height=self._initial_height,
+        )
+        self._finalize(0, time, [])
+        self._commit()
+        (self._home / "initialized").touch()
+
+    def _get_failure_file(self, number: int) -> Path:
+        return self._home / f"failed-in-{number}"
+
+    def _store_failure(self, number: int, bundle_id: bytes | None) -> None:
+        """Record the head's field `failed` before its block is committed, so that no crash can separate the two."""
+        path = self._get_failure_file(number)
+        if bundle_id is None:
+            path.unlink(missing_ok=True)
+            return
+        with path.open("wb", buffering=0) as file:
+            file.write(bundle_id)
+            os.fsync(file)
+
+
+def _select_transactions(block: ExecutionBlock) -> tuple[list[_Transaction], list[ExecutionFailure | None]]:
+    """Return the transactions to run, and the results that the bundles have if all of those succeed."""
+    transactions: list[_Transaction] = []
+    results: list[ExecutionFailure | None] = []
+    for position, bundle in enumerate(block.bundles):
+        failure = None
+        checks = ((leg, checked) for leg in bundle.legs for checked in check_leg(leg))
+        for leg, checked in checks:
+            if isinstance(checked, bytes):
+                transactions.append(_Transaction(checked, position, leg.index))
+            elif not bundle.plain:
+                failure = checked
+                break
+        results.append(failure)
+        if failure and transactions and transactions[-1].bundle == position:
+            # The bundle's earlier transactions run, because one may fail first. No later bundle may see their effects.
+            break
+    return transactions, results
+
+
+def _read_consensus_params(genesis: dict[str, Any]) -> Any:
+    """Return the `ConsensusParams` of a genesis in CometBFT's or the SDK's format."""
+    params = genesis.get("consensus_params") or genesis["consensus"]["params"]
+    seconds, nanoseconds = divmod(int(params["evidence"]["max_age_duration"]), 10**9)
+    evidence = params["evidence"] | {"max_age_duration": f"{seconds}.{nanoseconds:09}s"}
+    return ParseDict(params | {"evidence": evidence}, ConsensusParams())
+
+
+def main() -> None:
+    """Serve the application that the command line names."""
+    parser = argparse.ArgumentParser(description="Serve the execution protocol for a Cosmos SDK application.")
+    parser.add_argument("binary", type=Path, help="the path of the application")
+    parser.add_argument("genesis", type=Path, help="the path of its genesis.json")
+    arguments = parser.parse_args()
+    chain = CosmosChain(arguments.binary, arguments.genesis.read_text(), get_data_directory())
+    serve(chain, {"cosmos_query": chain.query})
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,221 @@
+"""Run blocks of Solana transactions in memory. After a restart, the executor commits all blocks again."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import ExitStack
+from hashlib import sha256
+from typing import NamedTuple, TypeAlias
+
+from solders.account import Account
+from solders.clock import Clock
+from solders.pubkey import Pubkey
+from solders.transaction import VersionedTransaction
+from solders.transaction_metadata import FailedTransactionMetadata
+
+from examples.clients.solana.genesis import ABSENT, Genesis
+from examples.clients.solana.overhead import FREE_OVERHEAD, compute_overhead
+from examples.clients.solana.transactions import (
+    decode_transaction,
+    encode_sequence,
+    list_writable,
+    read_compute_limit,
+    read_memos,
+)
+from sequencer.sdk.execution_server import (
+    ExecutionBlock,
+    ExecutionBundle,
+    ExecutionFailure,
+    ExecutionHead,
+    ExecutionLeg,
+)
+
+LOADERS = frozenset(
+    Pubkey.from_string(address)
+    for address in (
+        "NativeLoader1111111111111111111111111111111",
+        "BPFLoader1111111111111111111111111111111111",
+        "BPFLoader2111111111111111111111111111111111",
+        "BPFLoaderUpgradeab1e11111111111111111111111",
+        "LoaderV411111111111111111111111111111111111",
+    )
+)
+"""The owners of programs. Transactions cannot use them, because nothing removes a program from LiteSVM's cache."""
+
+
+class _Entry(NamedTuple):
+    """The state of one address. Its sequence number outlives its account, or closing that would allow a replay."""
+
+    account: Account
+    sequence: int
+
+
+_Journal: TypeAlias = dict[Pubkey, _Entry]
+"""What each address held before it was first written."""
+
+
+class SolanaChain:
+    """A chain whose gas is Solana's compute units, and whose programs are those of its genesis. Implements `Chain`."""
+
+    def __init__(self, genesis: Genesis) -> None:
+        self._runtime = genesis.make_runtime()
+        self._genesis_clock = self._runtime.get_clock()
+        self._sequences: dict[Pubkey, int] = {}
+        self._cached_sizes: dict[Pubkey, int] = {}
+        self._head = ExecutionHead(number=0, hash=genesis.compute_hash(), failed=None)
+
+    def get_head(self) -> ExecutionHead:
+        return self._head
+
+    def get_account(self, address: Pubkey) -> Account:
+        """Return the account at an address, or `ABSENT`."""
+        return self._runtime.get_account(address) or ABSENT
+
+    def get_sequence(self, address: Pubkey) -> int:
+        """Return the sequence number of the next transaction that this address pays for."""
+        return self._sequences.get(address, 0)
+
+    def describe_account(self, address: str) -> dict[str, object]:
+        """Answer the query `get_account`. Addresses are in base58, and the data is in base64."""
+        account, sequence = self._read(Pubkey.from_string(address))
+        data = b64encode(account.data).decode()
+        return {"lamports": account.lamports, "owner": str(account.owner), "data": data, "sequence": sequence}
+
+    def try_block(self, block: ExecutionBlock) -> list[ExecutionFailure | None]:
+        clock = self._runtime.get_clock()
+        results, journal = self._run_block(block)
+        self._restore(journal)
+        self._runtime.set_clock(clock)
+        return results
+
+    def commit_block(self, block: ExecutionBlock) -> ExecutionHead:
+        results, journal = self._run_block(block)
+        digest = sha256(block.parent + block.time_ms.to_bytes(8))
+        for address in sorted(journal, key=bytes):
+            account, sequence = self._read(address)
+            data = account.data
+            digest.update(bytes(address) + bytes(account.owner))
+            for number in (sequence, account.lamports, account.executable, account.rent_epoch, len(data)):
+                digest.update(number.to_bytes(8))
+            digest.update(data)
+        failed = next((bundle.id for bundle, result in zip(block.bundles, results, strict=True) if result), None)
+        self._head = ExecutionHead(block.number, digest.digest(), failed)
+        return self._head
+
+    def _run_block(self, block: ExecutionBlock) -> tuple[list[ExecutionFailure | None], _Journal]:
+        """Apply the successful bundles. Return the result of each bundle, and the journal that undoes them."""
+        clock = Clock(
+            slot=self._genesis_clock.slot + block.number,  # A program cannot run before the slot of its deployment.
+            epoch_start_timestamp=0,
+            epoch=0,
+            leader_schedule_epoch=0,
+            unix_timestamp=block.time_ms // 1_000,
+        )
+        self._runtime.set_clock(clock)
+        results = []
+        block_journal: _Journal = {}
+        for bundle in block.bundles:
+            journal: _Journal = {}
+            with ExitStack() as on_error:
+                # After an error, the executor sends the block again. The callbacks run in reverse order.
+                on_error.callback(self._restore, block_journal)
+                on_error.callback(self._restore, journal)
+                failure = self._run_bundle(bundle, journal)
+                on_error.pop_all()
+            if failure is None:
+                for address, entry in journal.items():
+                    block_journal.setdefault(address, entry)
+            else:
+                self._restore(journal)
+            results.append(failure)
+        return results, block_journal
+
+    def _run_bundle(self, bundle: ExecutionBundle, journal: _Journal) -> ExecutionFailure | None:
+        for leg in bundle.legs:
+            for failure in self._run_leg(leg, journal):
+                if not bundle.plain:
+                    return failure
+        return None
+
+    def _run_leg(self, leg: ExecutionLeg, journal: _Journal) -> Iterator[ExecutionFailure]:
+        """Run a leg's transactions, and yield each failure before the next transaction runs."""
+        gas = leg.gas
+        for data in leg.transactions:
+            try:
+                transaction = decode_transaction(data)
+                memos = read_memos(transaction)
+            except ValueError as error:
+                yield ExecutionFailure(leg.index, "MALFORMED", str(error))
+                continue
+            limit = read_compute_limit(transaction)
+            if not leg.admits(*memos):
+                yield ExecutionFailure(leg.index, "BAD_BINDING", f"the memo must be {leg.binding}")
+            elif limit > gas:
+                remedy = "raise the leg's gas, or lower the limit with SetComputeUnitLimit"
+                yield ExecutionFailure(leg.index, "OUT_OF_GAS", f"the compute limit {limit} exceeds {gas}; {remedy}")
+            else:
+                gas -= limit
+                if problem := self._run_transaction(transaction, limit, journal):
+                    yield ExecutionFailure(leg.index, "REVERT", problem)
+
+    def _run_transaction(self, transaction: VersionedTransaction, limit: int, journal: _Journal) -> str | None:
+        """Run a transaction with this compute limit, and return why it has failed, if it has."""
+        message = transaction.message
+        payer = message.account_keys[0]
+        sequence = self.get_sequence(payer)
+        if message.recent_blockhash != encode_sequence(sequence):
+            return f"recent_blockhash must be {encode_sequence(sequence)}, the fee payer's sequence number {sequence}"
+        overhead = compute_overhead(transaction, self._get_size)
+        if overhead > max(limit, FREE_OVERHEAD):
+            remedy = "raise it with SetComputeUnitLimit, or split the transaction"
+            return f"the accounts and precompiles need a compute limit of {overhead}; {remedy}"
+        before = {address: self._read(address) for address in list_writable(transaction)}
+        owners = [entry.account.owner for entry in before.values()]
+        if not LOADERS.isdisjoint([*message.account_keys, *owners]):
+            return "a transaction cannot name a loader or write to a program; put programs into the genesis"
+        for address, entry in before.items():
+            journal.setdefault(address, entry)
+            self._cached_sizes.pop(address, None)
+        try:
+            result = self._runtime.send_transaction(transaction)
+        except BaseException as error:
+            if type(error).__name__ != "PanicException":  # PyO3 does not export this class.
+                raise
+            # Every executor gets the same panic, so an error would let one transaction halt the rollup.
+            self._restore(before)
+            return f"the runtime cannot run this transaction: {error}"
+        lamports = self.get_account(payer).lamports
+        if lamports == 0:
+            self._runtime.set_account(payer, ABSENT)  # LiteSVM keeps an account that a fee has emptied.
+        problem = _explain(result) if isinstance(result, FailedTransactionMetadata) else None
+        # A failure that has paid no fee may be a forgery, which must not use up the sequence number.
+        if problem is None or lamports < before[payer].account.lamports:
+            self._sequences[payer] = sequence + 1
+        return problem
+
+    def _get_size(self, address: Pubkey) -> int:
+        """Return an account's bytes of data. LiteSVM copies them to answer, so it is asked only once per write."""
+        size = self._cached_sizes.get(address) or len(self.get_account(address).data)
+        if size:
+            self._cached_sizes[address] = size
+        return size
+
+    def _read(self, address: Pubkey) -> _Entry:
+        return _Entry(self.get_account(address), self.get_sequence(address))
+
+    def _restore(self, journal: _Journal) -> None:
+        for address, (account, sequence) in journal.items():
+            if self.get_account(address) != account:
+                self._runtime.set_account(address, account)
+                self._cached_sizes.pop(address, None)
+            if sequence:
+                self._sequences[address] = sequence
+            else:
+                self._sequences.pop(address, None)
+
+
+def _explain(result: FailedTransactionMetadata) -> str:
+    """Return the errors that the programs have logged, or else the runtime's error."""
+    lines = [line for line in result.meta().logs() if "Error" in line or " failed: " in line]
+    return "; ".join(lines) or str(result.err())
