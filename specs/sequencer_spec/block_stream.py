@@ -7,8 +7,7 @@ from typing import ClassVar, NamedTuple
 from sequencer_spec.encoding import U32, decode, encode, require
 from sequencer_spec.light_client import LightClient
 from sequencer_spec.merkle import compute_root
-from sequencer_spec.proofs import DataProof
-from sequencer_spec.types.bundle import Leg
+from sequencer_spec.proofs import DataProof, PublishedLeg
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, NamespaceEntry, list_namespace_entries
 from sequencer_spec.types.directory import DirectoryEntry
 from sequencer_spec.types.genesis import DATA_VM
@@ -18,7 +17,7 @@ from sequencer_spec.types.primitives import Digest, Height, RollupId
 
 @dataclass(frozen=True)
 class BlockMessage:
-    """One height, reduced to the namespace that the client follows."""
+    """One height of the stream, reduced to the namespace that the client follows ("Block stream")."""
 
     KIND: ClassVar = 2
     commitment: Commitment
@@ -31,10 +30,10 @@ class BlockMessage:
 
 
 class VerifiedBlock(NamedTuple):
-    """A message that matches its commitment, and the legs that published entries at its height."""
+    """A message that matches its commitment, and the legs that published entries at its height (A23)."""
 
     message: BlockMessage
-    published: list[tuple[Digest, int, Leg]]
+    published: list[PublishedLeg]
 
 
 def list_final_blocks(
@@ -44,7 +43,9 @@ def list_final_blocks(
     messages: Sequence[BlockMessage],
     directory: Sequence[DirectoryEntry] = (),
 ) -> list[VerifiedBlock]:
-    """Return the blocks up to the last certificate, or raise `InvalidError` if any message is false.
+    """Verify streamed blocks, and return those up to the last certificate ("Verifying finality").
+
+    Raise `InvalidError` if any message is false.
 
     `directory` is one that the client has verified (A50). The default stands for that of the genesis.
     """
@@ -52,13 +53,18 @@ def list_final_blocks(
     blocks: list[VerifiedBlock] = []
     final_count = 0
     for height, message in enumerate(messages, first_height):
-        commitment, certificate = message.commitment, message.certificate
+        commitment = message.commitment
+        certificate = message.certificate
         require(commitment.genesis_hash == light.genesis.hash, "the commitment must belong to this network")
         require(commitment.validators_hash == light.get_committee(commitment.epoch).digest, "the committee is wrong")
         require(commitment.height == height, "the commitment must have the next height")
-        require(not blocks or commitment.parent == blocks[-1].message.commitment.digest, "the parent is wrong")
+        if blocks:
+            require(commitment.parent == blocks[-1].message.commitment.digest, "the parent is wrong")
+
         _verify_roots(message, namespace)
-        blocks.append(VerifiedBlock(message, _list_published(directory, message, namespace, light.genesis.network_id)))
+        published = _list_published(directory, message, namespace, light.genesis.network_id)
+        blocks.append(VerifiedBlock(message, published))
+
         if certificate is not None:
             subject = (certificate.epoch, certificate.height, certificate.digest)
             require(subject == (commitment.epoch, height, commitment.digest), "the certificate names another block")
@@ -68,17 +74,20 @@ def list_final_blocks(
 
 
 def _verify_roots(message: BlockMessage, namespace: RollupId) -> None:
+    """Check a streamed block's leaves and outcomes against the roots of its commitment ("Verifying finality")."""
     require(compute_root(message.entries) == message.commitment.batch_root, "the entries have another root")
     entries = [decode(entry, NamespaceEntry) for entry in message.entries]
     own = [entry for entry in entries if entry.namespace == namespace]
     require(own == list_namespace_entries({namespace: message.leaves}), "the leaves do not match their entry")
+
     outcomes = [encode(outcome) for outcome in message.outcomes]
     require(compute_root(outcomes) == message.commitment.outcome_root, "the outcomes have another root")
 
 
 def _list_published(
     directory: Sequence[DirectoryEntry], message: BlockMessage, namespace: RollupId, network_id: Digest
-) -> list[tuple[Digest, int, Leg]]:
+) -> list[PublishedLeg]:
+    """Verify the data proof in the stream of a data rollup, and return the legs that published entries (A23)."""
     started = (entry.rollup for entry in directory if entry.first_height <= message.commitment.height)
     if not any(rollup.id == namespace and rollup.vm == DATA_VM for rollup in started):
         return []

@@ -1,10 +1,13 @@
-"""What a client checks about a proof that is valid by itself. Each function raises `InvalidError` unless it says so."""
+"""What a client checks about a proof that is valid by itself (objects.md, "Proof files", and light-client.md).
+
+A check that fails raises `InvalidError`.
+"""
 
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, TypeAlias
 
 from sequencer_spec.encoding import Range, decode, require
-from sequencer_spec.evidence import Equivocation
+from sequencer_spec.evidence import DOUBLE_COMMITMENT, Equivocation
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.light_client import DEVELOPMENT_TIME_MS, LightClient
 from sequencer_spec.proofs import (
@@ -22,7 +25,7 @@ from sequencer_spec.types.attestation import VerdictList
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate
 from sequencer_spec.types.committee import Committee, Validators, make_committee
 from sequencer_spec.types.directory import DirectoryEntry
-from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
+from sequencer_spec.types.genesis import Genesis, Rollup
 from sequencer_spec.types.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE
 
 DEFAULT_MAX_AGE_MS = 120_000
@@ -32,15 +35,21 @@ Directory: TypeAlias = Annotated[tuple[DirectoryEntry, ...], Range(0, 256)]
 
 def _list_ids(proof: InclusionProof | Receipt, genesis: Genesis) -> list[bytes]:
     """Return the item's id, and its legs' digests if all are hashes of transactions on embedded EVM rollups (A30)."""
-    evms = {each.id for each in genesis.rollups if each.vm == EVM_VM and not each.executors}
-    is_ethereum = all(position.namespace in evms for _, position in proof.legs)
-    return [proof.item_id, *(digest for digest, _ in proof.legs if is_ethereum)]
+    evm_rollups = {rollup.id for rollup in genesis.rollups if rollup.is_embedded_evm}
+    ids = [proof.item_id]
+    if all(position.namespace in evm_rollups for _, position in proof.legs):
+        ids += [digest for digest, _ in proof.legs]
+    return ids
 
 
 def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) -> None:
-    """Compare a verified file with the parameters of `seq_getProof`, in which ids and addresses are bytes."""
+    """Check that a verified proof file answers the client's own request ("Proof files").
+
+    `request` has the parameters of `seq_getProof`, with ids and addresses as bytes.
+    """
     namespaces = {SYSTEM_NAME: SYSTEM_NAMESPACE} | {rollup.name: rollup.id for rollup in genesis.rollups}
     rollup = namespaces[request.get("rollup", SYSTEM_NAME)]
+
     match request["kind"], file:
         case "state", StateProof(_, proof):
             is_answer = (proof.namespace, proof.key) == (rollup, request["key"])
@@ -66,22 +75,31 @@ def check_request(request: Mapping[str, Any], file: object, genesis: Genesis) ->
         case _:
             is_answer = False
     require(is_answer, "the file must answer the request")
+
     for field in request.keys() & {"height", "epoch"}:
         assert hasattr(file, "chain")
         require(getattr(file.chain.commitments[0], field) == request[field], f"the {field} must be the requested one")
 
 
 def verify_directory(data: bytes, file: StateProof, genesis: Genesis) -> Sequence[Rollup]:
-    """Return the rollups of an encoded directory. No bytes stand for the directory of the genesis (A50)."""
-    proof, digest = file.key_proof, hash_tagged(Tag.DIRECTORY, data) if data else None
-    require((proof.namespace, proof.key, proof.value) == (SYSTEM_NAMESPACE, "directory", digest), "the hash is wrong")
-    return [entry.rollup for entry in decode(data, Directory)] if data else genesis.rollups
+    """Check an encoded directory against the state proof of its hash, and return its rollups (A50).
+
+    Empty `data` stands for the directory of the genesis.
+    """
+    proof = file.key_proof
+    digest = hash_tagged(Tag.DIRECTORY, data) if data else None
+    require(proof.namespace == SYSTEM_NAMESPACE and proof.key == "directory", "the key is wrong")
+    require(proof.value == digest, "the hash is wrong")
+
+    if not data:
+        return genesis.rollups
+    return [entry.rollup for entry in decode(data, Directory)]
 
 
 def check_current(verified: Sequence[Commitment], genesis: Genesis, now_ms: int, max_age_ms: int) -> None:
     """Check that the last of the blocks that the client has verified counts as current (E11)."""
     if genesis.founding_time_ms <= DEVELOPMENT_TIME_MS:
-        now_ms = max(each.time_ms for each in verified)
+        now_ms = max(commitment.time_ms for commitment in verified)
     require(now_ms - verified[-1].time_ms <= max_age_ms, "the block is too old")
 
 
@@ -89,21 +107,35 @@ def list_fork_evidence(one: CommitmentCertificate, other: CommitmentCertificate)
     """Return the evidence in two valid certificates in order of signer, which is none unless they conflict (E12)."""
     if (one.epoch, one.height) != (other.epoch, other.height) or one.digest == other.digest:
         return []
-    first, second = (
-        {signer: (each.digest, signature) for signer, signature in zip(each.signers, each.signatures, strict=True)}
-        for each in sorted((one, other), key=lambda each: each.digest)
-    )
-    return [Equivocation(6, one.epoch, each, one.height, first[each], second[each]) for each in first if each in second]
+
+    first, second = sorted((one, other), key=lambda certificate: certificate.digest)
+    second_signatures = dict(zip(second.signers, second.signatures, strict=True))
+
+    evidence = []
+    for signer, signature in zip(first.signers, first.signatures, strict=True):
+        if signer in second_signatures:
+            equivocation = Equivocation(
+                rule=DOUBLE_COMMITMENT,
+                epoch=first.epoch,
+                signer=signer,
+                number=first.height,
+                first=(first.digest, signature),
+                second=(second.digest, second_signatures[signer]),
+            )
+            evidence.append(equivocation)
+    return evidence
 
 
 def list_recipient_committees(light: LightClient, chain: CertifiedChain, validators: Validators) -> list[Committee]:
     """Return the committees to encrypt for, given the result of `seq_getNextCommittee` (H11)."""
     commitment = chain.verify(light.genesis)
     chain.authenticate(light)
+
     following = make_committee(light.genesis.hash, commitment.epoch + 1, validators)
     require(following.digest == commitment.next_validators_hash, "the commitment must name the next committee")
     require(commitment.epoch == chain.certificate.epoch and light.epoch <= following.epoch, "both epochs have ended")
     assert light.now_ms is not None
     check_current([commitment], light.genesis, light.now_ms, DEFAULT_MAX_AGE_MS)
+
     has_ended = commitment.is_closing or light.epoch > commitment.epoch
     return [following] if has_ended else [light.get_committee(commitment.epoch), following]

@@ -1,7 +1,8 @@
 """Ethereum transactions and the binding that joins them into a bundle (evm.md, A29 and A30)."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from math import ceil
 from typing import Annotated, Any, NamedTuple
 
 import eth_abi.abi
@@ -20,6 +21,26 @@ MARKER_ADDRESS = (0xB0D1).to_bytes(20)
 PAYER_MARKER_ADDRESS = (0xE2C0).to_bytes(20)
 DELEGATION_PREFIX = b"\xef\x01\x00"
 CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
+ADDRESS_BYTES = 20
+WORD_BYTES = 32
+MAX_INITCODE_BYTES = 49_152
+
+LEGACY_TYPE = 0
+SET_CODE_TYPE = 4
+"""The type of a transaction with authorizations (EIP-7702)."""
+AUTHORIZATION_PREFIX = b"\5"
+LEGACY_V_OFFSET = 27
+EIP155_V_OFFSET = 35
+
+BASE_GAS = 21_000
+CREATION_GAS = 32_000
+INITCODE_WORD_GAS = 2
+ACCESS_LIST_ADDRESS_GAS = 2_400
+ACCESS_LIST_KEY_GAS = 1_900
+AUTHORIZATION_GAS = 25_000
+TOKENS_PER_NONZERO_BYTE = 4
+TOKEN_GAS = 4
+TOKEN_FLOOR_GAS = 10
 
 _UNSIGNED_FIELDS = {
     0: ("nonce", "max_fee", "gas", "to", "value", "data"),
@@ -49,32 +70,35 @@ class Authorization(NamedTuple):
 
     @property
     def signing_hash(self) -> Digest:
-        return keccak(b"\5" + rlp.encode([self.chain_id, self.address, self.nonce]))
+        """The hash that the authorizing account signs (EIP-7702)."""
+        return keccak(AUTHORIZATION_PREFIX + rlp.encode([self.chain_id, self.address, self.nonce]))
 
     @property
     def is_in_range(self) -> bool:
+        """Whether each integer of the authorization fits in the bits that the stateless checks allow (A29)."""
         return max(self.chain_id, self.r, self.s) < 2**256 and self.nonce <= U64_MAX and self.y_parity < 2**8
 
     @property
     def authority(self) -> bytes | None:
-        """The signer, or None if the signature is invalid."""
+        """The account that signed the authorization, or None if the signature is invalid (EIP-7702)."""
         return _recover(self.signing_hash, self.y_parity, self.r, self.s)
 
     def sign(self, private_key: bytes) -> "Authorization":
-        y_parity, r, s = PrivateKey(private_key).sign_msg_hash(self.signing_hash).vrs
-        return self._replace(y_parity=y_parity, r=r, s=s)
+        """Return the authorization with the signature of this key (EIP-7702)."""
+        signature = PrivateKey(private_key).sign_msg_hash(self.signing_hash)
+        return self._replace(y_parity=signature.v, r=signature.r, s=signature.s)
 
 
 @dataclass(frozen=True)
 class Transaction:
-    """A transaction of type 0, 1, 2 or 4. For types 0 and 1, both fees are the gas price."""
+    """An Ethereum transaction of type 0, 1, 2 or 4 (A29). For types 0 and 1, both fees are the gas price."""
 
     type: int = 2
     chain_id: int | None = None
     nonce: int = 0
     priority_fee: int = 0
     max_fee: int = MIN_BASE_FEE
-    gas: int = 21_000
+    gas: int = BASE_GAS
     to: bytes = b""
     value: int = 0
     data: bytes = b""
@@ -87,44 +111,59 @@ class Transaction:
 
     @property
     def raw(self) -> bytes:
-        """The argument of `eth_sendRawTransaction`."""
+        """The signed encoding, which an item holds and `eth_sendRawTransaction` takes (A29)."""
         return self._encode(self.v, self.r, self.s)
 
     @property
     def hash(self) -> Digest:
+        """The transaction's hash, which is its leg digest and the id of a plain transaction (A29)."""
         return keccak(self.raw)
 
     @property
     def signing_hash(self) -> Digest:
-        is_eip155 = self.type == 0 and self.chain_id is not None
-        return keccak(self._encode(self.chain_id, 0, 0) if is_eip155 else self._encode())
+        """The hash that the sender signs. A legacy transaction appends its chain id, if it has one (EIP-155)."""
+        if self.type == LEGACY_TYPE and self.chain_id is not None:
+            return keccak(self._encode(self.chain_id, 0, 0))
+        return keccak(self._encode())
 
     @property
     def v_offset(self) -> int:
-        """The difference between v and the signature's y parity."""
-        if self.type != 0:
+        """The difference between v and the signature's y parity (EIP-155)."""
+        if self.type != LEGACY_TYPE:
             return 0
-        return 27 if self.chain_id is None else 35 + 2 * self.chain_id
+        if self.chain_id is None:
+            return LEGACY_V_OFFSET
+        return EIP155_V_OFFSET + 2 * self.chain_id
+
+    @property
+    def calldata_tokens(self) -> int:
+        """The size of the calldata in the unit by which Ethereum prices it (EIP-7623)."""
+        zero_bytes = self.data.count(0)
+        return zero_bytes + TOKENS_PER_NONZERO_BYTE * (len(self.data) - zero_bytes)
 
     @property
     def intrinsic_gas(self) -> int:
-        calldata = sum(16 if byte else 4 for byte in self.data)
-        access_list = sum(2_400 + 1_900 * len(keys) for _, keys in self.access_list)
-        creation = 0 if self.to else 32_000 + 2 * ((len(self.data) + 31) // 32)
-        return 21_000 + calldata + access_list + creation + 25_000 * len(self.authorizations)
+        """The gas that Ethereum charges before any code runs, which the gas limit must cover (A29)."""
+        gas = BASE_GAS + TOKEN_GAS * self.calldata_tokens + AUTHORIZATION_GAS * len(self.authorizations)
+        for _, keys in self.access_list:
+            gas += ACCESS_LIST_ADDRESS_GAS + ACCESS_LIST_KEY_GAS * len(keys)
+        if not self.to:
+            gas += CREATION_GAS + INITCODE_WORD_GAS * ceil(len(self.data) / WORD_BYTES)
+        return gas
 
     @property
     def floor_gas(self) -> int:
-        """The least gas that a transaction with this calldata pays for (EIP-7623)."""
-        return 21_000 + sum(40 if byte else 10 for byte in self.data)
+        """The least gas that a transaction with this calldata pays for (A29, EIP-7623)."""
+        return BASE_GAS + TOKEN_FLOOR_GAS * self.calldata_tokens
 
     @property
     def min_gas(self) -> int:
+        """The minimum gas, which is the greater of the intrinsic gas and the calldata floor (A29)."""
         return max(self.intrinsic_gas, self.floor_gas)
 
     @property
     def markers(self) -> list[tuple[bytes, ...]]:
-        """The storage keys of each marker (A30)."""
+        """The storage keys of each marker, which binds the transaction to a bundle (A30)."""
         return [keys for address, keys in self.access_list if address == MARKER_ADDRESS]
 
     @property
@@ -133,73 +172,104 @@ class Transaction:
         return [keys for address, keys in self.access_list if address == PAYER_MARKER_ADDRESS]
 
     def _encode(self, *suffix: int | None) -> bytes:
-        body: bytes = rlp.encode([*(getattr(self, name) for name in _UNSIGNED_FIELDS[self.type]), *suffix])
-        return bytes([self.type]) + body if self.type else body
+        """Return the RLP of the unsigned fields and `suffix`, after the type byte if there is one (EIP-2718)."""
+        fields = [getattr(self, name) for name in _UNSIGNED_FIELDS[self.type]]
+        body: bytes = rlp.encode([*fields, *suffix])
+        return body if self.type == LEGACY_TYPE else bytes([self.type]) + body
 
 
 def is_delegation(code: bytes) -> bool:
     """Return whether an account's code only names the contract that it delegates to (EIP-7702)."""
-    return len(code) == 23 and code.startswith(DELEGATION_PREFIX)
+    return len(code) == len(DELEGATION_PREFIX) + ADDRESS_BYTES and code.startswith(DELEGATION_PREFIX)
 
 
 def get_address(private_key: bytes) -> bytes:
-    """Return the address of a secp256k1 key."""
+    """Return the Ethereum address of a secp256k1 key, which is the sender of the transactions that it signs (A29)."""
     return PrivateKey(private_key).public_key.to_canonical_address()
 
 
 def sign_transaction(transaction: Transaction, private_key: bytes) -> Transaction:
     """Return the transaction with the deterministic signature of RFC 6979."""
-    parity, r, s = PrivateKey(private_key).sign_msg_hash(transaction.signing_hash).vrs
-    return replace(transaction, v=parity + transaction.v_offset, r=r, s=s, sender=get_address(private_key))
+    signature = PrivateKey(private_key).sign_msg_hash(transaction.signing_hash)
+    return replace(
+        transaction,
+        v=signature.v + transaction.v_offset,
+        r=signature.r,
+        s=signature.s,
+        sender=get_address(private_key),
+    )
 
 
-def decode_transaction(
-    raw: bytes, is_osaka: bool = True, may_impersonate: bool = False, limits_initcode: bool = True
-) -> Transaction:
-    """Return the transaction with its sender, or raise `DecodeError` if it fails step 1 of A29.
+def decode_transaction(raw: bytes, may_impersonate: bool = False, limits_initcode: bool = True) -> Transaction:
+    """Decode an Ethereum transaction and recover its sender, or raise `DecodeError` if it is malformed (A29, step 1).
 
-    Geth rollups omit the checks that are specific to Osaka (A36). A development network may impersonate, and
-    limits the initcode only at admission (A43).
+    A development network may impersonate, and limits the initcode only at admission (A43).
     """
-    kind, body = (raw[0], raw[1:]) if raw[:1] in (b"\1", b"\2", b"\4") else (0, raw)
-    names = (*_UNSIGNED_FIELDS[kind], "v", "r", "s")
-    try:
-        values = rlp.decode(body, List([_SEDES.get(name, BigEndianInt()) for name in names]))
-    except (RLPException, RecursionError, TypeError) as error:
-        raise DecodeError("not the RLP of a transaction") from error
-    fields: dict[str, Any] = dict(zip(names, values, strict=True))
-    fields.setdefault("priority_fee", fields["max_fee"])
-    fields["authorizations"] = tuple(Authorization(*each) for each in fields.get("authorizations", ()))
-    if kind == 0 and fields["v"] >= 35:
-        fields["chain_id"] = (fields["v"] - 35) // 2
-    transaction = Transaction(kind, **fields)
-    for condition, requirement in (
-        (transaction.raw == raw, "the RLP must be canonical"),
-        (all(value < 2**256 for value in values if isinstance(value, int)), "integers must fit in 256 bits"),
-        (transaction.to or not limits_initcode or len(transaction.data) <= 49_152, "the initcode is too long"),
-        (transaction.priority_fee <= transaction.max_fee, "the priority fee exceeds the maximum fee"),
-        (transaction.nonce < U64_MAX, "the nonce is too large"),
-        (transaction.intrinsic_gas <= transaction.gas <= U64_MAX, "the gas limit is out of range"),
-        (all(each.is_in_range for each in transaction.authorizations), "an authorization is out of range"),
-        (kind != 4 or (is_osaka and transaction.to and transaction.authorizations), "type 4 is not valid here"),
-        (not is_osaka or transaction.floor_gas <= transaction.gas, "the gas limit is below the floor"),
-        (not is_osaka or transaction.max_fee < 2**96, "the maximum fee is too large"),
-    ):
-        require(condition, requirement, DecodeError)
-    if may_impersonate and transaction.v == transaction.v_offset and transaction.s == 0 and transaction.r < 2**160:
-        return replace(transaction, sender=transaction.r.to_bytes(20))
-    sender = _recover(transaction.signing_hash, transaction.v - transaction.v_offset, transaction.r, transaction.s)
+    transaction = _decode_fields(raw)
+    _check_fields(transaction, limits_initcode)
+
+    y_parity = transaction.v - transaction.v_offset
+    is_impersonated = y_parity == 0 and transaction.s == 0 and transaction.r < 2**160
+    if may_impersonate and is_impersonated:
+        return replace(transaction, sender=transaction.r.to_bytes(ADDRESS_BYTES))
+
+    sender = _recover(transaction.signing_hash, y_parity, transaction.r, transaction.s)
     if sender is None:
         raise DecodeError("the signature is invalid")
     return replace(transaction, sender=sender)
 
 
-def _recover(digest: Digest, parity: int, r: int, s: int) -> bytes | None:
-    """Return the address of the signer, or None if the signature is invalid or has a high s (EIP-2)."""
-    if parity not in (0, 1) or not 0 < r < CURVE_ORDER or not 0 < s <= CURVE_ORDER // 2:
+def _decode_fields(raw: bytes) -> Transaction:
+    """Return the transaction that is this canonical RLP of type 0, 1, 2 or 4, or raise `DecodeError` (A29, step 1)."""
+    if raw.startswith((b"\1", b"\2", b"\4")):
+        kind = raw[0]
+        body = raw[1:]
+    else:
+        kind = LEGACY_TYPE
+        body = raw
+
+    names = (*_UNSIGNED_FIELDS[kind], "v", "r", "s")
+    try:
+        values = rlp.decode(body, List([_SEDES.get(name, BigEndianInt()) for name in names]))
+    except (RLPException, RecursionError, TypeError) as error:
+        raise DecodeError("not the RLP of a transaction") from error
+
+    fields: dict[str, Any] = dict(zip(names, values, strict=True))
+    fields.setdefault("priority_fee", fields["max_fee"])
+    fields["authorizations"] = tuple(Authorization(*elements) for elements in fields.get("authorizations", ()))
+    if kind == LEGACY_TYPE and fields["v"] >= EIP155_V_OFFSET:
+        fields["chain_id"] = (fields["v"] - EIP155_V_OFFSET) // 2
+
+    transaction = Transaction(kind, **fields)
+    integers = [value for value in values if isinstance(value, int)]
+    require(transaction.raw == raw, "the RLP must be canonical", DecodeError)
+    require(max(integers) < 2**256, "integers must fit in 256 bits", DecodeError)
+    return transaction
+
+
+def _check_fields(transaction: Transaction, limits_initcode: bool) -> None:
+    """Raise `DecodeError` if a field of an Ethereum transaction is outside its range (A29, step 1)."""
+    if limits_initcode and not transaction.to:
+        require(len(transaction.data) <= MAX_INITCODE_BYTES, "the initcode is too long", DecodeError)
+
+    require(transaction.priority_fee <= transaction.max_fee, "the priority fee exceeds the maximum fee", DecodeError)
+    require(transaction.max_fee < 2**96, "the maximum fee is too large", DecodeError)
+    require(transaction.nonce < U64_MAX, "the nonce is too large", DecodeError)
+    require(transaction.min_gas <= transaction.gas <= U64_MAX, "the gas limit is out of range", DecodeError)
+
+    for authorization in transaction.authorizations:
+        require(authorization.is_in_range, "an authorization is out of range", DecodeError)
+    if transaction.type == SET_CODE_TYPE:
+        require(transaction.to and transaction.authorizations, "type 4 is incomplete", DecodeError)
+
+
+def _recover(digest: Digest, y_parity: int, signature_r: int, signature_s: int) -> bytes | None:
+    """Return the address of the signer, or None if the signature is invalid or has a high s (A29, EIP-2)."""
+    if y_parity not in (0, 1) or not 0 < signature_r < CURVE_ORDER or not 0 < signature_s <= CURVE_ORDER // 2:
         return None
     try:
-        return Signature(vrs=(parity, r, s)).recover_public_key_from_msg_hash(digest).to_canonical_address()
+        signature = Signature(vrs=(y_parity, signature_r, signature_s))
+        return signature.recover_public_key_from_msg_hash(digest).to_canonical_address()
     except BadSignature:
         return None
 
@@ -216,37 +286,57 @@ class EvmCondition(NamedTuple):
 
 @dataclass(frozen=True)
 class EvmTerms:
-    """The body of an item of kind 7. `valid_until` is 0 for a plain transaction."""
+    """The deadline and conditions of an item of Ethereum transactions (A29). A plain one has `valid_until` 0."""
 
     valid_until: U64 = 0
     conditions: Annotated[tuple[EvmCondition, ...], Range(0, 256)] = ()
 
 
+def encode_words(values: Iterable[int | bytes]) -> bytes:
+    """Return each value padded on the left to 32 bytes, as in a binding's conditions and a checkpoint (A30, B1)."""
+    words = []
+    for value in values:
+        if isinstance(value, int):
+            words.append(value.to_bytes(WORD_BYTES))
+        else:
+            words.append(value.rjust(WORD_BYTES, b"\0"))
+    return b"".join(words)
+
+
 def compute_binding(
     network_id: Digest, terms: EvmTerms, legs: Sequence[Transaction], extra: Digest = bytes(32)
 ) -> Digest:
-    """Return the storage key of every leg's marker (A30). The legs need a sender but no signature."""
-    words = [
-        field.to_bytes(32) if isinstance(field, int) else field.rjust(32, b"\0")
-        for condition in terms.conditions
-        for field in condition
-    ]
-    extra = keccak(b"".join(words)) if words else extra
-    tuples = [(leg.chain_id, leg.sender, leg.nonce, leg.gas, leg.to, leg.value, keccak(leg.data)) for leg in legs]
+    """Return a bundle's binding, which every leg's marker holds (A30). The legs need a sender but no signature."""
+    if terms.conditions:
+        extra = keccak(b"".join(encode_words(condition) for condition in terms.conditions))
+
+    leg_fields = [(leg.chain_id, leg.sender, leg.nonce, leg.gas, leg.to, leg.value, keccak(leg.data)) for leg in legs]
     types = ["bytes32", "uint64", "bytes32", "(uint256,address,uint64,uint64,bytes,uint256,bytes32)[]"]
-    return keccak(eth_abi.abi.encode(types, [network_id, terms.valid_until, extra, tuples]))
+    return keccak(eth_abi.abi.encode(types, [network_id, terms.valid_until, extra, leg_fields]))
+
+
+def is_sole_marker(markers: Sequence[tuple[bytes, ...]], storage_key: Digest) -> bool:
+    """Return whether there is exactly one of these access list entries, and it has only this storage key (A30, H5)."""
+    if len(markers) != 1:
+        return False
+    storage_keys = markers[0]
+    return len(storage_keys) == 1 and storage_keys[0] == storage_key
 
 
 def is_bound(network_id: Digest, terms: EvmTerms, legs: Sequence[Transaction]) -> bool:
-    """Return whether the transactions satisfy A30."""
+    """Return whether every leg of a bundle has its binding as the only marker, or a plain one has no marker (A30)."""
     if terms.valid_until == 0:
         return len(legs) == 1 and not legs[0].markers
     binding = compute_binding(network_id, terms, legs)
-    return all(leg.markers == [(binding,)] for leg in legs)
+    return all(is_sole_marker(leg.markers, binding) for leg in legs)
 
 
 def compute_evm_item_id(terms: EvmTerms, legs: Sequence[Transaction]) -> Digest:
     """Return the hash of a plain transaction, or the hash of a bundle's transaction hashes (A29, A43)."""
-    if legs[0].chain_id is None and terms.conditions and not terms.valid_until:
-        return keccak(legs[0].hash + terms.conditions[0].chain_id.to_bytes(8))
-    return keccak(b"".join(leg.hash for leg in legs)) if terms.valid_until else legs[0].hash
+    if terms.valid_until != 0:
+        return keccak(b"".join(leg.hash for leg in legs))
+
+    transaction = legs[0]
+    if transaction.chain_id is None and terms.conditions:  # On a development network, a condition names the chain.
+        return keccak(transaction.hash + terms.conditions[0].chain_id.to_bytes(8))
+    return transaction.hash

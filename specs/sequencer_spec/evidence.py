@@ -1,6 +1,7 @@
 """Evidence that a validator is faulty (objects.md, "Evidence"; X1-X7).
 
-Each `verify` method raises `InvalidError` unless the evidence proves the offence.
+Each `verify` method raises `InvalidError` unless the evidence proves the offence. The model covers only
+epochs 0 and 1, whose committee is that of the genesis.
 """
 
 from dataclasses import dataclass
@@ -9,16 +10,21 @@ from typing import Annotated, ClassVar, TypeAlias
 from sequencer_spec.consensus.voting import list_invalid_lanes
 from sequencer_spec.encoding import U64, Range, encode, require
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
-from sequencer_spec.signatures import EQUIVOCATIONS, SignatureKind, compute_signing_bytes, verify
+from sequencer_spec.signatures import EQUIVOCATIONS, SignatureKind, check_digest_order, compute_signing_bytes, verify
 from sequencer_spec.types.batch import BatchHeader, Payload, compute_payload_hash
 from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import Digest, Epoch, Signature, ValidatorIndex
 
+# Evidence names its offence by the number of its rule (X5, X6, X7).
+LANE_FORK = 5
+DOUBLE_COMMITMENT = 6
+INVALID_OBJECT = 7
+
 
 @dataclass(frozen=True)
 class SignedDigest:
-    """A validator's signature and the fields that it covers."""
+    """A validator's signature and the fields that it covers ("SignedDigest")."""
 
     kind: Annotated[int, Range(1, 6)]
     epoch: Epoch
@@ -28,12 +34,20 @@ class SignedDigest:
     signature: Signature
 
     def validate(self) -> None:
+        """Check that a nullify vote names no block ("SignedDigest")."""
         require(self.kind != SignatureKind.NULLIFY or self.digest == ZERO_DIGEST, "a nullify vote has the zero digest")
 
     def verify(self, genesis: Genesis) -> None:
+        """Check that the signer is in a committee that the genesis defines, and made the signature ("Evidence")."""
         require(self.epoch <= 1, "the genesis must define the epoch's committee")
         require(self.signer < len(genesis.validators), "the signer must be in the committee")
-        message = compute_signing_bytes(genesis.hash, self.epoch, self.kind, self.number, self.digest)
+        message = compute_signing_bytes(
+            genesis_hash=genesis.hash,
+            epoch=self.epoch,
+            kind=self.kind,
+            number=self.number,
+            digest=self.digest,
+        )
         require(verify(genesis.validators[self.signer].public_key, message, self.signature), "invalid signature")
 
 
@@ -50,22 +64,36 @@ class Equivocation:
     second: tuple[Digest, Signature]
 
     def validate(self) -> None:
-        if self.rule == 3:
-            require(self.first[0] == ZERO_DIGEST, "a nullify vote has the zero digest")
-        else:
-            require(self.first[0] < self.second[0], "the first digest must be less than the second")
+        """Check that the two digests have their canonical order ("Evidence")."""
+        check_digest_order(self.rule, self.first, self.second)
+
+    def list_signed_digests(self) -> list[SignedDigest]:
+        """Return the two conflicting signatures, each with the kind that the offence implies (X1-X6)."""
+        halves = []
+        for kind, (digest, signature) in zip(EQUIVOCATIONS[self.rule], (self.first, self.second), strict=True):
+            signed = SignedDigest(
+                kind=kind,
+                epoch=self.epoch,
+                signer=self.signer,
+                number=self.number,
+                digest=digest,
+                signature=signature,
+            )
+            halves.append(signed)
+        return halves
 
     def verify(self, genesis: Genesis) -> None:
-        for kind, signed in zip(EQUIVOCATIONS[self.rule], (self.first, self.second), strict=True):
-            SignedDigest(kind, self.epoch, self.signer, self.number, *signed).verify(genesis)
+        """Check that the validator made both conflicting signatures (X1-X6)."""
+        for signed in self.list_signed_digests():
+            signed.verify(genesis)
 
 
 @dataclass(frozen=True)
 class InvalidProposal:
-    """A signed proposal whose cut violates V5 (X7)."""
+    """A signed proposal whose cut is invalid relative to its parent's (X7, V5)."""
 
     KIND: ClassVar = "ssq-evidence-1"
-    rule: Annotated[int, Range(7, 7)]
+    rule: Annotated[int, Range(INVALID_OBJECT, INVALID_OBJECT)]
     kind: Annotated[int, Range(SignatureKind.PROPOSAL, SignatureKind.PROPOSAL)]
     signer: ValidatorIndex
     header: BlockHeader
@@ -73,8 +101,19 @@ class InvalidProposal:
     parent: BlockHeader
 
     def verify(self, genesis: Genesis) -> None:
-        header, parent = self.header, self.parent
-        SignedDigest(self.kind, header.epoch, self.signer, header.view, header.digest, self.signature).verify(genesis)
+        """Check that the validator signed the proposal, and that its cut is invalid relative to the parent's (X7)."""
+        header = self.header
+        parent = self.parent
+        signed = SignedDigest(
+            kind=self.kind,
+            epoch=header.epoch,
+            signer=self.signer,
+            number=header.view,
+            digest=header.digest,
+            signature=self.signature,
+        )
+        signed.verify(genesis)
+
         require(parent.digest == header.parent_digest, "the parent must be the proposal's")
         require(len(header.cut) == len(parent.cut) == len(genesis.validators), "there must be one tip per validator")
         require(list_invalid_lanes(header, parent, genesis.parameters.max_lane_advance), "the cut is valid")
@@ -85,7 +124,7 @@ class InvalidBatch:
     """A signed batch header that declares an excessive or incorrect size (X7)."""
 
     KIND: ClassVar = "ssq-evidence-1"
-    rule: Annotated[int, Range(7, 7)]
+    rule: Annotated[int, Range(INVALID_OBJECT, INVALID_OBJECT)]
     kind: Annotated[int, Range(SignatureKind.BATCH_HEADER, SignatureKind.BATCH_HEADER)]
     header: BatchHeader
     signature: Signature
@@ -93,13 +132,23 @@ class InvalidBatch:
 
     @property
     def signer(self) -> ValidatorIndex:
+        """The validator that signed the invalid batch, which is the owner of its lane (X7)."""
         return self.header.lane
 
     def verify(self, genesis: Genesis) -> None:
-        header, limit = self.header, genesis.parameters.max_batch_bytes
-        SignedDigest(self.kind, header.epoch, header.lane, header.position, header.digest, self.signature).verify(
-            genesis
+        """Check that the lane's owner signed the header, and that its size is excessive or false (X7)."""
+        header = self.header
+        limit = genesis.parameters.max_batch_bytes
+        signed = SignedDigest(
+            kind=self.kind,
+            epoch=header.epoch,
+            signer=header.lane,
+            number=header.position,
+            digest=header.digest,
+            signature=self.signature,
         )
+        signed.verify(genesis)
+
         if header.payload_bytes > limit:
             require(not self.payload, "the payload must be empty")
         else:
@@ -112,5 +161,5 @@ Evidence: TypeAlias = Equivocation | InvalidProposal | InvalidBatch
 
 
 def compute_evidence_id(evidence: Evidence) -> Digest:
-    """Return the hash that identifies the evidence."""
+    """Return the hash that identifies the evidence ("Hashes")."""
     return hash_tagged(Tag.EVIDENCE, encode(evidence))

@@ -12,10 +12,12 @@ MAILBOX_ADDRESS = (0xB0D2).to_bytes(20)
 SENT = keccak(b"Sent(bytes32,bytes,address,uint256,address,bytes32)")
 TAKEN = keccak(b"Taken(bytes32)")
 SENT_DATA = ["bytes", "address", "uint256", "address", "bytes32"]
+MAX_MESSAGES = 16
+MAX_PAYLOAD_BYTES = 4_096
 
 
 class Log(NamedTuple):
-    """An event, in the order of its RLP encoding."""
+    """An event that a contract emits, with the fields in the order of a receipt's encoding (A33)."""
 
     address: bytes
     topics: tuple[bytes, ...]
@@ -23,29 +25,55 @@ class Log(NamedTuple):
 
 
 class Message(NamedTuple):
-    """A declared message."""
+    """A mailbox message that a wrapper declares for one of its legs (A36)."""
 
     sender: Annotated[bytes, Range(20, 20)]
     chain_id: U64
     receiver: Annotated[bytes, Range(20, 20)]
     topic: Annotated[bytes, Range(32, 32)]
-    payload: Annotated[bytes, Range(0, 4_096)]
+    payload: Annotated[bytes, Range(0, MAX_PAYLOAD_BYTES)]
 
     def compute_key(self, source_chain_id: int | None) -> bytes:
-        """Return the key of the message when a leg on that chain sends it."""
+        """Return the mailbox's key for the message when a leg on that chain sends it (A35)."""
         types = ["uint256", "address", "uint256", "address", "bytes32"]
-        return keccak(eth_abi.abi.encode(types, [source_chain_id, *self[:4]]))
+        values = [source_chain_id, self.sender, self.chain_id, self.receiver, self.topic]
+        return keccak(eth_abi.abi.encode(types, values))
 
 
-def list_events(logs: Iterable[Log]) -> Iterator[tuple[bytes, bytes | None]]:
-    """Yield the key of each message that is sent with its payload, and of each that is taken with None."""
+class MailboxEvent(NamedTuple):
+    """A log in which the mailbox reports that a message was sent or taken (A35)."""
+
+    key: bytes
+    payload: bytes | None
+    """The payload of a sent message, or None for a taken one."""
+
+
+class MailboxFailure(NamedTuple):
+    """A misuse of the mailbox, and the leg that sent the message (A35)."""
+
+    code: str
+    leg_index: int
+
+
+def list_events(logs: Iterable[Log]) -> Iterator[MailboxEvent]:
+    """Yield the key of each mailbox message that the logs send, with its payload, or take, with None (A35)."""
     for address, topics, data in logs:
-        if address == MAILBOX_ADDRESS and len(topics) == 2 and topics[0] in (SENT, TAKEN):
-            yield topics[1], eth_abi.abi.decode(SENT_DATA, data)[0] if topics[0] == SENT else None
+        if address != MAILBOX_ADDRESS or len(topics) != 2:
+            continue
+
+        event, key = topics
+        if event == SENT:
+            payload, *_ = eth_abi.abi.decode(SENT_DATA, data)
+            yield MailboxEvent(key, payload)
+        elif event == TAKEN:
+            yield MailboxEvent(key, payload=None)
 
 
-def find_live_failure(legs: Iterable[Iterable[Log]], is_complete: bool) -> tuple[str, int] | None:
-    """Return the code and the leg of the first failure of an item of kind 7, given the logs of its legs so far."""
+def find_mailbox_failure(legs: Iterable[Iterable[Log]], is_complete: bool) -> MailboxFailure | None:
+    """Return the code and the leg of a bundle's first misuse of the mailbox, given the logs of its legs so far (A35).
+
+    A message that nobody has taken is a failure only once all legs have run, which `is_complete` says.
+    """
     senders: dict[bytes, int] = {}
     count = 0
     for index, logs in enumerate(legs):
@@ -55,8 +83,12 @@ def find_live_failure(legs: Iterable[Iterable[Log]], is_complete: bool) -> tuple
                 continue
             count += 1
             if key in senders:
-                return "DUPLICATE_MESSAGE", index
-            if count > 16 or len(payload) > 4_096:
-                return "MESSAGE_LIMIT", index
+                return MailboxFailure("DUPLICATE_MESSAGE", index)
+            if count > MAX_MESSAGES or len(payload) > MAX_PAYLOAD_BYTES:
+                return MailboxFailure("MESSAGE_LIMIT", index)
             senders[key] = index
-    return ("UNTAKEN_MESSAGE", next(iter(senders.values()))) if senders and is_complete else None
+
+    if senders and is_complete:
+        oldest_sender = next(iter(senders.values()))
+        return MailboxFailure("UNTAKEN_MESSAGE", oldest_sender)
+    return None

@@ -7,7 +7,7 @@ ZERO_DIGEST = bytes(32)
 
 
 class Tag(bytes, enum.Enum):
-    """The first 8 bytes of every hash input."""
+    """The domain tag, which is the first 8 bytes of every hash input ("Hashes")."""
 
     GENESIS = b"ssq-gene"
     GENESIS_BLOCK = b"ssq-gblk"
@@ -56,5 +56,6 @@ class Tag(bytes, enum.Enum):
 
 
 def hash_tagged(tag: Tag, *parts: bytes | int) -> bytes:
-    """Return H(tag ‖ parts). An integer part is 8 bytes in big-endian order."""
-    return sha256(tag.value + b"".join(part.to_bytes(8) if isinstance(part, int) else part for part in parts)).digest()
+    """Return the domain-separated hash H(tag ‖ parts), in which an integer is 8 big-endian bytes ("Hashes")."""
+    encoded = [part.to_bytes(8) if isinstance(part, int) else part for part in parts]
+    return sha256(tag.value + b"".join(encoded)).digest()

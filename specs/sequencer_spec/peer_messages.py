@@ -19,6 +19,8 @@ from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.primitives import Digest, Epoch, Height, Position, RollupId, Signature, ValidatorIndex, View
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
+MAX_FETCHED_BATCHES = 16
+
 
 @dataclass(frozen=True)
 class Have:
@@ -30,6 +32,7 @@ class Have:
     epoch: Epoch = 0
 
     def validate(self) -> None:
+        """Check that the late lanes are in ascending order ("Have")."""
         require(is_ascending(self.late), "late lanes must be strictly ascending")
 
 
@@ -63,16 +66,17 @@ class LinkReport:
     signature: Signature | None = None
 
     def validate(self) -> None:
+        """Check that the bitmap of unreachable members is canonical ("LinkReport")."""
         require(not self.unreachable_bitmap.endswith(b"\0"), "a bitmap must not end with a zero byte")
 
     @property
     def unreachable(self) -> set[int]:
-        """The indices in the bitmap."""
+        """The indices of the members that the author cannot reach (F7)."""
         return set(decode_signers(self.unreachable_bitmap))
 
     @property
     def digest(self) -> bytes:
-        """The digest that the author signs."""
+        """The digest that the author of the link report signs (F7)."""
         return hash_tagged(Tag.LINK_REPORT, encode(replace(self, signature=None)))
 
 
@@ -94,7 +98,7 @@ class GetBlockHeaders:
 
 @dataclass(frozen=True)
 class BlockHeaders:
-    """The requested headers, newest first."""
+    """The requested headers, newest first (C4)."""
 
     headers: Annotated[tuple[BlockHeader, ...], Range(0, 64)]
 
@@ -108,6 +112,7 @@ class GetCertificates:
     epoch: Epoch = 0
 
     def validate(self) -> None:
+        """Check that the request names at least one view, and not view 0 ("GetCertificates")."""
         require(1 <= self.low <= self.high, "the range must start at 1 or above and must not be empty")
 
 
@@ -122,15 +127,17 @@ class GetBatches:
     epoch: Epoch = 0
 
     def validate(self) -> None:
-        require(1 <= self.low <= self.high <= self.low + 15, "the range must have 1..16 positions")
+        """Check that the request names 1 to 16 positions of the lane ("GetBatches")."""
+        count = self.high - self.low + 1
+        require(self.low >= 1 and 1 <= count <= MAX_FETCHED_BATCHES, "the range must have 1..16 positions")
 
 
 @dataclass(frozen=True)
 class Batches:
-    """The requested batches, newest first."""
+    """The requested batches, newest first (L6)."""
 
     lane: ValidatorIndex
-    batches: Annotated[tuple[Batch, ...], Range(0, 16)]
+    batches: Annotated[tuple[Batch, ...], Range(0, MAX_FETCHED_BATCHES)]
 
 
 @dataclass(frozen=True)
@@ -168,16 +175,16 @@ class HeadProof:
     changes: Annotated[tuple[EpochChange, ...], Range(0, 32)] = ()
 
     def validate(self) -> None:
+        """Check that the certificate is a finalization that names the header ("HeadProof")."""
         certificate = self.finalization
-        subject = certificate.kind, certificate.epoch, certificate.view, certificate.digest
-        require(
-            subject == (VoteKind.FINALIZE, self.header.epoch, self.header.view, self.header.digest), "another block"
-        )
+        require(certificate.kind == VoteKind.FINALIZE, "not a finalization")
+        require(certificate.epoch == self.header.epoch and certificate.view == self.header.view, "another view")
+        require(certificate.digest == self.header.digest, "another block")
 
 
 @dataclass(frozen=True)
 class SyncResponse:
-    """The requested blocks, and the range of heights that the sender stores."""
+    """The requested blocks, and the range of heights that the sender stores (R2)."""
 
     blocks: Annotated[tuple[FinalizedBlock, ...], Range(0, 513)]
     commitment: CommitmentCertificate | None
@@ -197,7 +204,7 @@ class GetEpochChanges:
 
 @dataclass(frozen=True)
 class EpochChanges:
-    """The requested proofs, in order of epoch."""
+    """The requested epoch changes, in order of epoch (E6)."""
 
     changes: Annotated[tuple[EpochChange, ...], Range(0, 32)]
 
@@ -211,7 +218,7 @@ class GetSnapshot:
 
 @dataclass(frozen=True)
 class SnapshotManifest:
-    """Describes a snapshot. The chain authenticates the header, but not the size or the chunks."""
+    """Describes a snapshot. The chain authenticates the header, but not the size or the chunks (R2)."""
 
     header: BlockHeader
     size: Annotated[int, Range(0, 1 << 30)]
@@ -221,7 +228,7 @@ class SnapshotManifest:
 
 @dataclass(frozen=True)
 class SnapshotOffer:
-    """The requested manifest, and the range of heights that the sender stores."""
+    """The requested manifest, and the range of heights that the sender stores (R2)."""
 
     oldest: Height
     newest: Height
@@ -230,7 +237,7 @@ class SnapshotOffer:
 
 @dataclass(frozen=True)
 class GetSnapshotChunk:
-    """Requests one chunk of an offered snapshot."""
+    """Requests one chunk of an offered snapshot (R2)."""
 
     height: Height
     index: U32
@@ -238,7 +245,7 @@ class GetSnapshotChunk:
 
 @dataclass(frozen=True)
 class SnapshotChunk:
-    """The requested chunk."""
+    """The requested chunk of a snapshot (R2)."""
 
     height: Height
     index: U32
@@ -247,7 +254,7 @@ class SnapshotChunk:
 
 @dataclass(frozen=True)
 class GetStateNodes:
-    """Requests nodes of a large state by path and digest."""
+    """Requests nodes of a large state by path and digest (R2)."""
 
     height: Height
     namespace: RollupId
@@ -256,7 +263,7 @@ class GetStateNodes:
 
 @dataclass(frozen=True)
 class StateNodes:
-    """The SHA-256 hash of a request's body, and the preimages of its first nodes."""
+    """The SHA-256 hash of a request for a large state's tree nodes, and the preimages of its first nodes (R2)."""
 
     request: Digest
     preimages: Annotated[tuple[Annotated[bytes, Range(0, 512 << 10)], ...], Range(0, 1_024)]
@@ -343,7 +350,7 @@ SIZE_LIMITS = {"votes": 1 << 20, "data": 4 << 20}
 
 
 def decode_message(data: bytes, stream: str) -> Any:
-    """Return the body of a message, or raise `DecodeError` if sending it was a protocol violation.
+    """Return the body of a message, or raise `DecodeError` if it is malformed or does not suit its stream ("Limits").
 
     The lower limits on requests and on decryption shares need no check here, because no valid message exceeds them.
     """

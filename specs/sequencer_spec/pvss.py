@@ -1,13 +1,15 @@
 """Threshold encryption by publicly verifiable secret sharing on secp256k1 (encryption.md, H1 and H2).
 
-The names follow the document. A point is its 33 compressed bytes, and shares are numbered from 0.
+G is the generator and Q its order. A point is its 33 compressed bytes, and shares are numbered from 0. The docstrings
+give the document's letter for each value.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import sha512
+from io import BytesIO
 
 from coincurve import PublicKey
 from nacl.bindings import crypto_aead_chacha20poly1305_ietf_decrypt, crypto_aead_chacha20poly1305_ietf_encrypt
@@ -16,13 +18,18 @@ from nacl.exceptions import CryptoError
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.ethereum import CURVE_ORDER as Q
 from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.types.primitives import DIGEST_BYTES
 
 G = bytes.fromhex("0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798")
-SHARE_BYTES = 97
+POINT_BYTES = 33
+SCALAR_BYTES = 32
+SHARE_BYTES = POINT_BYTES + 2 * SCALAR_BYTES
+BODY_NONCE = bytes(12)
+BODY_TAG_BYTES = 16
 
 
 def is_point(data: bytes) -> bool:
-    """Return whether the bytes are a compressed point. The point at infinity has no encoding."""
+    """Return whether the bytes are a compressed point, which the point at infinity never is ("Notation")."""
     try:
         return PublicKey(data).format() == data
     except ValueError:
@@ -30,45 +37,51 @@ def is_point(data: bytes) -> bool:
 
 
 def combine(*terms: tuple[int, bytes]) -> bytes:
-    """Return the sum of scalar·point. Raise `InvalidError` for a zero scalar, an invalid point or an infinite sum."""
+    """Return the sum of scalar·point over the terms, as the proofs of ciphertexts and shares use it (H1, H2).
+
+    Raise `InvalidError` for a zero scalar, an invalid point or an infinite sum.
+    """
     require(all(scalar % Q for scalar, _ in terms), "a scalar must not be zero")
     try:
-        products = [PublicKey(point).multiply((scalar % Q).to_bytes(32)) for scalar, point in terms]
+        products = [PublicKey(point).multiply((scalar % Q).to_bytes(SCALAR_BYTES)) for scalar, point in terms]
         return PublicKey.combine_keys(products).format()
     except ValueError:
         raise InvalidError("every point must be on the curve and finite") from None
 
 
 def hash_to_scalar(tag: Tag, *parts: bytes) -> int:
-    """Return Hq(tag ‖ parts)."""
+    """Return Hq(tag ‖ parts), which is their SHA-512 hash modulo the order of the curve ("Notation")."""
     return int.from_bytes(sha512(b"".join((tag.value, *parts))).digest()) % Q
 
 
 def evaluate(polynomial: Sequence[int], index: int) -> int:
-    """Return the polynomial's value for a share, which is that at index + 1. The constant comes first."""
+    """Return the polynomial's value for a share, which is that at index + 1 (H1). The constant comes first."""
     return sum(coefficient * pow(index + 1, degree, Q) for degree, coefficient in enumerate(polynomial)) % Q
 
 
-def _read_scalar(data: bytes) -> int:
-    require(int.from_bytes(data) < Q, "a scalar must be reduced")
-    return int.from_bytes(data)
+def _read_scalar(reader: BytesIO) -> int:
+    """Read the next scalar of a ciphertext or a share, or raise `InvalidError` if it is not reduced (H1, H2)."""
+    scalar = int.from_bytes(reader.read(SCALAR_BYTES))
+    require(scalar < Q, "a scalar must be reduced")
+    return scalar
 
 
 @dataclass(frozen=True)
 class Recipients:
-    """The public key of each share, and the number of shares that decrypt."""
+    """The public key of each share, and the number of shares that decrypt (H1)."""
 
     keys: tuple[bytes, ...]
     threshold: int
 
     @property
     def digest(self) -> bytes:
+        """The recipients digest, with which a ciphertext begins (H1)."""
         return hash_tagged(Tag.RECIPIENTS, self.threshold.to_bytes(2), *self.keys)
 
 
 @dataclass(frozen=True)
 class Ciphertext:
-    """The parts of a valid ciphertext that decryption needs."""
+    """The parts of a valid ciphertext that decryption needs (H1)."""
 
     recipients: Recipients
     label: bytes
@@ -77,81 +90,133 @@ class Ciphertext:
 
 
 def encrypt_body(plaintext: bytes, label: bytes, secret: bytes) -> bytes:
-    """Return the body for the point `secret`, which is p(0)·G."""
+    """Return the body of a ciphertext, whose key derives from the point `secret`, which is p(0)·G (H1)."""
     key = hash_tagged(Tag.PVSS_KEY, label, secret)
-    return crypto_aead_chacha20poly1305_ietf_encrypt(plaintext, None, bytes(12), key)
+    return crypto_aead_chacha20poly1305_ietf_encrypt(plaintext, aad=None, nonce=BODY_NONCE, key=key)
 
 
-def deal(p: Sequence[int], r: Sequence[int], body: bytes, label: bytes, recipients: Recipients) -> bytes:
-    """Return the ciphertext that shares the polynomial p, with a proof that the polynomial r blinds (H1)."""
-    shares = [combine((evaluate(p, i), key)) for i, key in enumerate(recipients.keys)]
-    commitments = [combine((evaluate(r, i), key)) for i, key in enumerate(recipients.keys)]
-    e = hash_to_scalar(Tag.PVSS_DEALING, label, recipients.digest, *shares, *commitments, body)
-    z = [(e * p_j + r_j) % Q for p_j, r_j in zip(p, r, strict=True)]
-    return b"".join((recipients.digest, *shares, *(scalar.to_bytes(32) for scalar in (e, *z)), body))
+def deal(
+    polynomial: Sequence[int], blinding: Sequence[int], body: bytes, label: bytes, recipients: Recipients
+) -> bytes:
+    """Return the ciphertext that shares a polynomial among the recipients, with the sender's proof (H1).
+
+    The polynomial is p, the blinding r, the shares Y, the commitments A, the challenge e and the response z.
+    """
+    shares = []
+    commitments = []
+    for index, key in enumerate(recipients.keys):
+        shares.append(combine((evaluate(polynomial, index), key)))
+        commitments.append(combine((evaluate(blinding, index), key)))
+
+    challenge = hash_to_scalar(Tag.PVSS_DEALING, label, recipients.digest, *shares, *commitments, body)
+    response = [(challenge * secret + mask) % Q for secret, mask in zip(polynomial, blinding, strict=True)]
+
+    proof = [scalar.to_bytes(SCALAR_BYTES) for scalar in (challenge, *response)]
+    return b"".join((recipients.digest, *shares, *proof, body))
 
 
 def encrypt(plaintext: bytes, label: bytes, recipients: Recipients, seed: bytes) -> bytes:
     """Return a ciphertext whose polynomials are derived from 32 secret random bytes (H1)."""
-    t, entropy = recipients.threshold, hash_tagged(Tag.PVSS_NONCE, seed, label, recipients.digest, plaintext)
-    coefficients = [hash_to_scalar(Tag.PVSS_NONCE, entropy, j.to_bytes(2)) for j in range(2 * t)]
-    p, r = coefficients[:t], coefficients[t:]
-    return deal(p, r, encrypt_body(plaintext, label, combine((p[0], G))), label, recipients)
+    threshold = recipients.threshold
+    entropy = hash_tagged(Tag.PVSS_NONCE, seed, label, recipients.digest, plaintext)
+    coefficients = [hash_to_scalar(Tag.PVSS_NONCE, entropy, index.to_bytes(2)) for index in range(2 * threshold)]
+    polynomial = coefficients[:threshold]
+    blinding = coefficients[threshold:]
+
+    secret = combine((polynomial[0], G))
+    body = encrypt_body(plaintext, label, secret)
+    return deal(polynomial, blinding, body, label, recipients)
 
 
 def verify_ciphertext(data: bytes, label: bytes, recipients: Recipients) -> Ciphertext:
-    """Return the parsed ciphertext, or raise `InvalidError` (H1)."""
-    n, t = len(recipients.keys), recipients.threshold
-    require(len(data) >= 64 + 33 * n + 32 * t, "the ciphertext must have all its fields")
-    require(data[:32] == recipients.digest, "the ciphertext must be for these recipients")
-    shares, rest = tuple(data[32 + 33 * i :][:33] for i in range(n)), data[32 + 33 * n :]
-    e, *z = (_read_scalar(rest[32 * j :][:32]) for j in range(t + 1))
-    body = rest[32 * (t + 1) :]
-    commitments = [combine((evaluate(z, i), key), (-e, shares[i])) for i, key in enumerate(recipients.keys)]
+    """Parse a ciphertext and verify the sender's proof, or raise `InvalidError` (H1).
+
+    The shares are Y, the commitments A, the challenge e and the response z.
+    """
+    min_bytes = DIGEST_BYTES + POINT_BYTES * len(recipients.keys) + SCALAR_BYTES * (1 + recipients.threshold)
+    require(len(data) >= min_bytes, "the ciphertext must have all its fields")
+
+    reader = BytesIO(data)
+    recipients_digest = reader.read(DIGEST_BYTES)
+    require(recipients_digest == recipients.digest, "the ciphertext must be for these recipients")
+    shares = tuple(reader.read(POINT_BYTES) for _ in recipients.keys)
+    challenge = _read_scalar(reader)
+    response = [_read_scalar(reader) for _ in range(recipients.threshold)]
+    body = reader.read()
+
+    commitments = []
+    for index, key in enumerate(recipients.keys):
+        commitments.append(combine((evaluate(response, index), key), (-challenge, shares[index])))
+
     expected = hash_to_scalar(Tag.PVSS_DEALING, label, recipients.digest, *shares, *commitments, body)
-    require(e == expected, "the sender's proof must be valid")
+    require(challenge == expected, "the sender's proof must be valid")
     return Ciphertext(recipients, label, shares, body)
 
 
 def make_statement(ciphertext: Ciphertext, index: int, share: bytes) -> bytes:
-    """Return what the proof of a decryption share is about (H2)."""
-    key, encrypted = ciphertext.recipients.keys[index], ciphertext.encrypted_shares[index]
+    """Return the statement that the proof of a decryption share covers (H2)."""
+    key = ciphertext.recipients.keys[index]
+    encrypted = ciphertext.encrypted_shares[index]
     return ciphertext.label + index.to_bytes(2) + key + encrypted + share
 
 
 def create_share(ciphertext: Ciphertext, index: int, secret_key: bytes) -> bytes:
-    """Return a decryption share with its proof (H2)."""
-    x = int.from_bytes(secret_key)
-    share = combine((pow(x, -1, Q), ciphertext.encrypted_shares[index]))
+    """Return a decryption share with its proof (H2).
+
+    The secret is x, the share S, the nonce k, the challenge c and the response s.
+    """
+    secret = int.from_bytes(secret_key)
+    share = combine((pow(secret, -1, Q), ciphertext.encrypted_shares[index]))
+
     statement = make_statement(ciphertext, index, share)
-    k = hash_to_scalar(Tag.PVSS_NONCE, secret_key, statement)
-    c = hash_to_scalar(Tag.PVSS_SHARE, statement, combine((k, G)), combine((k, share)))
-    return share + c.to_bytes(32) + ((k + c * x) % Q).to_bytes(32)
+    nonce = hash_to_scalar(Tag.PVSS_NONCE, secret_key, statement)
+    challenge = hash_to_scalar(Tag.PVSS_SHARE, statement, combine((nonce, G)), combine((nonce, share)))
+    response = (nonce + challenge * secret) % Q
+    return share + challenge.to_bytes(SCALAR_BYTES) + response.to_bytes(SCALAR_BYTES)
 
 
 def is_valid_share(ciphertext: Ciphertext, index: int, data: bytes) -> bool:
-    """Return whether the bytes are this decryption share (H2)."""
+    """Return whether the bytes are the decryption share with this index, with a valid proof (H2).
+
+    The share is S, the challenge c, the response s, and the two commitments are U and V.
+    """
+    if len(data) != SHARE_BYTES:
+        return False
+
+    reader = BytesIO(data)
     try:
-        require(len(data) == SHARE_BYTES, "a share must have 97 bytes")
-        share, c, s = data[:33], _read_scalar(data[33:65]), _read_scalar(data[65:])
-        first = combine((s, G), (-c, ciphertext.recipients.keys[index]))
-        second = combine((s, share), (-c, ciphertext.encrypted_shares[index]))
+        share = reader.read(POINT_BYTES)
+        challenge = _read_scalar(reader)
+        response = _read_scalar(reader)
+        key_commitment = combine((response, G), (-challenge, ciphertext.recipients.keys[index]))
+        share_commitment = combine((response, share), (-challenge, ciphertext.encrypted_shares[index]))
     except InvalidError:
         return False
-    return c == hash_to_scalar(Tag.PVSS_SHARE, make_statement(ciphertext, index, share), first, second)
+
+    statement = make_statement(ciphertext, index, share)
+    return challenge == hash_to_scalar(Tag.PVSS_SHARE, statement, key_commitment, share_commitment)
+
+
+def _compute_lagrange_coefficient(index: int, indices: Iterable[int]) -> int:
+    """Return the weight λ of one decryption share when the shares with these indices are combined (H2)."""
+    numerator = 1
+    denominator = 1
+    for other in indices:
+        if other != index:
+            numerator *= other + 1
+            denominator *= other - index
+    return numerator * pow(denominator, -1, Q)
 
 
 def decrypt(ciphertext: Ciphertext, shares: Mapping[int, bytes]) -> bytes | None:
     """Return the message from at least a threshold of valid shares, or None if the ciphertext has none (H2)."""
     terms = []
-    for i, share in shares.items():
-        numerator = denominator = 1
-        for j in shares.keys() - {i}:
-            numerator, denominator = numerator * (j + 1), denominator * (j - i)
-        terms.append((numerator * pow(denominator, -1, Q), share[:33]))
+    for index, share in shares.items():
+        terms.append((_compute_lagrange_coefficient(index, shares.keys()), share[:POINT_BYTES]))
+
     try:
         key = hash_tagged(Tag.PVSS_KEY, ciphertext.label, combine(*terms))
-        require(len(ciphertext.body) >= 16, "the body must have a tag")
-        return crypto_aead_chacha20poly1305_ietf_decrypt(ciphertext.body, None, bytes(12), key)
+        require(len(ciphertext.body) >= BODY_TAG_BYTES, "the body must have a tag")
+        return crypto_aead_chacha20poly1305_ietf_decrypt(ciphertext.body, aad=None, nonce=BODY_NONCE, key=key)
     except (InvalidError, CryptoError):
         return None

@@ -10,9 +10,19 @@ from dataclasses import dataclass, field
 
 from sequencer_spec.encoding import require
 
-DATA, WINDOW_UPDATE, PING, GO_AWAY = range(4)
-SYN, ACK = 1, 2
-PEER_STREAM, OWN_STREAM = 1, 2
+# These are the types of yamux frames.
+DATA = 0
+WINDOW_UPDATE = 1
+PING = 2
+GO_AWAY = 3
+
+# These are their flags.
+SYN = 1
+ACK = 2
+
+PEER_STREAM = 1
+OWN_STREAM = 2
+LENGTH_PREFIX_BYTES = 4
 INITIAL_WINDOW_BYTES = 256 << 10
 WINDOW_UPDATE_BYTES = 128 << 10
 MAX_STREAMS = 16
@@ -23,7 +33,7 @@ MAX_MESSAGE_BYTES = {"votes": 1 << 20, "data": 4 << 20}
 
 @dataclass(frozen=True)
 class Frame:
-    """A yamux frame. `value` is the length of the body, a window increment or the id of a ping."""
+    """A yamux frame ("Transport"). `value` is the length of the body, a window increment or the id of a ping."""
 
     version: int
     type: int
@@ -35,7 +45,7 @@ class Frame:
 
 @dataclass
 class Session:
-    """What the receiver knows. A function that raises `InvalidError` closes the connection."""
+    """What the receiver of a stream knows ("Streams"). A function that raises `InvalidError` closes the connection."""
 
     max_message_bytes: int
     window: int
@@ -55,33 +65,40 @@ class Session:
 
 
 def open_session(name: str) -> Session:
-    """Return a stream whose window has been extended by its largest message."""
+    """Return a stream whose window has been extended by its largest message ("Flow control")."""
     return Session(MAX_MESSAGE_BYTES[name], INITIAL_WINDOW_BYTES + MAX_MESSAGE_BYTES[name])
 
 
 def get_next_length(session: Session) -> int | None:
-    """Return the length of the next message once all of it has arrived (p2p#framing)."""
-    if len(session.unread) < 4:
+    """Return the length that precedes the next message, once all of that message has arrived ("Framing")."""
+    if len(session.unread) < LENGTH_PREFIX_BYTES:
         return None
-    length = int.from_bytes(session.unread[:4], "big")
+    length = int.from_bytes(session.unread[:LENGTH_PREFIX_BYTES], "big")
     require(length <= session.max_message_bytes, "a message fits the stream's limit")
-    return length if len(session.unread) >= 4 + length else None
+    return length if len(session.unread) >= LENGTH_PREFIX_BYTES + length else None
 
 
 def deliver_messages(session: Session) -> None:
-    """Give the consumer the complete messages in order, and extend the window (p2p#streams, p2p#flow-control)."""
-    while (length := get_next_length(session)) is not None and not session.is_consumer_busy:
-        session.messages.append(session.unread[4 : 4 + length])
-        session.unread = session.unread[4 + length :]
+    """Give the consumer the complete messages in order, and extend the window ("Streams", "Flow control")."""
+    while True:
+        length = get_next_length(session)
+        if length is None or session.is_consumer_busy:
+            return
+
+        end = LENGTH_PREFIX_BYTES + length
+        session.messages.append(session.unread[LENGTH_PREFIX_BYTES:end])
+        session.unread = session.unread[end:]
         session.partial_intervals = 0
-        session.consumed += 4 + length
+
+        session.consumed += end
         if session.consumed >= WINDOW_UPDATE_BYTES:
             session.window += session.consumed
-            session.consumed, session.has_sent = 0, True
+            session.consumed = 0
+            session.has_sent = True
 
 
 def open_stream(session: Session, stream: int) -> None:
-    """Accept a yamux stream that the peer opens (p2p#flow-control)."""
+    """Accept a yamux stream that the peer opens, if its id is new and the limit allows it ("Flow control")."""
     require(stream % 2 == 1 and stream not in session.streams, "a new yamux stream has an unused id of the peer")
     require(len(session.streams) < MAX_STREAMS, "at most 16 yamux streams are open")
     session.streams.add(stream)
@@ -89,15 +106,17 @@ def open_stream(session: Session, stream: int) -> None:
 
 
 def receive_frame(session: Session, frame: Frame) -> None:
-    """Process one frame, whether or not the consumer is busy (p2p#flow-control)."""
+    """Process one yamux frame within the window, whether or not the consumer is busy ("Flow control")."""
     session.has_received = True
     require(frame.version == 0 and frame.type <= GO_AWAY, "a frame has a known version and type")
     require(frame.type != GO_AWAY, "the peer has not left")
+
     if frame.type == PING:
         if frame.flags & SYN:
             session.answered_pings.append(frame.value)
             session.has_sent = True
         return
+
     if frame.flags & SYN:
         open_stream(session, frame.stream)
     if frame.type == DATA and frame.stream == PEER_STREAM:
@@ -108,13 +127,16 @@ def receive_frame(session: Session, frame: Frame) -> None:
 
 
 def end_interval(session: Session) -> None:
-    """End a heartbeat interval of one second (p2p#keepalive-and-closing)."""
+    """End a second: ping an idle peer, and disconnect a silent or stalled one ("Keepalive and closing")."""
     session.silent_intervals = 0 if session.has_received else session.silent_intervals + 1
     require(session.silent_intervals < MAX_SILENT_INTERVALS, "the peer sends something")
+
     is_idle = not (session.has_sent and session.has_received)
-    session.has_sent, session.has_received = is_idle, False
+    session.has_sent = is_idle
+    session.has_received = False
     if is_idle:
         session.pings += 1
+
     if session.unread and get_next_length(session) is None:
         session.partial_intervals += 1
         require(session.partial_intervals <= MAX_PARTIAL_INTERVALS, "a message is completed in time")

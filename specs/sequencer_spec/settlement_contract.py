@@ -14,17 +14,31 @@ from typing import NamedTuple
 
 from eth_hash.auto import keccak
 
-from sequencer_spec.claims import ClaimKind, Sibling, SumNode
+from sequencer_spec.claims import LEAF_PREFIX, SUM_BYTES, ClaimKind, Sibling, SumNode, join_nodes
 from sequencer_spec.encoding import require
+from sequencer_spec.ethereum import encode_words
 from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.types.inbox import CHECKPOINT, DEPOSIT, FORCED_ITEM, FREEZE, extend_hash
+from sequencer_spec.types.inbox import (
+    CHECKPOINT,
+    DEPOSIT,
+    FORCED_ITEM,
+    FREEZE,
+    GWEI_FIELD,
+    MAX_FORCED_ITEM_BYTES,
+    SENDER_FIELD,
+    extend_hash,
+    get_entry_kind,
+)
 from sequencer_spec.types.l1 import recover_l1_signer
-from sequencer_spec.types.primitives import Digest, L1Address
+from sequencer_spec.types.primitives import L1_ADDRESS_BYTES, Digest, L1Address
 
 GWEI = 10**9
 BASE_PRICE_WEI = 10_000 * GWEI
 MAX_SUPPLY = 2**62 - 1
 SIGNATURE_BYTES = 65
+FORCED_ITEM_UNITS = 16
+FORCED_BYTES_PER_UNIT = 32
+UNITS_PER_PRICE_DOUBLING = 256
 
 
 class Checkpoint(NamedTuple):
@@ -41,7 +55,7 @@ class Checkpoint(NamedTuple):
 
 
 class Leaf(NamedTuple):
-    """A claim as a caller presents it, whose kind and amount can be invalid."""
+    """A claim as a caller presents it, whose kind and amount can be invalid (B6)."""
 
     kind: int
     id: Digest
@@ -51,7 +65,7 @@ class Leaf(NamedTuple):
 
 @dataclass(frozen=True)
 class Call:
-    """The circumstances of a call."""
+    """The sender, the value and the time of a call to the contract."""
 
     sender: L1Address
     wei: int
@@ -63,7 +77,7 @@ class Call:
 
 @dataclass
 class Contract:
-    """The contract's storage."""
+    """The contract's storage: its latest checkpoint (B2), its inbox (B3) and what it has paid (B6)."""
 
     chain_id: int
     address: L1Address
@@ -86,14 +100,17 @@ class Contract:
 
 
 def hash_checkpoint(contract: Contract, checkpoint: Checkpoint) -> Digest:
-    """Return the hash that validators sign (B1)."""
-    return _hash_words(contract.chain_id, contract.address, *checkpoint)
+    """Return the hash that validators sign for a checkpoint, which also covers the chain and the contract (B1)."""
+    return keccak(encode_words([contract.chain_id, contract.address, *checkpoint]))
 
 
 def post_checkpoint(
     contract: Contract, call: Call, fields: Checkpoint, committee: Sequence[bytes], signers: int, signatures: bytes
 ) -> None:
-    """Accept the next checkpoint (B2)."""
+    """Accept the next epoch's checkpoint if it matches the inbox and a quorum has signed it (B2).
+
+    The checkpoint is appended to the inbox (B3), and the caller receives half of the fees of the newly covered entries.
+    """
     checkpoint = Checkpoint(*fields)
     covered = contract.entries[: checkpoint.inbox_count]
     require(not contract.is_frozen, "frozen")
@@ -103,13 +120,23 @@ def post_checkpoint(
     require(checkpoint.inbox_count == len(covered), "unknown inbox count")
     require(checkpoint.inbox_hash == extend_hash(ZERO_DIGEST, covered), "wrong inbox hash")
     require(checkpoint.ether_total == sum_deposits(covered), "wrong total")
-    verify_quorum(contract, hash_checkpoint(contract, checkpoint), committee, signers, signatures)
+    verify_quorum(
+        contract=contract,
+        digest=hash_checkpoint(contract, checkpoint),
+        committee=committee,
+        signers=signers,
+        signatures=signatures,
+    )
+
     fees_wei = sum(contract.entry_fees_wei[contract.consumed : len(covered)])
-    contract.epochs, contract.height, contract.consumed = checkpoint.epoch + 1, checkpoint.height, len(covered)
+    contract.epochs = checkpoint.epoch + 1
+    contract.height = checkpoint.height
+    contract.consumed = len(covered)
     contract.tree = SumNode(checkpoint.ether_root, checkpoint.ether_total)
     contract.committee_hash = checkpoint.next_committee_hash
+
     _append(contract, call, CHECKPOINT, checkpoint.epoch.to_bytes(8) + checkpoint.height.to_bytes(8))
-    if fees_wei:
+    if fees_wei > 0:
         call.send(call.sender, fees_wei // 2)
 
 
@@ -119,13 +146,18 @@ def verify_quorum(
     """Check that a quorum of the expected committee has signed (B2). A member is an address and a 12-byte power."""
     require(keccak(b"".join(committee)) == contract.committee_hash, "wrong committee")
     require(signers >> len(committee) == 0, "unknown signer")
-    members = [member for index, member in enumerate(committee) if signers >> index & 1]
+    members = [member for index, member in enumerate(committee) if signers & (1 << index)]
+
     require(len(signatures) == SIGNATURE_BYTES * len(members), "wrong number of signatures")
     for position, member in enumerate(members):
-        signature = signatures[SIGNATURE_BYTES * position :][:SIGNATURE_BYTES]
-        require(recover_l1_signer(digest, signature) == member[:20], "wrong signature")
-    power, total = (sum(int.from_bytes(member[20:]) for member in group) for group in (members, committee))
-    require(power >= total - (total - 1) // 3, "no quorum")
+        start = SIGNATURE_BYTES * position
+        signature = signatures[start : start + SIGNATURE_BYTES]
+        require(recover_l1_signer(digest, signature) == member[:L1_ADDRESS_BYTES], "wrong signature")
+
+    signed_power = sum(int.from_bytes(member[L1_ADDRESS_BYTES:]) for member in members)
+    total_power = sum(int.from_bytes(member[L1_ADDRESS_BYTES:]) for member in committee)
+    fault_power = (total_power - 1) // 3
+    require(signed_power >= total_power - fault_power, "no quorum")
 
 
 def deposit(contract: Contract, call: Call, rollup: int, recipient: bytes, amount: int) -> None:
@@ -133,26 +165,34 @@ def deposit(contract: Contract, call: Call, rollup: int, recipient: bytes, amoun
     require(not contract.is_frozen, "frozen")
     require(amount > 0, "empty deposit")
     require(sum_deposits(contract.entries) + amount <= MAX_SUPPLY, "supply overflow")
-    fee = add_load(contract, call, 1)
-    _append(contract, call, DEPOSIT, call.sender + rollup.to_bytes(4) + recipient + amount.to_bytes(8), fee)
-    _collect(call, amount * GWEI + fee)
+
+    fee_wei = add_load(contract, call, units=1)
+    body = call.sender + rollup.to_bytes(4) + recipient + amount.to_bytes(8)
+    _append(contract, call, kind=DEPOSIT, body=body, fee_wei=fee_wei)
+    _collect(call, amount * GWEI + fee_wei)
 
 
 def force(contract: Contract, call: Call, item: bytes) -> None:
     """Append a forced item to the inbox ("Inbox entries and fees")."""
     require(not contract.is_frozen, "frozen")
-    require(1 <= len(item) <= 4_096, "wrong item size")
-    units = 16 + len(item) // 32
-    fee = units * add_load(contract, call, units)
-    _append(contract, call, FORCED_ITEM, call.sender + item, fee)
-    _collect(call, fee)
+    require(1 <= len(item) <= MAX_FORCED_ITEM_BYTES, "wrong item size")
+
+    units = FORCED_ITEM_UNITS + len(item) // FORCED_BYTES_PER_UNIT
+    price_wei = add_load(contract, call, units)
+    fee_wei = units * price_wei
+    _append(contract, call, kind=FORCED_ITEM, body=call.sender + item, fee_wei=fee_wei)
+    _collect(call, fee_wei)
 
 
 def add_load(contract: Contract, call: Call, units: int) -> int:
-    """Add an entry's units to the backlog, and return the price in wei that applied before."""
-    backlog = max(0, contract.backlog - (call.time - contract.backlog_time))
-    contract.backlog, contract.backlog_time = backlog + units, call.time
-    return BASE_PRICE_WEI << backlog // 256
+    """Add an entry's units to the backlog, and return the earlier price in wei ("Inbox entries and fees")."""
+    elapsed_seconds = call.time - contract.backlog_time
+    backlog = max(0, contract.backlog - elapsed_seconds)
+    contract.backlog = backlog + units
+    contract.backlog_time = call.time
+
+    doublings = backlog // UNITS_PER_PRICE_DOUBLING
+    return BASE_PRICE_WEI << doublings
 
 
 def withdraw(contract: Contract, call: Call, leaf: Leaf, path: Sequence[Sibling]) -> None:
@@ -165,24 +205,25 @@ def pay_claim(contract: Contract, call: Call, leaf: Leaf, path: Sequence[Sibling
     """Pay the part of a claim that has not been paid (B6)."""
     root = compute_root(leaf, path)
     require(root.digest == contract.tree.digest, "wrong root")
-    require(root.total == contract.tree.total, "wrong sum")
+    require(root.sum == contract.tree.sum, "wrong sum")
+
     due = leaf.amount - contract.paid[leaf.id, leaf.payee]
     require(due > 0, "already paid")
-    require(contract.paid.total() + due <= contract.tree.total, "insolvent")
+    require(contract.paid.total() + due <= contract.tree.sum, "insolvent")
+
     contract.paid[leaf.id, leaf.payee] = leaf.amount
     call.send(leaf.payee, due * GWEI)
 
 
 def compute_root(leaf: Leaf, path: Sequence[Sibling]) -> SumNode:
-    """Return the node to which a path leads (B6, S4)."""
-    node = SumNode(
-        sha256(bytes([0, leaf.kind]) + leaf.id + leaf.payee + leaf.amount.to_bytes(16)).digest(), leaf.amount
-    )
-    for digest, total, is_left in path:
-        left, right = (SumNode(digest, total), node) if is_left else (node, SumNode(digest, total))
-        require(left.total + right.total < 2**128, "sum overflow")
-        data = b"\1" + left.digest + left.total.to_bytes(16) + right.digest + right.total.to_bytes(16)
-        node = SumNode(sha256(data).digest(), left.total + right.total)
+    """Return the root to which a presented claim's path leads, unless a sum overflows 128 bits (B6, S4)."""
+    claim = bytes([leaf.kind]) + leaf.id + leaf.payee + leaf.amount.to_bytes(SUM_BYTES)
+    node = SumNode(sha256(LEAF_PREFIX + claim).digest(), leaf.amount)
+
+    for digest, sibling_sum, is_left in path:
+        require(node.sum + sibling_sum < 2**128, "sum overflow")
+        sibling = SumNode(digest, sibling_sum)
+        node = join_nodes(sibling, node) if is_left else join_nodes(node, sibling)
     return node
 
 
@@ -202,19 +243,20 @@ def exit_claim(contract: Contract, call: Call, leaf: Leaf, path: Sequence[Siblin
 
 
 def refund(contract: Contract, call: Call, index: int, entry: bytes) -> None:
-    """Return a waiting deposit after the freeze (B10)."""
+    """Refund a waiting deposit to its sender after the freeze, once (B10)."""
     require(contract.is_frozen, "not frozen")
     require(index >= contract.consumed, "not waiting")
-    require(contract.entries[index : index + 1] == [entry], "wrong entry")
-    require(entry[0] == DEPOSIT, "not a deposit")
+    require(index < len(contract.entries) and contract.entries[index] == entry, "wrong entry")
+    require(get_entry_kind(entry) == DEPOSIT, "not a deposit")
     require(index not in contract.refunded, "already refunded")
+
     contract.refunded.add(index)
-    call.send(entry[1:21], sum_deposits([entry]) * GWEI)
+    call.send(entry[SENDER_FIELD], sum_deposits([entry]) * GWEI)
 
 
 def hash_approval(contract: Contract, genesis_hash: Digest, committee_hash: Digest) -> Digest:
     """Return the hash that validators sign to approve a continuation (U5)."""
-    return _hash_words(contract.chain_id, contract.address, contract.epochs, genesis_hash, committee_hash)
+    return keccak(encode_words([contract.chain_id, contract.address, contract.epochs, genesis_hash, committee_hash]))
 
 
 def hand_over(
@@ -226,30 +268,33 @@ def hand_over(
     signers: int,
     signatures: bytes,
 ) -> None:
-    """Expect the checkpoints of a continuation from now on (U5)."""
+    """Hand the contract over to the committee of a continuation that a quorum has approved (U5)."""
     require(not contract.is_frozen, "frozen")
     require(committee_hash != contract.committee_hash, "same committee")
-    verify_quorum(contract, hash_approval(contract, genesis_hash, committee_hash), committee, signers, signatures)
+    verify_quorum(
+        contract=contract,
+        digest=hash_approval(contract, genesis_hash, committee_hash),
+        committee=committee,
+        signers=signers,
+        signatures=signatures,
+    )
     contract.committee_hash = committee_hash
 
 
 def sum_deposits(entries: Sequence[bytes]) -> int:
-    """Return the amount that the entries deposit."""
-    return sum(int.from_bytes(entry[57:]) for entry in entries if entry[0] == DEPOSIT)
+    """Return the sum of the deposits among inbox entries, which a checkpoint's total must equal (B2)."""
+    return sum(int.from_bytes(entry[GWEI_FIELD]) for entry in entries if get_entry_kind(entry) == DEPOSIT)
 
 
 def _append(contract: Contract, call: Call, kind: int, body: bytes, fee_wei: int = 0) -> None:
+    """Append an entry to the inbox, and record its time and its fee (B3)."""
     contract.entries.append(bytes([kind]) + body)
     contract.entry_times.append(call.time)
     contract.entry_fees_wei.append(fee_wei)
 
 
 def _collect(call: Call, cost_wei: int) -> None:
+    """Check that a call pays for its entry, and return any value above that ("Inbox entries and fees")."""
     require(call.wei >= cost_wei, "too little value")
     if call.wei > cost_wei:
         call.send(call.sender, call.wei - cost_wei)
-
-
-def _hash_words(*values: int | bytes) -> Digest:
-    """Hash the ABI encoding of static values."""
-    return keccak(b"".join(each.to_bytes(32) if isinstance(each, int) else each.rjust(32, b"\0") for each in values))

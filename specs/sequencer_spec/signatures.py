@@ -8,6 +8,7 @@ from nacl.exceptions import BadSignatureError
 from nacl.signing import SigningKey, VerifyKey
 
 from sequencer_spec.encoding import DecodeError, require
+from sequencer_spec.hashing import ZERO_DIGEST
 
 SCHEME = "ed25519-libsodium-1"
 
@@ -37,13 +38,24 @@ EQUIVOCATIONS = {
 """The kinds of the two signatures of an equivocation, by the number of the rule."""
 
 
+def check_digest_order(rule: int, first: tuple[bytes, bytes], second: tuple[bytes, bytes]) -> None:
+    """Check that an equivocation's two pairs of digest and signature have their canonical order ("Evidence")."""
+    first_kind, _ = EQUIVOCATIONS[rule]
+    first_digest, _ = first
+    second_digest, _ = second
+    if first_kind == SignatureKind.NULLIFY:
+        require(first_digest == ZERO_DIGEST, "a nullify vote has the zero digest")
+    else:
+        require(first_digest < second_digest, "the first digest must be less than the second")
+
+
 def get_public_key(seed: bytes) -> bytes:
     """Return the public key of a 32-byte seed (RFC 8032)."""
     return bytes(SigningKey(seed).verify_key)
 
 
 def sign(seed: bytes, message: bytes) -> bytes:
-    """Return the deterministic signature of RFC 8032."""
+    """Return the deterministic Ed25519 signature of a message (RFC 8032)."""
     return SigningKey(seed).sign(message).signature
 
 
@@ -57,7 +69,7 @@ def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
 
 
 def is_valid_public_key(public_key: bytes) -> bool:
-    """Return whether the key canonically encodes a point of prime order, as those in a genesis must."""
+    """Return whether the key canonically encodes a point of prime order, as those in a genesis must (G3)."""
     return crypto_core_ed25519_is_valid_point(public_key)
 
 
@@ -72,12 +84,13 @@ def compute_client_signing_bytes(bundle_id: bytes) -> bytes:
 
 
 def encode_signers(signers: Iterable[int]) -> bytes:
-    """Return the shortest bitmap in which bit i is set for each signer i."""
+    """Return the shortest bitmap in which bit i is set for each signer i ("Signer bitmaps")."""
     bits = sum(1 << signer for signer in set(signers))
     return bits.to_bytes((bits.bit_length() + 7) // 8, "little")
 
 
 def decode_signers(bitmap: bytes) -> tuple[int, ...]:
-    """Return the signers in ascending order, or raise `DecodeError`."""
+    """Return the signers of a bitmap in ascending order, or raise `DecodeError` ("Signer bitmaps")."""
     require(not bitmap.endswith(b"\0"), "a bitmap must not end with a zero byte", DecodeError)
-    return tuple(signer for signer in range(8 * len(bitmap)) if bitmap[signer // 8] >> signer % 8 & 1)
+    bits = int.from_bytes(bitmap, "little")
+    return tuple(signer for signer in range(bits.bit_length()) if bits & (1 << signer))

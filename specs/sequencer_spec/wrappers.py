@@ -1,14 +1,24 @@
 """The Ethereum legs of a wrapper (wrappers.md, A36)."""
 
 from functools import lru_cache
+from math import ceil
 from typing import NamedTuple
 
 from eth_hash.auto import keccak
 
-from sequencer_spec.encoding import DecodeError, decode, encode
-from sequencer_spec.ethereum import MIN_BASE_FEE, Transaction, decode_transaction, get_address
+from sequencer_spec.encoding import DecodeError, decode, encode, require
+from sequencer_spec.ethereum import (
+    BASE_GAS,
+    MIN_BASE_FEE,
+    SET_CODE_TYPE,
+    WORD_BYTES,
+    Transaction,
+    decode_transaction,
+    get_address,
+    is_sole_marker,
+)
 from sequencer_spec.evm_mailbox import Message
-from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.types.bundle import Bundle, Leg, TimeWindow
 from sequencer_spec.types.encryption import compute_payer_marker
 from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup
@@ -17,6 +27,9 @@ from sequencer_spec.types.outcome import Reason
 from sequencer_spec.types.primitives import Digest, RollupId
 
 MAX_WRAPPER_GAS = 8_000_000
+ENTRY_BYTE_GAS = 4
+DELIVERY_GAS = 70_000
+DELIVERY_WORD_GAS = 25_000
 PERMIT_GAS = 50_000
 """What a leg that sends messages adds to the declared gas of a geth rollup."""
 COURIER_KEY = keccak(b"sequencer courier")
@@ -25,7 +38,7 @@ _decode_transaction = lru_cache(1_024)(decode_transaction)
 
 
 class WrappedTransaction(NamedTuple):
-    """A transaction, with the index and the rollup of its leg, and its declared messages by key."""
+    """A transaction, with the index and the rollup of its leg, and its declared messages by key (A36)."""
 
     position: int
     rollup: RollupId
@@ -34,76 +47,109 @@ class WrappedTransaction(NamedTuple):
 
 
 def get_valid_until(bundle: Bundle) -> int:
-    """Return the last second at which a wrapper may run, or 0 if it is plain."""
-    first = next(leg for leg in bundle.legs if leg.gas)
-    return max((each.high_ms // 1_000 for each in first.conditions if isinstance(each, TimeWindow)), default=0)
+    """Return the last second at which a wrapper may run, or 0 if it is plain (A36)."""
+    first = next(leg for leg in bundle.legs if leg.gas > 0)
+    windows = [condition for condition in first.conditions if isinstance(condition, TimeWindow)]
+    return max((window.high_ms // 1_000 for window in windows), default=0)
+
+
+def is_plain(bundle: Bundle) -> bool:
+    """Return whether a wrapper is plain: it has no deadline, and carries unrelated transactions (A36)."""
+    return get_valid_until(bundle) == 0
 
 
 def is_opaque(bundle: Bundle, genesis: Genesis) -> bool:
-    """Return whether only executors check the wrapper's entries."""
-    rollups = [genesis.get_rollup(leg.rollup) for leg in bundle.legs if leg.gas]
+    """Return whether a wrapper's Ethereum legs are all on attested rollups, so only executors decode them (A36)."""
+    rollups = [genesis.get_rollup(leg.rollup) for leg in bundle.legs if leg.gas > 0]
     return all(rollup.executors and not rollup.is_secured for rollup in rollups)
 
 
 def compute_entry_gas(entry: bytes) -> int:
-    """Return the least gas that an opaque wrapper declares for an entry."""
-    return max(21_000, 4 * len(entry))
+    """Return the least gas that an opaque wrapper declares for an entry (A36)."""
+    return max(BASE_GAS, ENTRY_BYTE_GAS * len(entry))
 
 
 def find_defect(transaction: Transaction, rollup: Rollup, bundle: Bundle, genesis: Genesis) -> Reason | None:
-    """Return the reason for which a transaction fails step 3, if it does."""
+    """Return why a wrapper must not carry a transaction, given its chain, sender, fee and markers (A36, step 3)."""
+    if transaction.chain_id != rollup.chain_id:
+        return Reason.WRONG_CHAIN
+    if transaction.sender == COURIER:
+        return Reason.BAD_SIGNATURE
+
     has_own_fees = rollup.vm != EVM_VM or (genesis.is_development and not rollup.executors)
-    is_plain = get_valid_until(bundle) == 0
-    for condition, reason in (
-        (transaction.chain_id == rollup.chain_id, Reason.WRONG_CHAIN),
-        (transaction.sender != COURIER, Reason.BAD_SIGNATURE),
-        (transaction.max_fee >= MIN_BASE_FEE or has_own_fees, Reason.UNDERPRICED),
-        (transaction.payer_markers in ([], [(compute_payer_marker(bundle),)]), Reason.BAD_BINDING),
-        (FORCED_ONLY_ADDRESS not in dict(transaction.access_list), Reason.BAD_BINDING),
-        (not transaction.markers if is_plain else transaction.type != 4, Reason.BAD_BINDING),
-    ):
-        if not condition:
-            return reason
+    if transaction.max_fee < MIN_BASE_FEE and not has_own_fees:
+        return Reason.UNDERPRICED
+
+    if transaction.payer_markers and not is_sole_marker(transaction.payer_markers, compute_payer_marker(bundle)):
+        return Reason.BAD_BINDING
+    if any(address == FORCED_ONLY_ADDRESS for address, _ in transaction.access_list):
+        return Reason.BAD_BINDING
+    if transaction.markers and is_plain(bundle):
+        return Reason.BAD_BINDING
+    if transaction.type == SET_CODE_TYPE and not is_plain(bundle):
+        return Reason.BAD_BINDING
     return None
 
 
+def _decode_entry(entry: bytes, rollup: Rollup) -> Transaction:
+    """Return the transaction in a wrapper's entry, or raise `DecodeError` if it is malformed (A36, step 2)."""
+    transaction = _decode_transaction(entry)
+    require(transaction.type != SET_CODE_TYPE or rollup.vm == EVM_VM, "a geth rollup has no type 4", DecodeError)
+    return transaction
+
+
 def _list_opaque_transactions(bundle: Bundle, genesis: Genesis) -> list[WrappedTransaction]:
+    """Return an opaque plain wrapper's transactions, skipping invalid entries and those above the spare gas (A36)."""
     (leg,) = bundle.legs
     rollup = genesis.get_rollup(leg.rollup)
     spare_gas = leg.gas - sum(map(compute_entry_gas, leg.entries))
+
     found = []
     for entry in leg.entries:
         try:
-            transaction = _decode_transaction(entry, rollup.vm == EVM_VM)
+            transaction = _decode_entry(entry, rollup)
         except DecodeError:
             continue
         extra_gas = transaction.gas - compute_entry_gas(entry)
         if find_defect(transaction, rollup, bundle, genesis) is None and extra_gas <= spare_gas:
             spare_gas -= extra_gas
-            found.append(WrappedTransaction(0, rollup.id, transaction, []))
+            found.append(WrappedTransaction(position=0, rollup=rollup.id, transaction=transaction, messages=[]))
     return found
 
 
 def list_transactions(bundle: Bundle, genesis: Genesis) -> list[WrappedTransaction]:
-    """Decode the entries of the Ethereum legs, or raise `DecodeError`. An opaque plain wrapper skips bad ones."""
-    if is_opaque(bundle, genesis) and get_valid_until(bundle) == 0:
+    """Return the transactions and declared messages of a wrapper's Ethereum legs (A36).
+
+    An opaque plain wrapper skips bad entries. In any other wrapper they raise `DecodeError`.
+    """
+    if is_opaque(bundle, genesis) and is_plain(bundle):
         return _list_opaque_transactions(bundle, genesis)
+
     found = []
     for position, leg in enumerate(bundle.legs):
-        count = 1 if get_valid_until(bundle) else len(leg.entries)
-        for raw in leg.entries[:count] if leg.gas else ():
-            transaction = _decode_transaction(raw, genesis.get_rollup(leg.rollup).vm == EVM_VM)
-            messages = [decode(entry, Message) for entry in leg.entries[count:]]
-            keyed = [(each.compute_key(genesis.get_rollup(leg.rollup).chain_id), each) for each in messages]
-            found.append(WrappedTransaction(position, leg.rollup, transaction, keyed))
+        if leg.gas == 0:
+            continue
+
+        rollup = genesis.get_rollup(leg.rollup)
+        if is_plain(bundle):
+            for entry in leg.entries:
+                found.append(WrappedTransaction(position, rollup.id, _decode_entry(entry, rollup), messages=[]))
+        else:
+            transaction_entry, *message_entries = leg.entries
+            transaction = _decode_entry(transaction_entry, rollup)
+            messages = [decode(entry, Message) for entry in message_entries]
+            keyed = [(message.compute_key(rollup.chain_id), message) for message in messages]
+            found.append(WrappedTransaction(position, rollup.id, transaction, keyed))
     return found
 
 
 def compute_extra(legs: list[tuple[int, Leg]]) -> Digest:
-    """Return the `extra` of the binding, given the other legs with their indices."""
-    return hash_tagged(Tag.OTHER_LEGS, encode([(index, leg.digest) for index, leg in legs])) if legs else bytes(32)
+    """Return the `extra` by which a wrapper's binding covers its other legs, given with their indices (A36, step 6)."""
+    if not legs:
+        return ZERO_DIGEST
+    return hash_tagged(Tag.OTHER_LEGS, encode([(index, leg.digest) for index, leg in legs]))
 
 
 def compute_delivery_gas(message: Message) -> int:
-    """Return what a message adds to the declared gas of a geth rollup."""
-    return 70_000 + 25_000 * -(-len(message.payload) // 32)
+    """Return what an arriving message adds to the declared gas of a wrapper's leg on a geth rollup (A36, step 5)."""
+    return DELIVERY_GAS + DELIVERY_WORD_GAS * ceil(len(message.payload) / WORD_BYTES)

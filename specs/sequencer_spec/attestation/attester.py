@@ -9,10 +9,11 @@ from typing import NamedTuple
 from sequencer_spec.attestation.client import Client
 from sequencer_spec.attestation.lists import ListId, compute_allowance, count_missing_final, group_undecided, is_missing
 from sequencer_spec.attestation.pool import Pool
-from sequencer_spec.attestation.prediction import Walk
+from sequencer_spec.attestation.prediction import predict_verdicts
 from sequencer_spec.attestation.watcher import Watcher, find_next_assertion
 from sequencer_spec.execution.commitment import get_certified_entry
 from sequencer_spec.execution.executor import make_root_attestation
+from sequencer_spec.execution.layout import MS_PER_SECOND
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.merkle import compute_root
 from sequencer_spec.signatures import get_public_key, sign
@@ -35,44 +36,46 @@ REFRESH_SECONDS = 32
 
 
 class Seat(NamedTuple):
-    """The rollup that a node executes, and its place and key among the executors."""
+    """The rollup that a node executes, and its place and key among the executors (A52)."""
 
     rollup: RollupId
     position: int
     secret_key: bytes
 
     def sign(self, genesis_hash: Digest, attestation: Attestation) -> ExecutorVote:
+        """Return the seat's vote on an attestation, of which a threshold form a certificate (A9)."""
         message = compute_attestation_signing_bytes(genesis_hash, attestation)
         return ExecutorVote(attestation, self.position, sign(self.secret_key, message))
 
 
 def are_roots_due(state: ChainState, rollup: RollupId, parent_ms: int) -> bool:
-    """Return whether the latest block makes a rollup's roots due for a reason other than sealing a geth block (A13)."""
+    """Return whether the latest block makes a rollup's roots due for a reason other than sealing a block (A13)."""
     own = make_root_attestation(state, rollup)
     last_change = state.changed.get(rollup, 0)
     has_decided = last_change == state.height or own.receipt_root != compute_root([])
-    if has_decided and not state.list_geth_rollups([rollup]):
+    if has_decided and not state.list_rollups_with_clients([rollup]):
         return True
-    second = state.block.time_ms // 1_000
-    parent_second = parent_ms // 1_000
-    _, resolved_height, state_root, _ = get_certified_entry(state, state.genesis.get_rollup(rollup))
-    is_outdated = state_root != own.state_root or resolved_height < last_change
+
+    second = state.block.time_ms // MS_PER_SECOND
+    parent_second = parent_ms // MS_PER_SECOND
+    certified = get_certified_entry(state, state.amended_genesis.get_rollup(rollup))
+    is_outdated = certified.state_root != own.state_root or certified.resolved_height < last_change
     if second > parent_second and is_outdated:
         return True
     return (second + rollup) // REFRESH_SECONDS > (parent_second + rollup) // REFRESH_SECONDS
 
 
 class SignedRevision(NamedTuple):
-    """A list that an executor has signed, with the height and the block time at which it did."""
+    """A list that an executor has signed, with the height and the block time at which it did (A14)."""
 
-    signed: VerdictList
+    verdict_list: VerdictList
     height: Height
     time_ms: int
 
 
 def is_revision_due(state: ChainState, verdicts: tuple[BundleVerdict, ...], last: SignedRevision) -> bool:
-    """Return whether a verdict is new, or is still missing so long after the last revision that it may be lost."""
-    if any(verdict not in last.signed.verdicts for verdict in verdicts):
+    """Return whether a list needs a revision, because a verdict is new or has been missing for too long (A14)."""
+    if any(verdict not in last.verdict_list.verdicts for verdict in verdicts):
         return True
     wait_ms = RESEND_TICKS * state.parameters.idle_ms
     is_old = state.height >= last.height + RESEND_HEIGHTS and state.block.time_ms >= last.time_ms + wait_ms
@@ -80,10 +83,13 @@ def is_revision_due(state: ChainState, verdicts: tuple[BundleVerdict, ...], last
 
 
 class Attester:
-    """What an executor remembers until it restarts."""
+    """What an executor has signed and still has to sign, which it remembers until it restarts (A13, A14)."""
 
     def __init__(self, seat: Seat, client: Client) -> None:
-        self.seat, self.client, self.watcher = seat, client, Watcher(seat.rollup, seat.secret_key)
+        """Start as an executor does after a restart, which counts the revisions of its lists from 0 (A14)."""
+        self.seat = seat
+        self.client = client
+        self.watcher = Watcher(seat.rollup, seat.secret_key)
         self.verdicts: dict[Digest, BundleVerdict] = {}
         """The latest verdict on each bundle."""
         self._revisions: dict[ListId, SignedRevision] = {}
@@ -94,8 +100,9 @@ class Attester:
         self._first_assertion: Assertion | None = None
 
     def on_executed(self, state: ChainState, parent_ms: int) -> None:
-        """Note the roots, heartbeat, assertion and upload that the latest block calls for."""
-        rollup, height = self.seat.rollup, state.height
+        """Note the roots, heartbeat, assertion and upload that the latest block makes due (A13, W10, W13)."""
+        rollup = self.seat.rollup
+        height = state.height
         has_sealed = self.client.on_executed(state)
         if rollup not in state.base:
             return
@@ -103,12 +110,18 @@ class Attester:
             self._roots.append((make_root_attestation(state, rollup), len(self.client.sealed)))
         if rollup in state.suspended and height % 2 == 0:
             self._due[HeartbeatAttestation.KIND] = HeartbeatAttestation(rollup, height)
+
         if rollup in state.secured and rollup not in state.proven:
             self.watcher.on_executed(state)
-            if (assertion := find_next_assertion(state, rollup)) and self._is_due(assertion):
+            assertion = find_next_assertion(state, rollup)
+            if assertion is not None and self._schedule_assertion(assertion):
                 self._due[Assertion.KIND] = assertion
 
-    def _is_due(self, assertion: Assertion) -> bool:
+    def _schedule_assertion(self, assertion: Assertion) -> bool:
+        """Return whether to sign an assertion now: at once for a new segment, and then every four heights (W10).
+
+        The first assertion on each segment is recorded, because those heights count from it.
+        """
         first = self._first_assertion
         if first is None or first.segment != assertion.segment:
             self._first_assertion = assertion
@@ -116,39 +129,65 @@ class Attester:
         return assertion.height % ASSERTION_HEIGHTS == 0 and assertion.height - first.height >= ASSERTION_HEIGHTS
 
     def sign_votes(self, state: ChainState, pool: Pool, lag: int) -> list[ExecutorVote]:
-        """Return the votes to publish now. `lag` is the number of final blocks that the node has not executed."""
-        rollup, position, secret_key = self.seat
+        """Sign the attestations that are due, unless the executor may not attest or has lost its seat (A13, A14, A52).
+
+        `lag` is the number of final blocks that the node has not executed.
+        """
         self.client.build_blocks(state)
-        is_frozen = rollup in state.frozen or self.client.is_contradicted
-        if (
-            rollup not in state.base
-            or is_frozen
-            or not self.client.chain.is_open
-            or lag > state.parameters.max_delivery_lag
-        ):
+        if not self._may_attest(state, lag):
             return []
+
+        self._complete_roots(state)
+        due = list(self._due.values())
+        due.extend(self._revise_lists(state, pool))
+        self._due = {}
+
+        executors = state.amended_genesis.get_rollup(self.seat.rollup).executors
+        if executors[self.seat.position].public_key != get_public_key(self.seat.secret_key):
+            return []
+        return [self.seat.sign(state.amended_genesis.hash, attestation) for attestation in due]
+
+    def _may_attest(self, state: ChainState, lag: int) -> bool:
+        """Return whether the rollup runs and is not frozen, its client works, and the lag is small (A12, A37, A13)."""
+        has_started = self.seat.rollup in state.base
+        is_frozen = self.seat.rollup in state.frozen or self.client.is_contradicted
+        is_lagging = lag > state.parameters.max_delivery_lag
+        return has_started and not is_frozen and self.client.chain.is_open and not is_lagging
+
+    def _complete_roots(self, state: ChainState) -> None:
+        """Make roots ready to sign once any client has built the block whose hash is their receipt root (A38)."""
         hashes = self.client.chain.hashes
-        while self._roots and self._roots[0][1] < len(hashes):
-            roots, sealed = self._roots.pop(0)
-            is_geth = state.list_geth_rollups([rollup])
-            self._due[roots.KIND] = replace(roots, receipt_root=hashes[sealed]) if is_geth else roots
-        due, self._due = [*self._due.values(), *self._revise_lists(state, pool)], {}
-        is_seated = state.genesis.get_rollup(rollup).executors[position].public_key == get_public_key(secret_key)
-        return [self.seat.sign(state.genesis.hash, each) for each in due if is_seated]
+        while self._roots:
+            roots, last_sealed = self._roots[0]
+            if last_sealed >= len(hashes):
+                return
+
+            del self._roots[0]
+            if state.list_rollups_with_clients([self.seat.rollup]):
+                roots = replace(roots, receipt_root=hashes[last_sealed])
+            self._due[roots.KIND] = roots
 
     def _revise_lists(self, state: ChainState, pool: Pool) -> Iterator[VerdictList]:
-        """Predict the verdicts again, and yield the lists that are due (A14)."""
-        for verdict in Walk(state, self.seat.rollup, pool.list_believed(), self.client).verdicts:
+        """Predict the verdicts again, and record and yield each list whose first or next revision is due (A14).
+
+        Once a part's allowance is used up, its list is revised only if it has a missing final verdict.
+        """
+        predicted = predict_verdicts(state, self.seat.rollup, gossiped=pool.list_believed(), client=self.client)
+        for verdict in predicted:
             self.verdicts[verdict.bundle_id] = verdict
-        for list_id, entries in group_undecided(state).items():
-            verdicts = tuple(self.verdicts[entry.item_id] for entry in entries if entry.item_id in self.verdicts)
+
+        for list_id, bundles in group_undecided(state).items():
+            verdicts = tuple(self.verdicts[bundle.item_id] for bundle in bundles if bundle.item_id in self.verdicts)
             if list_id.rollup != self.seat.rollup or not verdicts:
                 continue
+
             last = self._revisions.get(list_id)
             if last is not None and not is_revision_due(state, verdicts, last):
                 continue
-            revision = 0 if last is None else last.signed.revision + 1
-            if revision < compute_allowance(state, entries[0]) or count_missing_final(state, verdicts):
-                signed = VerdictList(*list_id, revision, verdicts)
-                self._revisions[list_id] = SignedRevision(signed, state.height, state.block.time_ms)
-                yield signed
+
+            revision = 0 if last is None else last.verdict_list.revision + 1
+            has_missing_final = count_missing_final(state, verdicts) > 0
+            if revision < compute_allowance(state, bundles[0]) or has_missing_final:
+                verdict_list = VerdictList(list_id.rollup, list_id.height, list_id.part, revision, verdicts)
+                self._revisions[list_id] = SignedRevision(verdict_list, state.height, state.block.time_ms)
+                yield verdict_list

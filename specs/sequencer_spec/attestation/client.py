@@ -9,19 +9,20 @@ from typing import Any
 
 from sequencer_spec.encoding import decode
 from sequencer_spec.ethereum import Transaction
-from sequencer_spec.execution.evm.geth import Block, Cursor, Item
+from sequencer_spec.execution.client_blocks import Block, Cursor, Item
+from sequencer_spec.execution.layout import pack_u64
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.item_checks import judge_entries
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.item import SignedBundle
-from sequencer_spec.types.outcome import Status
+from sequencer_spec.types.outcome import NO_FAILURE, FailureReason, Status
 from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.wrappers import list_transactions
 
 
 @dataclass
 class Chain:
-    """What the client stores, which outlasts a restart of the node."""
+    """What the client stores, which outlasts a restart of the node (A37)."""
 
     is_responding: bool = True
     is_open: bool = True
@@ -31,79 +32,122 @@ class Chain:
     has_false_yes: bool = False
     """Whether a committed bundle has failed in the last block."""
 
+    @property
+    def head(self) -> int:
+        """The number of the last block that the client has committed (A37)."""
+        return len(self.hashes) - 1
+
 
 class Client:
-    """The sealed blocks of a rollup. It has none unless the rollup runs on geth."""
+    """The sealed blocks of a rollup. It has none unless the rollup runs on geth (A38)."""
 
     def __init__(self, rollup: RollupId, chain: Chain) -> None:
-        self.rollup, self.chain = rollup, chain
+        """Start to drive a client, which may already have committed blocks (A37)."""
+        self.rollup = rollup
+        self.chain = chain
         self.sealed: list[tuple[Block, list[Bundle]]] = []
         self.is_contradicted = False
         self._bundles: dict[Digest, Bundle] = {}
 
     def on_executed(self, state: ChainState) -> bool:
-        """Record the block that the latest height has sealed, and return whether there is one."""
-        self._bundles |= {each.bundle.id: each.bundle for _, each in state.items if isinstance(each, SignedBundle)}
+        """Record the block that the latest height has sealed, and return whether there is one (A38)."""
+        for _, checked in state.items:
+            if isinstance(checked, SignedBundle):
+                self._bundles[checked.bundle.id] = checked.bundle
+
         block, bundles = self._read_next_block(state)
-        if block is None or not block.sealed_height:
+        if block is None or block.sealed_height == 0:
             return False
+
         self.sealed.append((block, bundles))
         return True
 
     def build_blocks(self, state: ChainState) -> None:
-        """Build the sealed blocks, and compare them with the verdicts and the certified hash."""
+        """Have the client commit the sealed blocks, and audit them against verdicts and certified hashes (A38)."""
         chain = self.chain
-        for block, bundles in self.sealed[len(chain.hashes) - 1 :]:
-            if chain.is_responding and not (self.is_contradicted or chain.has_false_yes):
-                start = len(chain.transactions)
-                for bundle in bundles:
-                    chain.has_false_yes |= bool(self._run(state, bundle, chain.transactions))
-                contents = b"".join(each.raw for each in chain.transactions[start:])
-                header = chain.hashes[-1] + block.timestamp.to_bytes(8) + block.extra_data
-                chain.hashes.append(sha256(header + contents).digest())
-        self.is_contradicted |= chain.has_false_yes and len(self.sealed) >= len(chain.hashes) - 1
-        cursor = self._read(state, "cursor", Cursor) or Cursor()
-        if 0 < cursor.certified < len(chain.hashes):
-            self.is_contradicted |= chain.hashes[cursor.certified] != cursor.certified_hash
+        for block, bundles in self.sealed[chain.head :]:
+            if not chain.is_responding or self.is_contradicted or chain.has_false_yes:
+                break
+            self._commit(state, block, bundles)
 
-    def simulate(self, state: ChainState, bundle_id: Digest, predicted: Mapping[Digest, Status]) -> str | None:
-        """Return the reason for a NO, an empty string for a YES, or None if the executor may not vote yet."""
-        if self.chain.is_responding and len(self.chain.hashes) - 1 == len(self.sealed):
-            transactions = list(self.chain.transactions)
-            for bundle in self._read_next_block(state)[1]:
-                if bundle.id == bundle_id:
-                    return self._run(state, bundle, transactions)
-                if predicted.get(bundle.id) is not Status.ABORT:
-                    self._run(state, bundle, transactions)
+        if chain.has_false_yes and len(self.sealed) >= chain.head:
+            self.is_contradicted = True
+
+        cursor = self._read(state, "cursor", Cursor) or Cursor()
+        if 0 < cursor.certified <= chain.head and chain.hashes[cursor.certified] != cursor.certified_hash:
+            self.is_contradicted = True
+
+    def _commit(self, state: ChainState, block: Block, bundles: list[Bundle]) -> None:
+        """Commit a sealed block in the client, and store whether a bundle with a YES has failed in it (A37)."""
+        chain = self.chain
+        first_transaction = len(chain.transactions)
+        for bundle in bundles:
+            failure = self._run(state, bundle, chain.transactions)
+            if failure:
+                chain.has_false_yes = True
+
+        header = chain.hashes[chain.head] + pack_u64(block.timestamp) + block.extra_data
+        contents = b"".join(transaction.raw for transaction in chain.transactions[first_transaction:])
+        chain.hashes.append(sha256(header + contents).digest())
+
+    def simulate(
+        self, state: ChainState, bundle_id: Digest, predicted: Mapping[Digest, Status]
+    ) -> FailureReason | None:
+        """Find the verdict on a bundle in a trial of the open block, without the bundles predicted to abort (A38).
+
+        Return the reason for a NO, `NO_FAILURE` for a YES, or None if the executor may not vote yet.
+        """
+        if not self.chain.is_responding or self.chain.head != len(self.sealed):
+            return None
+
+        transactions = list(self.chain.transactions)
+        _, bundles = self._read_next_block(state)
+        for bundle in bundles:
+            if bundle.id == bundle_id:
+                return self._run(state, bundle, transactions)
+            if predicted.get(bundle.id) is not Status.ABORT:
+                self._run(state, bundle, transactions)
         return None
 
     def is_at_rest(self, state: ChainState) -> bool:
-        """Return whether the rollup has neither a waiting item nor an uncertified block (A49)."""
-        return not any(key.startswith(("geth/item/", "geth/block/")) for key in state.base.get(self.rollup, ()))
+        """Return whether a client's rollup has no item or uncertified block that would affect its recovery (A49)."""
+        return not any(key.startswith(("client/item/", "client/block/")) for key in state.base.get(self.rollup, ()))
 
-    def _run(self, state: ChainState, bundle: Bundle, earlier: list[Transaction]) -> str:
-        """Append the admitted transactions of a wrapper to `earlier`, and return why it gets a NO, if it does."""
-        if reason := judge_entries(bundle, state.genesis):
+    def _run(self, state: ChainState, bundle: Bundle, earlier: list[Transaction]) -> FailureReason:
+        """Append a wrapper's admitted transactions to `earlier`, and return why the client gives NO, if it does (A38).
+
+        In this simple client, a transaction reverts if it repeats the calldata of an earlier one.
+        """
+        reason = judge_entries(bundle, state.amended_genesis)
+        if reason:
             return reason
-        start, reasons = len(earlier), []
-        for position, rollup, transaction, _ in list_transactions(bundle, state.genesis):
-            if rollup != self.rollup:
+
+        is_plain = bundle.decide_within == 0
+        admitted_before = len(earlier)
+        failures = []
+        for leg in list_transactions(bundle, state.amended_genesis):
+            if leg.rollup != self.rollup:
                 continue
-            if transaction.nonce == sum(each.sender == transaction.sender for each in earlier):
-                if transaction.data and any(each.data == transaction.data for each in earlier):
-                    reasons.append(f"REVERT@legs[{position}]")
+
+            transaction = leg.transaction
+            next_nonce = sum(1 for other in earlier if other.sender == transaction.sender)
+            if transaction.nonce == next_nonce:
+                if transaction.data and any(other.data == transaction.data for other in earlier):
+                    failures.append(f"REVERT@legs[{leg.position}]")
                 earlier.append(transaction)
-            elif bundle.decide_within:
-                del earlier[start:]
-                return f"NONCE@legs[{position}]"
-        return reasons[0] if reasons and bundle.decide_within else ""
+            elif not is_plain:
+                del earlier[admitted_before:]
+                return f"NONCE@legs[{leg.position}]"
+        return failures[0] if failures and not is_plain else NO_FAILURE
 
     def _read_next_block(self, state: ChainState) -> tuple[Block | None, list[Bundle]]:
+        """Return the client's block after the sealed ones, if any, and its bundles that have not aborted (A38)."""
         block = self._read(state, f"block/{len(self.sealed) + 1}", Block)
         numbers = range(block.first_item, block.last_item + 1) if block else ()
         items = [self._read(state, f"item/{number}", Item) for number in numbers]
-        return block, [self._bundles[each.id] for each in items if each and each.status is not Status.ABORT]
+        return block, [self._bundles[item.id] for item in items if item and item.status is not Status.ABORT]
 
     def _read(self, state: ChainState, name: str, layout: type) -> Any:
-        value = state.base.get(self.rollup, {}).get(f"geth/{name}")
+        """Decode the cursor, a block or an item under `client/`, or return None if it is absent (A38)."""
+        value = state.base.get(self.rollup, {}).get(f"client/{name}")
         return decode(value, layout) if isinstance(value, bytes) else None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from sequencer_spec.attestation.lists import compute_allowance, count_missing_final, is_final, is_missing
@@ -19,9 +19,10 @@ from sequencer_spec.types.attestation import (
 
 
 class Part:
-    """The bundles on which a rollup owes one list, and what its executors have sent."""
+    """The bundles on which a rollup owes one list, and what its executors have sent (A14)."""
 
     def __init__(self, entries: list[LogEntry], threshold: int) -> None:
+        """Start to hold the lists of verdicts on the bundles of one part (A14)."""
         self.entries = entries
         """In log order. Decided bundles stay, because an executor that is behind still lists them."""
         self.threshold = threshold
@@ -34,57 +35,64 @@ class Part:
         self.since = 0
         """The executed height from which the validators' turns to add the certificate count."""
 
-    def wants(self, state: ChainState, seat: int, signed: VerdictList) -> bool:
-        """Return whether a node verifies the list, which then replaces the one that it holds for the seat."""
+    def wants(self, state: ChainState, seat: int, verdict_list: VerdictList) -> bool:
+        """Return whether a node verifies the list, which then replaces the one that it holds for the seat (A14)."""
         bundles = {entry.item_id: entry.bundle for entry in self.entries}
-        for verdict in signed.verdicts:
+        for verdict in verdict_list.verdicts:
             bundle = bundles.get(verdict.bundle_id)
             if bundle is None or not are_outputs_referenced(verdict, bundle):
                 return False
+
         verified = self._verified[seat]
-        is_newer = all(signed.revision > revision for revision in verified)
+        is_newer = all(verdict_list.revision > revision for revision in verified)
         if is_newer and len(verified) < compute_allowance(state, self.entries[0]):
             return True
-        return count_missing_final(state, signed.verdicts) > count_missing_final(state, self.lists[seat].verdicts)
+        return count_missing_final(state, verdict_list.verdicts) > count_missing_final(state, self.lists[seat].verdicts)
 
-    def hold(self, seat: int, signed: VerdictList, signature: bytes) -> None:
-        """Replace a seat's list with a verified one."""
-        self.lists[seat] = signed
+    def hold(self, seat: int, verdict_list: VerdictList, signature: bytes) -> None:
+        """Replace a seat's list with a verified one (A14)."""
+        self.lists[seat] = verdict_list
         self._signatures[seat] = signature
-        self._verified[seat].append(signed.revision)
+        self._verified[seat].append(verdict_list.revision)
 
     def list_believed(self) -> list[BundleVerdict]:
-        """Return the verdicts whose result and outputs are in a threshold of the lists."""
+        """Return the verdicts that an executor believes, because a threshold of lists agree on them (A14)."""
         verdicts = list(self._list_verdicts())
-        results = [(verdict.bundle_id, verdict.verdict, verdict.outputs) for verdict in verdicts]
-        return [
-            verdict
-            for verdict, result in zip(verdicts, results, strict=True)
-            if results.count(result) >= self.threshold
-        ]
+        support = Counter((verdict.bundle_id, verdict.verdict, verdict.outputs) for verdict in verdicts)
+
+        believed = []
+        for verdict in verdicts:
+            if support[verdict.bundle_id, verdict.verdict, verdict.outputs] >= self.threshold:
+                believed.append(verdict)
+        return believed
 
     def update_certificate(self, state: ChainState, seats: list[int]) -> None:
-        """Choose the certificate that a validator offers now, from the lists of these ascending seats."""
+        """Choose the certificate that a validator offers now, from the lists of these ascending seats (A14)."""
         missing = [verdict for verdict in dict.fromkeys(self._list_verdicts()) if is_missing(state, verdict)]
+        final_first = sorted(missing, key=lambda verdict: not is_final(state, verdict))
+
         taken = []
-        for verdict in sorted(missing, key=lambda verdict: not is_final(state, verdict)):
+        for verdict in final_first:
             supporters = [seat for seat in seats if verdict in self.lists[seat].verdicts]
             if len(supporters) >= self.threshold:
                 seats = supporters
                 taken.append(verdict)
+
         ordered = [item for item, _ in state.items]
         if not taken or (self.certificate and self.certificate.item_bytes in ordered):
             self.certificate = None
+
         offered = self.certificate.verdicts if self.certificate else ()
         if all(verdict in offered for verdict in taken):
             return
         if taken[0] not in offered:
             self.since = state.height
+
         votes = [ExecutorVote(self.lists[seat], seat, self._signatures[seat]) for seat in seats[: self.threshold]]
         self.certificate = combine_votes(votes).select([verdict.bundle_id for verdict in taken])
 
     def _list_verdicts(self) -> Iterator[BundleVerdict]:
-        """Yield the verdicts of all lists, in log order and then by seat."""
+        """Yield the verdicts of all lists, in log order and then by seat (A14)."""
         for entry in self.entries:
             for seat in sorted(self.lists):
                 yield from (verdict for verdict in self.lists[seat].verdicts if verdict.bundle_id == entry.item_id)

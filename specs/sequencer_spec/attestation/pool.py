@@ -28,12 +28,14 @@ EARLY_HEIGHTS = 32
 
 
 def would_take_effect(state: ChainState, attestation: Attestation) -> bool:
-    """Return whether the next block would admit a certificate with bonded signers."""
-    return not check_attestation(replace(state, block=state.block._replace(height=state.height + 1)), attestation)
+    """Return whether a validator may add a certificate to its lane, because the next block would admit it (A14)."""
+    next_block = state.block._replace(height=state.height + 1)
+    rejection = check_attestation(replace(state, block=next_block), attestation)
+    return not rejection
 
 
 def compute_subject(attestation: Attestation) -> Digest:
-    """Return the digest by which validators are ranked."""
+    """Return the subject of an attestation, by which validators are ranked for adding its certificate (A14)."""
     if isinstance(attestation, VerdictList):
         return hash_tagged(Tag.RANK, encode((attestation.rollup, attestation.height, attestation.part)))
     return attestation.digest
@@ -41,13 +43,17 @@ def compute_subject(attestation: Attestation) -> Digest:
 
 def lacks_bond(state: ChainState, rollup: RollupId, seat: int) -> bool:
     """Return whether the seat's signatures do not count because its rollup is secured and it has no bond (W5)."""
-    return rollup in state.secured and not is_bonded(state, *list_accounts(state, rollup, [seat]))
+    if rollup not in state.secured:
+        return False
+    (account,) = list_accounts(state, rollup, [seat])
+    return not is_bonded(state, account)
 
 
 class Pool:
-    """The votes that a node holds. A *report* is any attestation other than a list of verdicts."""
+    """The votes that a node holds (A14). A *report* is any attestation other than a list of verdicts."""
 
     def __init__(self) -> None:
+        """Start without any lists or other votes of executors (A14)."""
         self._parts: dict[ListId, Part] = {}
         self._reports: dict[Attestation, dict[int, ExecutorVote]] = {}
         self._early: list[ExecutorVote] = []
@@ -55,55 +61,73 @@ class Pool:
         self._keys: dict[RollupId, list[bytes]] = {}
 
     def follow_log(self, state: ChainState) -> None:
-        """Expect lists on the undecided bundles, and drop the votes of each rollup in which a key has changed (A52)."""
-        keys = {rollup.id: [seat.public_key for seat in rollup.executors] for rollup in state.genesis.rollups}
+        """Expect lists on the undecided bundles, and drop the votes of each rollup in which a key has changed (A52).
+
+        The lists that arrived before their block was executed are then processed again.
+        """
+        keys = {}
+        for rollup in state.amended_genesis.rollups:
+            keys[rollup.id] = [seat.public_key for seat in rollup.executors]
+
         changed = [rollup for rollup in keys if keys[rollup] != self._keys.get(rollup)]
         self._keys = keys
         self._reports = {report: votes for report, votes in self._reports.items() if report.rollup not in changed}
+
         previous = self._parts
         self._parts = {}
         for list_id, entries in group_undecided(state).items():
-            part = previous.get(list_id) or Part(entries, state.genesis.get_rollup(list_id.rollup).executor_threshold)
-            self._parts[list_id] = Part(part.entries, part.threshold) if list_id.rollup in changed else part
+            part = previous.get(list_id)
+            if part is None:
+                part = Part(entries, state.amended_genesis.get_rollup(list_id.rollup).executor_threshold)
+            elif list_id.rollup in changed:
+                part = Part(part.entries, part.threshold)
+            self._parts[list_id] = part
+
         early = self._early
         self._early = []
         for vote in early:
             self._add_vote(state, vote)
 
     def add_votes(self, state: ChainState, votes: Iterable[ExecutorVote]) -> None:
-        """Take the votes of a gossip message, up to the first one that turns out to be invalid."""
+        """Take the votes of a gossip message, up to the first one that turns out to be invalid (A14)."""
         for vote in votes:
             if not self._add_vote(state, vote):
                 return
 
     def _add_vote(self, state: ChainState, vote: ExecutorVote) -> bool:
-        """Hold or ignore a vote, and return False if it turns out to be invalid."""
-        signed = vote.attestation
-        if vote.executor >= len(self._keys.get(signed.rollup, [])):
+        """Hold or ignore a vote, and return False if it turns out to be invalid (A14)."""
+        attestation = vote.attestation
+        if vote.executor >= len(self._keys.get(attestation.rollup, [])):
             return False
-        if isinstance(signed, VerdictList) and state.height < signed.height <= state.height + EARLY_HEIGHTS:
+
+        if isinstance(attestation, VerdictList) and state.height < attestation.height <= state.height + EARLY_HEIGHTS:
             self._early.append(vote)
             return True
-        if lacks_bond(state, signed.rollup, vote.executor):
+
+        if lacks_bond(state, attestation.rollup, vote.executor):
             return True
-        message = compute_attestation_signing_bytes(state.genesis.hash, signed)
-        is_valid = verify(self._keys[signed.rollup][vote.executor], message, vote.signature)
-        if isinstance(signed, VerdictList):
-            part = self._parts.get(ListId(signed.rollup, signed.height, signed.part))
-            if part is None or not part.wants(state, vote.executor, signed):
+
+        message = compute_attestation_signing_bytes(state.amended_genesis.hash, attestation)
+        is_valid = verify(self._keys[attestation.rollup][vote.executor], message, vote.signature)
+        if isinstance(attestation, VerdictList):
+            part = self._parts.get(ListId(attestation.rollup, attestation.height, attestation.part))
+            if part is None or not part.wants(state, vote.executor, attestation):
                 return True  # A node does not verify this list, so it would not notice a forgery.
             if is_valid:
-                part.hold(vote.executor, signed, vote.signature)
+                part.hold(vote.executor, attestation, vote.signature)
         elif is_valid:
-            self._reports.setdefault(signed, {})[vote.executor] = vote
+            self._reports.setdefault(attestation, {})[vote.executor] = vote
         return is_valid
 
     def list_believed(self) -> list[BundleVerdict]:
-        """Return the verdicts whose result and outputs are in a threshold of the held lists."""
-        return [verdict for part in self._parts.values() for verdict in part.list_believed()]
+        """Return the verdicts whose result and outputs are in a threshold of the held lists (A14)."""
+        believed = []
+        for part in self._parts.values():
+            believed += part.list_believed()
+        return believed
 
     def certify_lists(self, state: ChainState) -> Iterator[tuple[ExecutorCertificate, Height]]:
-        """Yield the certificate of each part that has one, with the height from which its turns count."""
+        """Yield the certificate of each part that has one, with the height from which its turns count (A14)."""
         for list_id, part in self._parts.items():
             seats = [seat for seat in sorted(part.lists) if not lacks_bond(state, list_id.rollup, seat)]
             part.update_certificate(state, seats)
@@ -111,10 +135,10 @@ class Pool:
                 yield part.certificate, part.since
 
     def certify_reports(self, state: ChainState) -> list[ExecutorCertificate]:
-        """Return each rollup's latest certificate of each kind if it would take effect, with the first votes."""
+        """Certify each rollup's latest roots, heartbeat and assertion, if they would take effect (A13, A14)."""
         latest = {}
         for report in sorted(self._reports, key=lambda report: report.height):
-            threshold = state.genesis.get_rollup(report.rollup).executor_threshold
+            threshold = state.amended_genesis.get_rollup(report.rollup).executor_threshold
             votes = list(self._reports[report].values())
             if len(votes) >= threshold:
                 latest[report.rollup, report.KIND] = combine_votes(votes[:threshold])

@@ -23,19 +23,29 @@ RESEND_HEIGHTS = 8
 ANNOUNCEMENT_MARGIN_MS = 20_000
 MIN_REMAINING_MS = 300_000
 RESERVED_CHALLENGES = 2
+UPLOAD_NONCE_KEY = 0
 
 
 def find_challenge(state: ChainState, rollup: RollupId) -> Challenge | None:
-    """Return the challenge of the first false result in the oldest false assertion that is not final."""
+    """Return a watcher's challenge of the first false result in the oldest assertion that has one (W13)."""
     secured = state.secured[rollup]
-    for assertion, *_ in secured.assertions[secured.final :]:
-        executed = list_executed(state, rollup, assertion.segment)
-        for index, (step, before, result) in enumerate(executed):
-            if result != assertion.results[index]:
-                run_step(tree := PartialTree.from_state(before), step, rollup, state.rollups)
-                return Challenge(
-                    assertion, tuple(each.step.digest for each in executed), index, step, tuple(tree.loaded)
-                )
+    for admitted in secured.assertions[secured.final :]:
+        assertion = admitted.assertion
+        executed_steps = list_executed(state, rollup, assertion.segment)
+        for index, executed in enumerate(executed_steps):
+            if executed.result == assertion.results[index]:
+                continue
+
+            # The nodes that the step loads are its witness.
+            tree = PartialTree.from_state(executed.before)
+            run_step(tree, executed.step, rollup, state.rollups)
+            return Challenge(
+                assertion=assertion,
+                step_digests=tuple(other.step.digest for other in executed_steps),
+                index=index,
+                step=executed.step,
+                witness=tuple(tree.loaded),
+            )
     return None
 
 
@@ -49,10 +59,12 @@ def find_next_assertion(state: ChainState, rollup: RollupId) -> Assertion | None
 
 
 class Watcher:
-    """The uploads of one executor key."""
+    """The challenges and assertions that one executor key uploads (W13)."""
 
     def __init__(self, rollup: RollupId, secret_key: bytes) -> None:
-        self._rollup, self._account = rollup, get_public_key(secret_key)
+        """Start to watch a rollup, paying from the fee balance of the executor key (W13)."""
+        self._rollup = rollup
+        self._account = get_public_key(secret_key)
         self.parts: list[Bundle] = []
         """Those that the log lacks. If there are two, the first is an announcement."""
         self._due_height = 0
@@ -60,57 +72,92 @@ class Watcher:
         """The highest fee balance with which a challenge has started."""
 
     def on_executed(self, state: ChainState) -> None:
-        """Start an upload if one is due."""
-        sequence = state.sequences.get((self._account, 0), 0)
-        while self.parts and self.parts[0].sequence < sequence:
-            self.parts, self._due_height = self.parts[1:], 0
-        challenge = find_challenge(state, self._rollup)
-        end_ms = state.secured[self._rollup].assertions[challenge.assertion.segment].end_ms if challenge else 0
-        remaining_ms = end_ms - state.window_block.time_ms - 1  # At the earliest next block.
-        upload = state.uploads.open.get(self._account)
-        funds = state.fee_balances.get(self._account, 0) - (0 if upload else state.parameters.upload_deposit)
-        if not self.parts and funds > 0 and not (upload and upload.is_complete):
-            contents = self._choose_uploads(state, challenge, remaining_ms, funds)
-            self.parts = [self._make_part(state, each, number) for number, each in enumerate(contents, sequence)]
+        """Forget the parts that the log has, and start the watcher's next upload if it is due and funded (W13)."""
+        next_sequence = state.sequences.get((self._account, UPLOAD_NONCE_KEY), 0)
+        while self.parts and self.parts[0].sequence < next_sequence:
+            self.parts = self.parts[1:]
             self._due_height = 0
 
+        upload = state.uploads.open.get(self._account)
+        is_queued = upload is not None and upload.is_complete
+        funds = state.fee_balances.get(self._account, 0)
+        if upload is None:
+            funds -= state.parameters.upload_deposit
+        if self.parts or is_queued or funds <= 0:
+            return
+
+        challenge = find_challenge(state, self._rollup)
+        if challenge is not None:
+            contents = self._start_challenge(state, challenge)
+        else:
+            contents = self._choose_assertion(state, funds)
+
+        self.parts = [
+            self._make_part(state, content, sequence) for sequence, content in enumerate(contents, next_sequence)
+        ]
+        self._due_height = 0
+
     def publish(self, height: Height, lag: int) -> list[Bundle]:
-        """Return the parts to publish now."""
+        """Return the parts that a watcher publishes now. Unless it lags, it waits for its announcement (W13).
+
+        The parts become due again after `RESEND_HEIGHTS`. `lag` is the number of final blocks that the node has not
+        executed.
+        """
         if not self.parts or height + lag < self._due_height:
             return []
         self._due_height = height + lag + RESEND_HEIGHTS
         return self.parts if lag > RESEND_HEIGHTS else self.parts[:1]
 
-    def _choose_uploads(
-        self, state: ChainState, challenge: Challenge | None, remaining_ms: int, funds: int
-    ) -> list[UploadContent]:
-        if challenge is not None:
-            balance = state.fee_balances.get(self._account, 0)
-            margin_ms = max(state.parameters.challenge_ms // 4, MIN_REMAINING_MS)
-            if balance < self._balance_to_recover and remaining_ms > margin_ms:
-                return []
-            self._balance_to_recover = max(self._balance_to_recover, balance)
-            announcement = Announcement(hash_tagged(Tag.UPLOAD, self._account, encode(challenge)))
-            return [announcement, challenge] if remaining_ms > ANNOUNCEMENT_MARGIN_MS else [challenge]
-        assertion = find_next_assertion(state, self._rollup)
-        max_fee = MAX_UPLOAD_BYTES * state.parameters.fee_per_byte * MAX_CHALLENGE_PRICE
-        if assertion is None or funds <= RESERVED_CHALLENGES * max_fee:
+    def _start_challenge(self, state: ChainState, challenge: Challenge) -> list[UploadContent]:
+        """Return a challenge after any announcement, or nothing while a watcher that has lost fees can wait (W13)."""
+        target = state.secured[self._rollup].assertions[challenge.assertion.segment]
+        earliest_next_block_ms = state.window_block.time_ms + 1
+        remaining_ms = target.end_ms - earliest_next_block_ms
+
+        balance = state.fee_balances.get(self._account, 0)
+        margin_ms = max(state.parameters.challenge_ms // 4, MIN_REMAINING_MS)
+        if balance < self._balance_to_recover and remaining_ms > margin_ms:
             return []
-        is_refused = apply_account_assertion(replace(state, secured=deepcopy(state.secured)), self._account, assertion)
-        return [] if is_refused else [AccountAssertion(assertion)]
+        self._balance_to_recover = max(self._balance_to_recover, balance)
+
+        if remaining_ms <= ANNOUNCEMENT_MARGIN_MS:
+            return [challenge]
+        announcement = Announcement(hash_tagged(Tag.UPLOAD, self._account, encode(challenge)))
+        return [announcement, challenge]
+
+    def _choose_assertion(self, state: ChainState, funds: int) -> list[UploadContent]:
+        """Return the watcher's own assertion if it would be admitted and leaves the fees of two challenges (W13)."""
+        assertion = find_next_assertion(state, self._rollup)
+        max_challenge_fee = MAX_UPLOAD_BYTES * state.parameters.fee_per_byte * MAX_CHALLENGE_PRICE
+        if assertion is None or funds <= RESERVED_CHALLENGES * max_challenge_fee:
+            return []
+
+        trial_state = replace(state, secured=deepcopy(state.secured))
+        rejection = apply_account_assertion(trial_state, self._account, assertion)
+        return [] if rejection else [AccountAssertion(assertion)]
 
     def _make_part(self, state: ChainState, content: UploadContent, sequence: int) -> Bundle:
+        """Return the only part of a watcher's upload, which never expires and limits the price (W13)."""
         data = encode(content)
-        leg = Leg(SYSTEM_NAMESPACE, self._account, (), (Operation("upload", (len(data), 0)),), None, (data,))
+        offset = 0
+        operation = Operation("upload", (len(data), offset))
+        leg = Leg(
+            rollup=SYSTEM_NAMESPACE,
+            signer=self._account,
+            conditions=(),
+            operations=(operation,),
+            access=None,
+            entries=(data,),
+        )
         return Bundle(
-            state.genesis.network_id,
-            self._account,
-            0,
-            sequence,
-            0,
-            U64_MAX,
-            0,
-            (),
-            (leg,),
+            network_id=state.amended_genesis.network_id,
+            payer=self._account,
+            nonce_key=UPLOAD_NONCE_KEY,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=U64_MAX,
+            decide_within=0,
+            deps=(),
+            legs=(leg,),
             max_price=MAX_CHALLENGE_PRICE,
         )

@@ -1,6 +1,17 @@
 """The executable form of ordering.md.
 
-`voting`, `timeouts`, `ordering`, `signed_heights` and `spam` state the rules as functions without side effects, and the
-simulator's monitors check a real node's decisions with them. `validator`, `lanes` and `certifier` combine the same
-functions into a model of one validator, which generates the step vectors.
+Read the modules in this order:
+
+1. `voting`, `timeouts`, `ordering`, `signed_heights` and `spam` state the rules as formulas and conditions. The
+   simulator's monitors check a real node's decisions with them. `headers` lists the fields that they read.
+2. `host` is what a validator can do: sign, write to its disk, send messages and read its clocks.
+3. `lanes` and `fetches` spread the batches.
+4. `validator` combines all of these into a model of one validator, which generates the step vectors.
+5. `certifier` signs the results of execution, and `detection` finds evidence of offences.
+
+`finality` and `inclusion` are separate models of one rule each, with their own vectors.
+
+The code adds three terms. A *confirmation* is a validator's report, in a HELLO or a link report, that it holds no newer
+batch of this validator's lane (D3). The *detector* is the part of a validator that follows "Handling evidence". An
+*includer* is a validator in its role of adding executor certificates to its lane (A14).
 """

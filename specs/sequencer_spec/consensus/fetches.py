@@ -19,7 +19,7 @@ MAX_VOTE_ATTEMPTS = 8
 
 @dataclass
 class Fetch:
-    """The progress of fetching one lane from `missing` down to position `above` + 1."""
+    """The progress of fetching one lane's batches from `missing` down to position `above` + 1 (L6)."""
 
     lane: int
     missing: Tip
@@ -31,65 +31,104 @@ class Fetch:
     asked: set[int] = field(default_factory=set)
     """The receivers of the latest attempt."""
 
+    def add_sources(self, peers: Iterable[int]) -> None:
+        """Add new peers at the end of those that the fetch asks for its batches (L6)."""
+        for peer in peers:
+            if peer not in self.sources:
+                self.sources.append(peer)
+
 
 class Fetches:
-    """The running fetches. `find_missing(lane, tip, above)` returns the highest batch of a range that is not held."""
+    """The running fetches of batches (L6).
+
+    `find_missing(lane, tip, above)` returns the highest batch of a range that the validator does not hold.
+    """
 
     def __init__(self, host: Host, find_missing: Callable[[int, Tip, int], Tip | None]) -> None:
-        self.host, self.find_missing = host, find_missing
+        """Start without any running fetch (L6)."""
+        self.host = host
+        self.find_missing = find_missing
         self.running: list[Fetch] = []
         self.last_served: dict[int, set[int]] = {}
+        """For each lane, the peers that were asked last in its latest successful fetch for delivery."""
 
     def find(self, lane: int, missing: Tip) -> Fetch | None:
-        """Return the fetch that waits for a batch."""
-        return next((each for each in self.running if (each.lane, each.missing) == (lane, missing)), None)
+        """Return the running fetch that waits for this batch, if there is one (L6)."""
+        for fetch in self.running:
+            if fetch.lane == lane and fetch.missing == missing:
+                return fetch
+        return None
 
     def start(self, lane: int, tip: Tip, above: int, sources: Iterable[int], due_ms: int, is_delivery: bool) -> None:
-        """Start a fetch at `due_ms`, or add the sources to one that waits for the same batch."""
+        """Start fetching missing batches at `due_ms`, or add the sources to a fetch that waits for them (L6)."""
         self.update()
-        if (missing := self.find_missing(lane, tip, above)) is None:
+        missing = self.find_missing(lane, tip, above)
+        if missing is None:
             return
-        if (fetch := self.find(lane, missing)) is None:
-            self.running.append(fetch := Fetch(lane, missing, above, due_ms))
+
+        fetch = self.find(lane, missing)
+        if fetch is None:
+            fetch = Fetch(lane, missing, above, due_ms)
+            self.running.append(fetch)
+
+        peers = [peer for peer in sources if peer != self.host.index]
         if is_delivery:
             fetch.is_delivery = True
-            sources = sorted(sources, key=lambda peer: peer not in self.last_served.get(lane, ()))
-        fetch.sources = [peer for peer in dict.fromkeys([*fetch.sources, *sources]) if peer != self.host.index]
+            last_served = self.last_served.get(lane, set())
+            fetch.add_sources(peer for peer in peers if peer in last_served)
+        fetch.add_sources(peers)
 
     def update(self) -> None:
-        """End the fetches that are complete, redundant or exhausted. One that has made progress continues at once."""
+        """End the fetches that have all their batches or no attempts left, and continue the others (L6)."""
         for fetch in list(self.running):
             missing = self.find_missing(fetch.lane, fetch.missing, fetch.above)
             if missing is None:
                 self.running.remove(fetch)
                 if fetch.is_delivery and fetch.asked:
                     self.last_served[fetch.lane] = fetch.asked
-            elif missing != fetch.missing and (other := self.find(fetch.lane, missing)):
-                self.running.remove(fetch)
-                other.sources = [*dict.fromkeys([*other.sources, *fetch.sources])]
             elif missing != fetch.missing:
-                fetch.due_ms = self.host.now_ms if fetch.attempts else fetch.due_ms
-                fetch.missing, fetch.attempts = missing, 0
+                self.continue_from(fetch, missing)
             elif fetch.attempts >= MAX_VOTE_ATTEMPTS and not fetch.is_delivery and self.host.has_passed(fetch.due_ms):
                 self.running.remove(fetch)
 
+    def continue_from(self, fetch: Fetch, missing: Tip) -> None:
+        """Move a fetch that has made progress to its next missing batch, or merge it with that batch's fetch (L6)."""
+        other = self.find(fetch.lane, missing)
+        if other is not None:
+            self.running.remove(fetch)
+            other.add_sources(fetch.sources)
+            return
+
+        if fetch.attempts > 0:  # Otherwise it is still waiting for the owner's push.
+            fetch.due_ms = self.host.now_ms
+        fetch.missing = missing
+        fetch.attempts = 0
+
     def has_capacity(self, peer: int) -> bool:
-        """Return whether a further request to the peer may be outstanding."""
-        outstanding = sum(peer in each.asked and each.due_ms > self.host.now_ms for each in self.running)
-        return outstanding < MAX_REQUESTS_PER_PEER
+        """Return whether a further request for batches to this peer may be outstanding (L6)."""
+        outstanding = [fetch for fetch in self.running if peer in fetch.asked and fetch.due_ms > self.host.now_ms]
+        return len(outstanding) < MAX_REQUESTS_PER_PEER
 
     def act(self) -> None:
-        """Make the attempts that are due."""
+        """Request the missing batches of every fetch whose next attempt is due (L6)."""
         self.update()
         for fetch in self.running:
-            if not self.host.has_passed(fetch.due_ms):
-                continue
-            turns = range(PEERS_PER_ATTEMPT * fetch.attempts, PEERS_PER_ATTEMPT * (fetch.attempts + 1))
-            fetch.asked = set(filter(self.has_capacity, (fetch.sources[turn % len(fetch.sources)] for turn in turns)))
-            request = GetBatches(fetch.lane, fetch.missing.digest, fetch.above + 1, fetch.missing.position)
-            for peer in sorted(fetch.asked):
-                self.host.send(peer, request)
-            if fetch.asked:
-                fetch.attempts += 1
-                fetch.due_ms = self.host.now_ms + self.host.genesis.parameters.fetch_retry_ms
-                self.host.has_passed(fetch.due_ms)
+            if self.host.has_passed(fetch.due_ms):
+                self.attempt(fetch)
+
+    def attempt(self, fetch: Fetch) -> None:
+        """Request a fetch's batches from its next two sources, and schedule the retry (L6)."""
+        first_turn = PEERS_PER_ATTEMPT * fetch.attempts
+        turns = range(first_turn, first_turn + PEERS_PER_ATTEMPT)
+        peers = [fetch.sources[turn % len(fetch.sources)] for turn in turns]
+        fetch.asked = {peer for peer in peers if self.has_capacity(peer)}
+        if not fetch.asked:
+            return
+
+        request = GetBatches(fetch.lane, fetch.missing.digest, low=fetch.above + 1, high=fetch.missing.position)
+        for peer in sorted(fetch.asked):
+            self.host.send(peer, request)
+
+        fetch.attempts += 1
+        fetch.due_ms = self.host.now_ms + self.host.genesis.parameters.fetch_retry_ms
+        self.host.wake_at(fetch.due_ms)

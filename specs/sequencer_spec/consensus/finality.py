@@ -11,11 +11,12 @@ from typing import NamedTuple
 
 from sequencer_spec.encoding import require
 
-MAX_HEADERS = MAX_FINALIZATIONS = 4_096
+MAX_HEADERS = 4_096
+MAX_FINALIZATIONS = 4_096
 
 
 class Block(NamedTuple):
-    """What the rule reads of a header."""
+    """The fields of a header that decide which blocks a finalization makes final (C4)."""
 
     parent: int
     view: int
@@ -25,7 +26,7 @@ class Block(NamedTuple):
 
 @dataclass
 class Finality:
-    """One node's knowledge. Methods raise `InvalidError` if a final block conflicts with the finalized chain."""
+    """One node's finalized chain (C4). Methods raise `InvalidError` if a final block conflicts with it."""
 
     blocks: Sequence[Block]
     chain: list[int]
@@ -44,53 +45,73 @@ class Finality:
     closing: int | None = None
 
     @property
+    def newest_block(self) -> Block:
+        """The last block of the finalized chain (C4)."""
+        return self.blocks[self.chain[-1]]
+
+    @property
     def has_closing_proof(self) -> bool:
         """Whether the newest finalization proves the closing block final (E4)."""
-        is_covered = self.closing is not None and self.blocks[self.finalized].view >= self.blocks[self.closing].view
-        return self.has_finalization and is_covered
+        if not self.has_finalization or self.closing is None:
+            return False
+        return self.blocks[self.finalized].view >= self.blocks[self.closing].view
 
     def add_headers(self, numbers: Sequence[int]) -> None:
-        """Store headers, and evict the oldest beyond the bound."""
-        self.headers |= dict.fromkeys(number for number in numbers if number not in self.chain)
-        for number in [each for each in self.headers if each not in self.protected][:-MAX_HEADERS]:
+        """Store unfinalized headers, and evict the oldest unprotected ones beyond the bound ("Bounds")."""
+        for number in numbers:
+            if number not in self.chain:
+                self.headers[number] = None
+
+        evictable = [number for number in self.headers if number not in self.protected]
+        for number in evictable[:-MAX_HEADERS]:
             del self.headers[number]
 
     def add_finalization(self, number: int) -> None:
-        """Advance the finalized view, which needs no header."""
+        """Advance the finalized view to that of a newer finalization, even if its header is missing (C4)."""
         if self.blocks[number].view > self.blocks[self.finalized].view:
             self.finalized = number
             self.waiting.append(number)
             del self.waiting[:-MAX_FINALIZATIONS]
-        self.has_finalization |= number == self.finalized
+        if number == self.finalized:
+            self.has_finalization = True
 
     def add_synced(self, number: int) -> None:
         """Extend the chain to a higher block whose finalization block sync has verified (R2)."""
-        if self.blocks[number].height > self.blocks[self.chain[-1]].height:
-            self.extend_to(number, {number})
+        if self.blocks[number].height > self.newest_block.height:
+            self.extend_to(number, proven={number})
 
     def extend(self) -> int | None:
-        """Extend the chain to the finalized view, or return the newest block whose header is missing for that."""
-        view = self.blocks[self.finalized].view
-        if self.finalized == self.chain[-1] or view < self.blocks[self.chain[-1]].view:
+        """Extend the chain to the finalized view, or return the newest block whose header is missing for that (C4)."""
+        finalized_view = self.blocks[self.finalized].view
+        if self.finalized == self.chain[-1] or finalized_view < self.newest_block.view:
             return None
-        missing = self.extend_to(self.finalized, set(self.waiting))
+
+        missing = self.extend_to(self.finalized, proven=set(self.waiting))
         if missing is None and self.closing is None:
-            self.headers = {number: None for number in self.headers if self.blocks[number].view > view}
+            self.headers = {number: None for number in self.headers if self.blocks[number].view > finalized_view}
         return missing
 
     def extend_to(self, number: int, proven: set[int]) -> int | None:
-        """Make a block and its ancestors final, or return the newest one whose header is missing."""
-        new = []
-        while number in self.headers and self.blocks[number].height > self.blocks[self.chain[-1]].height:
-            new.append(number)
-            number = self.blocks[number].parent
-        if number not in self.headers and number not in self.chain:
-            return number
-        require(number == self.chain[-1], "a final block descends from the finalized chain")
-        for each in reversed(new):
-            del self.headers[each]
-            self.chain.append(each)
-            if self.closing is None:
-                self.delivered[each] = each in proven
-                self.closing = each if self.blocks[each].is_closing else None
+        """Make a block and its ancestors final, or return the newest one whose header is missing (C4).
+
+        `proven` holds the blocks that have their own finalization.
+        """
+        newly_final = []
+        ancestor = number
+        chain_height = self.newest_block.height
+        while ancestor in self.headers and self.blocks[ancestor].height > chain_height:
+            newly_final.append(ancestor)
+            ancestor = self.blocks[ancestor].parent
+
+        if ancestor not in self.headers and ancestor not in self.chain:
+            return ancestor
+        require(ancestor == self.chain[-1], "a final block descends from the finalized chain")
+
+        for block in reversed(newly_final):
+            del self.headers[block]
+            self.chain.append(block)
+            if self.closing is None:  # The blocks after the closing block are never delivered (E4).
+                self.delivered[block] = block in proven
+                if self.blocks[block].is_closing:
+                    self.closing = block
         return None

@@ -20,7 +20,7 @@ HAVE_RECORD = 7
 
 
 class Record(NamedTuple):
-    """An entry of the vote log (store.md)."""
+    """An entry of the vote log (D1)."""
 
     kind: int
     epoch: int
@@ -28,9 +28,16 @@ class Record(NamedTuple):
     digest: bytes
 
 
+class QuorumSignatures(NamedTuple):
+    """The verified votes from which a certificate is formed (C1)."""
+
+    signer_bitmap: bytes
+    signatures: tuple[bytes, ...]
+
+
 @dataclass
 class Disk:
-    """Everything that survives a restart. A write is durable at once."""
+    """Everything that survives a restart (R1). A write is durable at once."""
 
     log: list[Record] = field(default_factory=list)
     certificates: dict[tuple[VoteKind, int], Certificate] = field(default_factory=dict)
@@ -47,7 +54,7 @@ class Disk:
 
 @dataclass
 class Host:
-    """Performs the validator's effects immediately, so their order is the order of the calls."""
+    """Performs the validator's effects immediately, so their order is the order of the calls (G5)."""
 
     genesis: Genesis
     index: int
@@ -63,7 +70,7 @@ class Host:
 
     @property
     def wall_ms(self) -> int:
-        """The wall clock in Unix milliseconds."""
+        """The wall clock in Unix milliseconds, which block timestamps use (G5)."""
         return self.genesis.time_ms + self.now_ms + self.wall_offset_ms
 
     @property
@@ -71,16 +78,25 @@ class Host:
         """Whether the validator has neither raised the alarm nor become an observer (C2, E2, D3)."""
         return not (self.disk.has_alarm or self.disk.is_observer)
 
-    def has_passed(self, deadline_ms: int) -> bool:
-        """Return whether the monotonic clock has reached a deadline. If not, the validator acts again when it does."""
+    def broadcast(self, message: object) -> None:
+        """Send a message directly to all other validators (G4)."""
+        self.send(None, message)
+
+    def wake_at(self, deadline_ms: int) -> None:
+        """Set a timer on the monotonic clock, so that the validator acts again at a future deadline (G5)."""
         if deadline_ms > self.now_ms:
             self.deadlines.add(deadline_ms)
+
+    def has_passed(self, deadline_ms: int) -> bool:
+        """Return whether the monotonic clock has reached a deadline, and set a timer for it if not (G5)."""
+        self.wake_at(deadline_ms)
         return deadline_ms <= self.now_ms
 
     def log(self, kind: int, number: int, digest: bytes) -> None:
-        """Append a record to the vote log, unless it is there already."""
-        if Record(kind, EPOCH, number, digest) not in self.disk.log:
-            self.disk.log.append(Record(kind, EPOCH, number, digest))
+        """Append a record to the vote log, unless it is there already (D1)."""
+        record = Record(kind, EPOCH, number, digest)
+        if record not in self.disk.log:
+            self.disk.log.append(record)
 
     def read_log(self, *kinds: int) -> dict[tuple[int, int], bytes]:
         """Return the logged digests by kind and number. Records of other epochs are ignored (R1)."""
@@ -88,28 +104,41 @@ class Host:
         return {(record.kind, record.number): record.digest for record in records}
 
     def sign(self, kind: int, number: int, digest: bytes) -> bytes:
-        """Log a signature and return it. No signature exists before its record (D1)."""
+        """Record a digest in the vote log, and only then return its signature (D1)."""
         self.log(kind, number, digest)
-        message = signatures.compute_signing_bytes(self.genesis.hash, EPOCH, kind, number, digest)
+        message = signatures.compute_signing_bytes(
+            genesis_hash=self.genesis.hash,
+            epoch=EPOCH,
+            kind=kind,
+            number=number,
+            digest=digest,
+        )
         return signatures.sign(self.secret_key, message)
 
     def verify(self, signer: int, kind: int, number: int, digest: bytes, signature: bytes) -> bool:
-        """Return whether a validator made the signature."""
-        message = signatures.compute_signing_bytes(self.genesis.hash, EPOCH, kind, number, digest)
+        """Return whether the validator `signer` has signed this kind, number and digest in the current epoch (G2)."""
+        message = signatures.compute_signing_bytes(
+            genesis_hash=self.genesis.hash,
+            epoch=EPOCH,
+            kind=kind,
+            number=number,
+            digest=digest,
+        )
         return signatures.verify(self.genesis.validators[signer].public_key, message, signature)
 
-    def collect_quorum(
-        self, kind: int, number: int, digest: bytes, votes: dict[int, bytes]
-    ) -> tuple[bytes, tuple[bytes, ...]] | None:
+    def collect_quorum(self, kind: int, number: int, digest: bytes, votes: dict[int, bytes]) -> QuorumSignatures | None:
         """Return the signer bitmap and signatures of a certificate, if the valid votes are a quorum (C1).
 
         The votes are verified only once they reach a quorum. Invalid ones are removed, and their senders banned.
         """
         if self.genesis.committee.is_quorum(votes):
             for signer in sorted(votes):
-                if not self.verify(signer, kind, number, digest, votes[signer]):
+                if not self.verify(signer=signer, kind=kind, number=number, digest=digest, signature=votes[signer]):
                     del votes[signer]
                     self.ban(signer)
+
         if not self.genesis.committee.is_quorum(votes):
             return None
-        return signatures.encode_signers(votes), tuple(votes[signer] for signer in sorted(votes))
+        return QuorumSignatures(
+            signer_bitmap=signatures.encode_signers(votes), signatures=tuple(votes[signer] for signer in sorted(votes))
+        )

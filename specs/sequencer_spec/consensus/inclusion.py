@@ -12,7 +12,7 @@ SEEN_HEIGHTS = 8
 
 @dataclass(frozen=True)
 class Certificate:
-    """A certificate that would take effect on the latest executed state."""
+    """An executor certificate that would take effect on the latest executed state (A14)."""
 
     id: bytes
     subject: bytes
@@ -22,7 +22,7 @@ class Certificate:
 
 @dataclass
 class Includer:
-    """What one validator knows about the certificates that the log lacks."""
+    """What one validator knows about the executor certificates that the log lacks (A14)."""
 
     validators: int
     index: int
@@ -36,23 +36,30 @@ class Includer:
 
 
 def compute_rank(includer: Includer, subject: bytes) -> int:
-    """Return the validator's position in the ascending order of hashes, less the epoch, modulo the committee's size."""
+    """Return the validator's rank, which decides when it adds an executor certificate to its lane (A14).
+
+    The rank is its position in the ascending order of hashes, less the epoch, modulo the committee's size.
+    """
     order = sorted(range(includer.validators), key=lambda index: hash_tagged(Tag.RANK, subject, index))
     return (order.index(includer.index) - includer.epoch) % includer.validators
 
 
 def is_due(includer: Includer, certificate: Certificate, height: int) -> bool:
-    """Return whether the validator's turn has come, or the deadline is so near that all validators add it."""
+    """Return whether the validator adds an executor certificate to its lane at this height (A14).
+
+    It does when the turn of its rank has come, or when the deadline is so near that all validators add it.
+    """
     if certificate.deadline - height < includer.min_decide_within:
         return True
-    rank, seen = compute_rank(includer, certificate.subject), includer.seen_heights.get(certificate.subject)
-    if rank > 0 and seen is not None and height < seen + SEEN_HEIGHTS:
+    rank = compute_rank(includer, certificate.subject)
+    seen_height = includer.seen_heights.get(certificate.subject)
+    if rank > 0 and seen_height is not None and height < seen_height + SEEN_HEIGHTS:
         return False
     return height >= includer.first_heights[certificate.id] + HEIGHTS_PER_RANK * rank
 
 
 def add_certificates(includer: Includer, held: list[Certificate], height: int) -> list[Certificate]:
-    """Return the certificates that the validator adds after it has executed `height`, at most one per subject."""
+    """Return the executor certificates to add to the lane after executing `height`, at most one per subject (A14)."""
     chosen: dict[bytes, Certificate] = {}
     for certificate in held:
         includer.first_heights.setdefault(certificate.id, height)

@@ -4,28 +4,61 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from math import ceil
+from typing import NamedTuple
 
-from sequencer_spec.consensus.detection import Detector
+from sequencer_spec.consensus.detection import OffenceDetector
 from sequencer_spec.consensus.fetches import Fetches
 from sequencer_spec.consensus.host import EPOCH, HAVE_RECORD, Host
 from sequencer_spec.encoding import encode, require
-from sequencer_spec.evidence import InvalidBatch, SignedDigest
+from sequencer_spec.evidence import INVALID_OBJECT, InvalidBatch, SignedDigest
 from sequencer_spec.peer_messages import SIZE_LIMITS, Batches, GetBatches, Have
 from sequencer_spec.signatures import SignatureKind
-from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
+from sequencer_spec.types.batch import BATCH_OVERHEAD_BYTES, LANE_MEMORY_BYTES, Batch, BatchHeader, compute_payload_hash
 from sequencer_spec.types.block import Cut, Tip
 from sequencer_spec.types.committee import Committee
 
 MAX_BUFFERED_BATCHES = 32
 MAX_HAVES_PER_PEER = 4
-MEMORY_BYTES, BATCH_OVERHEAD_BYTES = 64 << 20, 1_024
-MIN_PENALTY_BLOCKS, MAX_PENALTY_BLOCKS = 64, 4_096
+MIN_PENALTY_BLOCKS = 64
+MAX_PENALTY_BLOCKS = 4_096
 REPORT_BLOCKS = 64
+"""For this many finalized blocks, a report of a late lane counts towards a penalty (L8)."""
+HAVES_PER_WINDOW = 4
+"""A HAVE is due whenever a finalized position has advanced by a quarter of `lane_window` (L4)."""
+HAVE_WAIT_DIVISOR = 16
+"""A pending HAVE waits for at least a sixteenth of `have_interval_ms` (L4)."""
+POSITIONS_PER_LANE = 2**48
+"""The number of a `HAVE_RECORD` is the lane times this, plus the position (store.md)."""
+BATCHES_MESSAGE_TYPE = 12
+
+
+class SupportedTip(NamedTuple):
+    """The position of a tip that a quorum has announced, and the peers that have done so (L5)."""
+
+    position: int
+    holders: set[int]
+
+
+class HeldBatches(NamedTuple):
+    """The batches found by following parent digests down from a tip, and the first one that is missing (O2)."""
+
+    by_position: dict[int, Batch]
+    missing: Tip | None
+
+
+@dataclass
+class Receiver:
+    """How far a connected peer has come in the lane that this validator pushes to it (L2)."""
+
+    finalized_position: int = 0
+    held_position: int = 0
+    """The highest position that the peer has announced, or that was pushed on this connection."""
 
 
 @dataclass
 class Lane:
-    """What the validator knows about one lane."""
+    """What the validator knows about one lane (L3-L8)."""
 
     finalized: Tip
     chain: dict[int, bytes] = field(default_factory=dict)
@@ -33,6 +66,7 @@ class Lane:
     restored: dict[int, bytes] = field(default_factory=dict)
     """The only digest that may be announced at each position that was on disk at startup (L4)."""
     buffer: dict[bytes, Batch] = field(default_factory=dict)
+    """The reorder buffer, which holds the pushed batches whose parent is not complete yet (L3)."""
     pushed: dict[bytes, BatchHeader] = field(default_factory=dict)
     """The pushed batches that were stored or buffered. They count towards the lane's share until delivery (L3)."""
     announced: dict[int, list[Tip]] = field(default_factory=dict)
@@ -44,72 +78,125 @@ class Lane:
     reports: dict[int, int] = field(default_factory=dict)
     """The finalized height at which each peer last reported the lane as late (L8)."""
     penalty: int = 0
+    """The length of the recorded penalty in finalized blocks (L8)."""
     penalty_end: int = 0
+    """The finalized height at which that penalty ends."""
 
     @property
     def top(self) -> Tip:
-        """The highest complete batch."""
-        return Tip(*max(self.chain.items(), default=self.finalized))
+        """The lane's highest complete batch (L3)."""
+        if not self.chain:
+            return self.finalized
+        position = max(self.chain)
+        return Tip(position, self.chain[position])
 
     def get_holders(self, tip: Tip) -> set[int]:
         """Return the peers that have announced a tip, or a descendant that the validator can link to it (L5)."""
-        chain = [Tip(*each) for each in self.chain.items() if each[0] >= tip.position]
-        linked = set(chain) if tip in chain else {tip}
+        linked = {tip}
+        if self.chain.get(tip.position) == tip.digest:
+            linked.update(Tip(position, digest) for position, digest in self.chain.items() if position > tip.position)
         return {peer for peer, tips in self.announced.items() if linked.intersection(tips)}
 
     def get_peers_above(self, position: int) -> set[int]:
-        """Return the peers that have announced any tip above a position."""
-        return {peer for peer, tips in self.announced.items() if any(tip.position > position for tip in tips)}
+        """Return the peers whose HAVEs have announced any tip above a position (L4)."""
+        peers = set()
+        for peer, tips in self.announced.items():
+            if any(tip.position > position for tip in tips):
+                peers.add(peer)
+        return peers
+
+    def record_announcement(self, peer: int, tip: Tip) -> None:
+        """Remember a tip from a peer's HAVE, and forget the peer's oldest tips beyond the bound (L4)."""
+        tips = self.announced.setdefault(peer, [])
+        if tip not in tips:
+            tips.append(tip)
+        del tips[:-MAX_HAVES_PER_PEER]
+
+    def finalize(self, tip: Tip) -> None:
+        """Advance the lane's finalized position, and stop tracking the batches and HAVEs up to it (L3, L4)."""
+        self.finalized = tip
+        self.final_holders = self.get_peers_above(tip.position - 1)
+
+        for peer, tips in self.announced.items():
+            self.announced[peer] = [announced for announced in tips if announced.position > tip.position]
+        self.buffer = {digest: batch for digest, batch in self.buffer.items() if batch.header.position > tip.position}
+        self.chain = {position: digest for position, digest in self.chain.items() if position > tip.position}
 
     def on_report(self, peer: int, height: int, committee: Committee) -> None:
         """Count a peer's report that the lane was late. Each report counts towards one offence only (L8)."""
         self.reports[peer] = height
-        if committee.is_weak_quorum(each for each, at in self.reports.items() if height - at < REPORT_BLOCKS):
+        reporters = [reporter for reporter, reported in self.reports.items() if height - reported < REPORT_BLOCKS]
+        if committee.is_weak_quorum(reporters):
             self.reports.clear()
             self.penalize(height)
 
     def penalize(self, height: int) -> None:
-        """Start a penalty at the given finalized height, unless one is running (L8)."""
+        """Start a penalty for a late lane at the given finalized height, unless one is running (L8)."""
         if height < self.penalty_end:
             return
-        while self.penalty and height >= self.penalty_end + self.penalty:
+
+        # The recorded penalty halves after each offence-free period of its own length.
+        while self.penalty > 0 and height >= self.penalty_end + self.penalty:
             self.penalty_end += self.penalty
-            self.penalty = self.penalty // 2 if self.penalty > MIN_PENALTY_BLOCKS else 0
+            self.penalty //= 2
+            if self.penalty < MIN_PENALTY_BLOCKS:
+                self.penalty = 0
+
         self.penalty = min(max(MIN_PENALTY_BLOCKS, 2 * self.penalty), MAX_PENALTY_BLOCKS)
         self.penalty_end = height + self.penalty
 
 
 class Lanes:
-    """Creates, pushes, stores, announces and fetches batches. Handlers raise `InvalidError` to ban the sender."""
+    """Creates, pushes, stores, announces and fetches batches (L1-L8). Handlers raise `InvalidError` to ban a peer."""
 
     def __init__(self, host: Host, cut: Cut, height: int) -> None:
-        self.host, self.committee, self.parameters = host, host.genesis.committee, host.genesis.parameters
+        """Restore the lanes from the disk, above the cut of the finalized block at `height` (R1)."""
+        self.host = host
+        self.committee = host.genesis.committee
+        self.parameters = host.genesis.parameters
         self.lanes = [Lane(tip) for tip in cut]
         self.own = self.lanes[host.index]
         self.height = height
+        """The finalized height."""
+
         self.waiting: list[bytes] = []
+        """The items that wait for a batch of the own lane (L1)."""
         self.submitted: set[bytes] = set()
         self.created_ms: int | None = None
         self.confirmations = {host.index}
         """The validators that hold no batch of the own lane that this validator has forgotten (D3)."""
-        self.receivers: dict[int, tuple[int, int]] = {}
-        """For each connected peer, its finalized position in the own lane and the highest position that it has."""
-        self.fetches = Fetches(host, lambda index, tip, above: self.follow_parents(index, tip, above)[1])
-        self.detector = Detector(host)
-        self.share_bytes = MEMORY_BYTES // len(cut)
+        self.receivers: dict[int, Receiver] = {}
+        """The peers that have sent a HELLO on their current connection."""
+
+        self.fetches = Fetches(host, self.find_missing)
+        self.detector = OffenceDetector(host)
+        self.share_bytes = LANE_MEMORY_BYTES // len(cut)
+
         self.late: set[int] = set()
+        """The lanes that the next HAVE reports as late (L8)."""
         self.reported = self.get_finalized_positions()
+        """The finalized positions in the previous HAVE (L4)."""
         self.have_pending_ms: int | None = None
         self.have_allowed_ms = 0
-        for batch in host.disk.batches.values():
+
+        self.restore_batches()
+
+    def restore_batches(self) -> None:
+        """Choose after a restart which batch may be announced at each position that is on disk (L4).
+
+        It is the one that the vote log names, or else the one that was written first.
+        """
+        for batch in self.host.disk.batches.values():
             lane = self.lanes[batch.header.lane]
             lane.restored.setdefault(batch.header.position, batch.digest)
             self.record_signature(batch)
             if lane is self.own:  # A crash may have lost the record, which must precede a push (L1).
                 lane.pushed[batch.digest] = batch.header
-                host.log(SignatureKind.BATCH_HEADER, batch.header.position, batch.digest)
-        for (_, number), digest in host.read_log(HAVE_RECORD).items():
-            self.lanes[number >> 48].restored[number % 2**48] = digest
+                self.host.log(SignatureKind.BATCH_HEADER, batch.header.position, batch.digest)
+
+        for (_, number), digest in self.host.read_log(HAVE_RECORD).items():
+            index, position = divmod(number, POSITIONS_PER_LANE)
+            self.lanes[index].restored[position] = digest
         self.extend_chains()
 
     # Queries
@@ -120,69 +207,80 @@ class Lanes:
         return max([self.own.top.position, *self.own.restored])
 
     def get_finalized_positions(self) -> tuple[int, ...]:
-        """Return the finalized position of every lane."""
+        """Return the finalized position of every lane, which each HAVE carries (L4)."""
         return tuple(lane.finalized.position for lane in self.lanes)
 
     def get_used_bytes(self, index: int) -> int:
         """Return how much of a lane's share its undelivered pushed batches fill (L2, L3)."""
         delivered = self.host.disk.blocks[-1].header.cut[index].position if self.host.disk.blocks else 0
         headers = self.lanes[index].pushed.values()
-        return sum(each.payload_bytes + BATCH_OVERHEAD_BYTES for each in headers if each.position > delivered)
+        return sum(header.payload_bytes + BATCH_OVERHEAD_BYTES for header in headers if header.position > delivered)
 
-    def follow_parents(self, index: int, tip: Tip, above: int) -> tuple[dict[int, Batch], Tip | None]:
+    def follow_parents(self, index: int, tip: Tip, above: int) -> HeldBatches:
         """Return the held batches from `tip` down to position `above` + 1, and the first one that is missing (O2)."""
         batches: dict[int, Batch] = {}
         while tip.position > above:
             batch = self.host.disk.batches.get(tip.digest)
             if batch is None or (batch.header.lane, batch.header.position) != (index, tip.position):
-                return batches, tip
+                return HeldBatches(batches, missing=tip)
             batches[tip.position] = batch
             tip = Tip(tip.position - 1, batch.header.parent)
-        return batches, None
+        return HeldBatches(batches, missing=None)
+
+    def find_missing(self, index: int, tip: Tip, above: int) -> Tip | None:
+        """Return the highest batch from `tip` down to position `above` + 1 that has to be fetched, if any (L6)."""
+        return self.follow_parents(index, tip, above).missing
 
     def holds(self, index: int, tip: Tip, above: int) -> bool:
-        """Return whether the validator holds every batch from `tip` down to position `above` + 1."""
-        return self.follow_parents(index, tip, above)[1] is None
+        """Return whether the validator holds every batch from `tip` down to position `above` + 1 (P2, V6, O1)."""
+        return self.find_missing(index, tip, above) is None
 
     def is_available(self, index: int, tip: Tip, above: int) -> bool:
         """Return whether the validator holds the new batches, or a weak quorum of others has announced the tip (V6)."""
         return self.holds(index, tip, above) or self.committee.is_weak_quorum(self.lanes[index].get_holders(tip))
 
-    def find_supported(self) -> dict[int, tuple[int, set[int]]]:
-        """Return the highest supported position of each lane that has one, and the peers that announced it (L5, L8)."""
-        return {
-            index: (position, holders)
-            for index, lane in enumerate(self.lanes)
-            for position, digest in sorted(lane.chain.items())
-            if self.committee.is_quorum({self.host.index, *(holders := lane.get_holders(Tip(position, digest)))})
-            and not self.detector.has_forked(index)
-        }
+    def find_supported(self) -> dict[int, SupportedTip]:
+        """Return the highest supported tip of each lane that has one and has not forked (L5, L8)."""
+        supported = {}
+        for index, lane in enumerate(self.lanes):
+            for position in sorted(lane.chain, reverse=True):
+                holders = lane.get_holders(Tip(position, lane.chain[position]))
+                if self.committee.is_quorum({self.host.index, *holders}) and not self.detector.has_forked(index):
+                    supported[index] = SupportedTip(position, holders)
+                    break
+        return supported
 
     def is_weakly_held_above(self, cut: Cut) -> bool:
-        """Return whether a weak quorum, which may include this validator, holds a batch above the cut (P4)."""
-        for index, (lane, before) in enumerate(zip(self.lanes, cut, strict=True)):
-            holders = lane.get_peers_above(before.position)
-            holders |= {self.host.index} if lane.top.position > before.position else set()
+        """Return whether a weak quorum, which may include the leader, holds a batch above the leader's cut (P4)."""
+        for index, lane in enumerate(self.lanes):
+            holders = lane.get_peers_above(cut[index].position)
+            if lane.top.position > cut[index].position:
+                holders.add(self.host.index)
             if self.committee.is_weak_quorum(holders) and not self.detector.has_forked(index):
                 return True
         return False
 
-    def choose_tip(self, index: int, before: Tip, limit: int, is_stable: bool) -> Tip:
-        """Return the tip that a leader proposes for a lane whose tip in the parent block is `before` (P2, L8)."""
-        lane, supported = self.lanes[index], self.find_supported().get(index, (0,))[0]
-        is_optimistic = is_stable and self.height >= lane.penalty_end and not self.detector.has_forked(index)
-        lowest = max(before.position, lane.finalized.position)
-        for position in range(min(lane.top.position, before.position + limit), lowest, -1):
+    def choose_tip(self, index: int, parent_tip: Tip, max_advance: int, is_stable: bool) -> Tip:
+        """Return the highest tip of a lane that a leader may put in its cut, or else the parent's tip (P2, L8)."""
+        lane = self.lanes[index]
+        supported = self.find_supported().get(index)
+        is_penalized = self.height < lane.penalty_end
+        is_optimistic = is_stable and not is_penalized and not self.detector.has_forked(index)
+
+        highest = min(lane.top.position, parent_tip.position + max_advance)
+        already_ordered = max(parent_tip.position, lane.finalized.position)
+        for position in range(highest, already_ordered, -1):
             tip = Tip(position, lane.chain[position])
-            is_eligible = lane is self.own or position <= supported or is_optimistic
-            if is_eligible and self.holds(index, tip, before.position):
+            is_supported = supported is not None and position <= supported.position
+            is_eligible = lane is self.own or is_supported or is_optimistic
+            if is_eligible and self.holds(index, tip, parent_tip.position):
                 return tip
-        return before
+        return parent_tip
 
     def make_have(self, late: tuple[int, ...] = ()) -> Have:
         """Return a HAVE with the highest complete batch of every lane (L4)."""
-        entries = tuple((index, *lane.top) for index, lane in enumerate(self.lanes) if lane.chain)
-        return Have(entries, self.get_finalized_positions(), late)
+        entries = [(index, lane.top.position, lane.top.digest) for index, lane in enumerate(self.lanes) if lane.chain]
+        return Have(tuple(entries), self.get_finalized_positions(), late)
 
     # Inputs
 
@@ -193,71 +291,105 @@ class Lanes:
             self.waiting.append(item)
 
     def on_batch(self, peer: int, batch: Batch) -> None:
-        """Store, buffer or drop a pushed batch (L3)."""
-        header, lane = batch.header, self.lanes[peer]
+        """Store, buffer or drop a pushed batch (L3).
+
+        An invalid batch, or one of another validator's lane, raises `InvalidError`, which bans the peer.
+        """
+        header = batch.header
+        lane = self.lanes[peer]
         require(header.epoch == EPOCH and header.lane == peer, "only the owner pushes a batch, in its epoch")
         lane.pushed_position = header.position
         window = self.parameters.lane_window + self.parameters.lane_window_slack
         if not 0 < header.position - lane.finalized.position <= window:
             return
+
         self.verify_batch(batch)
         if header.position in lane.chain or batch.digest in self.host.disk.batches:
             return
-        spare = self.share_bytes - self.get_used_bytes(peer) - header.payload_bytes - BATCH_OVERHEAD_BYTES
-        may_buffer = spare >= self.parameters.max_batch_bytes and len(lane.buffer) < MAX_BUFFERED_BATCHES
-        if may_buffer or (spare >= 0 and self.may_extend(lane, batch)):
-            lane.buffer[batch.digest], lane.pushed[batch.digest] = batch, header
+
+        spare_bytes = self.share_bytes - self.get_used_bytes(peer) - header.payload_bytes - BATCH_OVERHEAD_BYTES
+        may_buffer = spare_bytes >= self.parameters.max_batch_bytes and len(lane.buffer) < MAX_BUFFERED_BATCHES
+        if may_buffer or (spare_bytes >= 0 and self.may_extend(lane, batch)):
+            lane.buffer[batch.digest] = batch
+            lane.pushed[batch.digest] = header
             self.extend_chains()
 
     def on_batches(self, response: Batches) -> None:
-        """Store the requested part of a response, if all of that part is valid (L6)."""
+        """Store the fetched batches that were requested, if they are valid from the tip downwards (L6)."""
         if not response.batches:
             return
+
         expected = Tip(response.batches[0].header.position, response.batches[0].digest)
         fetch = self.fetches.find(response.lane, expected)
-        batches = response.batches[: expected.position - fetch.above] if fetch else ()
+        batches: tuple[Batch, ...] = ()
+        if fetch is not None:
+            requested_count = expected.position - fetch.above
+            batches = response.batches[:requested_count]
+
         for batch in batches:
             header = batch.header
-            require((header.lane, header.position, batch.digest) == (response.lane, *expected), "batches form a chain")
+            is_expected = header.lane == response.lane and Tip(header.position, batch.digest) == expected
+            require(is_expected, "batches form a chain")
             self.verify_batch(batch)
             expected = Tip(expected.position - 1, header.parent)
+
         for batch in batches:
             self.lanes[response.lane].buffer.pop(batch.digest, None)
             self.host.disk.batches[batch.digest] = batch
         self.extend_chains()
 
     def on_get_batches(self, peer: int, request: GetBatches) -> None:
-        """Serve the requested batches that the validator holds, newest first (L6)."""
+        """Answer a fetch with the batches that the validator holds, newest first, as far as they fit (L6)."""
         require(request.lane < len(self.lanes), "a request names one of the committee's lanes")
-        batches, _ = self.follow_parents(request.lane, Tip(request.high, request.tip_digest), request.low - 1)
-        while len(encode((12, Batches(request.lane, tuple(batches.values()))))) > SIZE_LIMITS["data"]:
-            batches.popitem()
-        if batches:
-            self.host.send(peer, Batches(request.lane, tuple(batches.values())))
+        held = self.follow_parents(request.lane, Tip(request.high, request.tip_digest), above=request.low - 1)
+
+        response = Batches(request.lane, tuple(held.by_position.values()))
+        while len(encode((BATCHES_MESSAGE_TYPE, response))) > SIZE_LIMITS["data"]:
+            response = Batches(request.lane, response.batches[:-1])
+        if response.batches:
+            self.host.send(peer, response)
 
     def on_have(self, peer: int, have: Have, is_hello: bool = False) -> None:
-        """Record what a peer holds, how far it has finalized, and which lanes it found late (L2, L4, L8, D3)."""
-        named = [*have.late, *(index for index, _, _ in have.entries)]
-        require(len(have.delivered) == len(self.lanes) > max(named, default=0), "a HAVE names the committee's lanes")
+        """Record the tips that a peer's HAVE announces, and the lanes that it reports as late (L4, L8).
+
+        A HAVE that does not fit the committee's lanes raises `InvalidError`, which bans the peer.
+        """
+        announced_lanes = [index for index, _, _ in have.entries]
+        highest_lane = max([*announced_lanes, *have.late], default=0)
+        require(len(have.delivered) == len(self.lanes), "a HAVE has one finalized position per lane")
+        require(highest_lane < len(self.lanes), "a HAVE names the committee's lanes")
+
         for index, position, digest in have.entries:
-            tips = self.lanes[index].announced.setdefault(peer, [])
             if position > self.lanes[index].finalized.position:
-                tips[:] = [*dict.fromkeys([*tips, Tip(position, digest)])][-MAX_HAVES_PER_PEER:]
+                self.lanes[index].record_announcement(peer, Tip(position, digest))
                 self.detector.share_if_disputed(SignatureKind.BATCH_HEADER, index, position, digest)
+
         for index in have.late:
             self.lanes[index].on_report(peer, self.height, self.committee)
-        finalized = have.delivered[self.host.index]
-        held = max([finalized, *(position for index, position, _ in have.entries if index == self.host.index)])
+        self.update_receiver(peer, have, is_hello)
+
+    def update_receiver(self, peer: int, have: Have, is_hello: bool) -> None:
+        """Learn from a peer's HAVE which batches of the own lane to push to it, starting with its HELLO (L2, L2b).
+
+        A HELLO that shows no newer batch of that lane also counts as a confirmation (D3).
+        """
+        finalized_position = have.delivered[self.host.index]
+        announced_positions = [position for index, position, _ in have.entries if index == self.host.index]
+        held_position = max([finalized_position, *announced_positions])
+
         if is_hello and peer not in self.receivers:
-            self.receivers[peer] = (0, 0)
+            self.receivers[peer] = Receiver()
             self.lanes[peer].pushed_position = have.delivered[peer]
-            self.confirmations |= {peer} if held <= self.signed_position else set()
-        if peer in self.receivers:
-            before = self.receivers[peer]
-            self.receivers[peer] = max(before[0], finalized), max(before[1], min(held, self.signed_position))
+            if held_position <= self.signed_position:  # The peer holds no batch that the owner has forgotten (D3).
+                self.confirmations.add(peer)
+
+        receiver = self.receivers.get(peer)
+        if receiver is not None:
+            receiver.finalized_position = max(receiver.finalized_position, finalized_position)
+            receiver.held_position = max(receiver.held_position, min(held_position, self.signed_position))
 
     def on_disconnected(self, peer: int) -> None:
-        """Stop pushing to a peer until its next HELLO (L2b)."""
+        """Stop pushing batches to a disconnected peer until its next HELLO (L2b)."""
         self.receivers.pop(peer, None)
         self.lanes[peer].pushed_position = None
 
@@ -267,12 +399,8 @@ class Lanes:
         for lane, tip, reported in zip(self.lanes, cut, self.reported, strict=True):
             if tip == lane.finalized:
                 continue
-            lane.finalized, lane.final_holders = tip, lane.get_peers_above(tip.position - 1)
-            for tips in lane.announced.values():
-                tips[:] = [each for each in tips if each.position > tip.position]
-            lane.buffer = {key: each for key, each in lane.buffer.items() if each.header.position > tip.position}
-            lane.chain = {position: digest for position, digest in lane.chain.items() if position > tip.position}
-            if 4 * (tip.position - reported) >= self.parameters.lane_window:
+            lane.finalize(tip)
+            if HAVES_PER_WINDOW * (tip.position - reported) >= self.parameters.lane_window:
                 self.schedule_have()
         self.extend_chains()
 
@@ -286,109 +414,168 @@ class Lanes:
         self, index: int, tip: Tip, above: int, sources: Iterable[int], delay_ms: int = 0, is_delivery: bool = False
     ) -> None:
         """Fetch a lane's batches, but first wait for the owner's push if it can still arrive (L6)."""
-        pushed = self.lanes[index].pushed_position
-        wait_ms = self.parameters.view_timeout_base_ms // 2 if pushed is not None and pushed < tip.position else 0
-        self.fetches.start(index, tip, above, sources, self.host.now_ms + delay_ms + wait_ms, is_delivery)
+        due_ms = self.host.now_ms + delay_ms
+        pushed_position = self.lanes[index].pushed_position
+        if pushed_position is not None and pushed_position < tip.position:
+            due_ms += self.parameters.view_timeout_base_ms // 2
+        self.fetches.start(lane=index, tip=tip, above=above, sources=sources, due_ms=due_ms, is_delivery=is_delivery)
 
     # Storing batches
 
     def verify_batch(self, batch: Batch) -> None:
-        """Raise `InvalidError` unless the batch is intact and signed by the owner of its lane (L3)."""
+        """Raise `InvalidError` unless the batch is intact and signed by the owner of its lane (L3).
+
+        A false size (X7) or a fork of the lane (X5) is also published as evidence.
+        """
         header = batch.header
         require(header.epoch == EPOCH, "a batch belongs to the current epoch")
         is_oversized = header.payload_bytes > self.parameters.max_batch_bytes
-        if is_oversized or header.payload_bytes != len(batch.payload):  # X7
+        if is_oversized or header.payload_bytes != len(batch.payload):  # A false size is an offence (X7).
             payload = b"" if is_oversized else batch.payload
-            self.detector.publish(InvalidBatch(7, SignatureKind.BATCH_HEADER, header, batch.signature, payload))
+            evidence = InvalidBatch(
+                rule=INVALID_OBJECT,
+                kind=SignatureKind.BATCH_HEADER,
+                header=header,
+                signature=batch.signature,
+                payload=payload,
+            )
+            self.detector.publish(evidence)
+
         require(header.payload_hash == compute_payload_hash(batch.payload), "the payload has the stated hash")
         require(len(batch.payload) == header.payload_bytes <= self.parameters.max_batch_bytes, "the size is valid")
         is_signed = self.host.verify(
-            header.lane, SignatureKind.BATCH_HEADER, header.position, batch.digest, batch.signature
+            signer=header.lane,
+            kind=SignatureKind.BATCH_HEADER,
+            number=header.position,
+            digest=batch.digest,
+            signature=batch.signature,
         )
         require(is_signed, "the owner signs a batch")
         self.record_signature(batch)
 
     def record_signature(self, batch: Batch) -> None:
-        """Compare a batch with the others of its position (X5)."""
-        header, kind = batch.header, SignatureKind.BATCH_HEADER
-        self.detector.record(SignedDigest(kind, EPOCH, header.lane, header.position, batch.digest, batch.signature))
+        """Compare a batch with the others of its position, to detect a fork of the lane (X5)."""
+        signed = SignedDigest(
+            kind=SignatureKind.BATCH_HEADER,
+            epoch=EPOCH,
+            signer=batch.header.lane,
+            number=batch.header.position,
+            digest=batch.digest,
+            signature=batch.signature,
+        )
+        self.detector.record(signed)
 
     def may_extend(self, lane: Lane, batch: Batch) -> bool:
         """Return whether a batch would be the lane's next complete one (L3, L4)."""
         header = batch.header
         is_next = self.lanes[header.lane] is lane and header.position == lane.top.position + 1
         is_linked = not lane.chain or header.parent == lane.top.digest
-        return is_next and is_linked and lane.restored.get(header.position, batch.digest) == batch.digest
+        may_announce = header.position not in lane.restored or lane.restored[header.position] == batch.digest
+        return is_next and is_linked and may_announce
 
     def extend_chains(self) -> None:
-        """Add the stored and buffered batches that have become complete, and log the choice among forks (L3, L4)."""
+        """Accept the stored and buffered batches that have become complete, and schedule their HAVE (L3, L4)."""
         for index, lane in enumerate(self.lanes):
             candidates = [*self.host.disk.batches.values(), *lane.buffer.values()]
-            for batch in sorted(candidates, key=lambda each: each.header.position):
-                position = batch.header.position
+            for batch in sorted(candidates, key=lambda candidate: candidate.header.position):
                 if self.may_extend(lane, batch):
                     self.host.disk.batches[batch.digest] = lane.buffer.pop(batch.digest, batch)
-                    lane.chain[position] = batch.digest
+                    lane.chain[batch.header.position] = batch.digest
                     self.schedule_have()
-            for batch in self.host.disk.batches.values():
-                position = batch.header.position
-                if batch.header.lane == index and lane.chain.get(position, batch.digest) != batch.digest:
-                    self.host.log(HAVE_RECORD, index << 48 | position, lane.chain[position])
+            self.log_announced_forks(index)
+
+    def log_announced_forks(self, index: int) -> None:
+        """Log which batch is announced wherever the disk holds several at one position of a lane (L4)."""
+        chain = self.lanes[index].chain
+        for batch in self.host.disk.batches.values():
+            position = batch.header.position
+            if batch.header.lane == index and position in chain and chain[position] != batch.digest:
+                self.host.log(HAVE_RECORD, index * POSITIONS_PER_LANE + position, chain[position])
 
     # Actions
 
     def act(self) -> None:
-        """Do everything that is due."""
+        """Create, push, fetch and announce the batches that are due (L1, L2, L6, L4)."""
         while self.is_batch_due():
             self.create_batch()
-        for peer, (finalized, held) in sorted(self.receivers.items()):
-            last = min(self.signed_position, finalized + self.parameters.lane_window)
-            for position in range(max(held, self.own.finalized.position) + 1, last + 1):
-                if (digest := (self.own.restored | self.own.chain).get(position)) is None:
-                    last = position - 1  # The disk has lost this batch.
-                    break
-                self.host.send(peer, self.host.disk.batches[digest])  # L2, L2b
-            self.receivers[peer] = finalized, max(held, last)
+        for peer in sorted(self.receivers):
+            self.push_batches(peer)
         self.fetches.act()
-        if self.have_pending_ms is not None:
-            waited_ms = self.have_pending_ms + self.parameters.have_interval_ms // 16
-            if self.host.has_passed(max(self.have_allowed_ms, waited_ms)):
-                self.send_pending_have()
+        if self.is_have_due():
+            self.send_pending_have()
+
+    def push_batches(self, peer: int) -> None:
+        """Push the own lane's unfinalized batches that a peer lacks, in order and within its window (L2, L2b)."""
+        receiver = self.receivers[peer]
+        first = max(receiver.held_position, self.own.finalized.position) + 1
+        last = min(self.signed_position, receiver.finalized_position + self.parameters.lane_window)
+
+        for position in range(first, last + 1):
+            digest = self.own.chain.get(position) or self.own.restored.get(position)
+            if digest is None:
+                last = position - 1  # The disk has lost this batch, so the later ones wait.
+                break
+            self.host.send(peer, self.host.disk.batches[digest])
+        receiver.held_position = max(receiver.held_position, last)
 
     def is_batch_due(self) -> bool:
-        """Return whether the validator closes a batch now (L1, L2, D3)."""
+        """Return whether the validator closes a batch of its own lane now (L1, L2, D3)."""
         unfinalized = len(self.own.chain)
         may_create = self.host.can_sign and self.committee.is_quorum(self.confirmations)
         has_room = self.get_used_bytes(self.host.index) < self.share_bytes // 2
-        if not (self.waiting and may_create and has_room and unfinalized < self.parameters.lane_window):
+        is_in_window = unfinalized < self.parameters.lane_window
+        if not (self.waiting and may_create and has_room and is_in_window):
             return False
-        if self.created_ms is None or sum(map(len, self.waiting)) >= self.parameters.batch_target_bytes:
+
+        waiting_bytes = sum(len(item) for item in self.waiting)
+        if self.created_ms is None or waiting_bytes >= self.parameters.batch_target_bytes:
             return True
-        blocks_needed = -(-unfinalized // self.parameters.max_lane_advance)
+
+        blocks_needed = ceil(unfinalized / self.parameters.max_lane_advance)
         return self.host.has_passed(self.created_ms + blocks_needed * self.parameters.batch_interval_ms)
 
     def create_batch(self) -> None:
-        """Close a batch of as many waiting items as fit (L1)."""
-        top, count = self.own.top, 1
+        """Close, sign and store a batch of as many waiting items as fit (L1)."""
+        count = 1
         while count < len(self.waiting) and len(encode(self.waiting[: count + 1])) <= self.parameters.max_batch_bytes:
             count += 1
         payload = encode(self.waiting[:count])
-        payload_hash = compute_payload_hash(payload)
-        header = BatchHeader(EPOCH, self.host.index, top.position + 1, top.digest, payload_hash, len(payload), count)
+        self.waiting = self.waiting[count:]
+
+        previous = self.own.top
+        header = BatchHeader(
+            epoch=EPOCH,
+            lane=self.host.index,
+            position=previous.position + 1,
+            parent=previous.digest,
+            payload_hash=compute_payload_hash(payload),
+            payload_bytes=len(payload),
+            item_count=count,
+        )
         signature = self.host.sign(SignatureKind.BATCH_HEADER, header.position, header.digest)
+
         self.host.disk.batches[header.digest] = Batch(header, signature, payload)
         self.own.pushed[header.digest] = header
-        self.waiting, self.created_ms = self.waiting[count:], self.host.now_ms
+        self.created_ms = self.host.now_ms
         self.extend_chains()
 
     def schedule_have(self) -> None:
-        """Note that there is something to announce (L4)."""
+        """Mark a HAVE as pending from now on, unless one is pending already (L4)."""
         if self.have_pending_ms is None:
             self.have_pending_ms = self.host.now_ms
+
+    def is_have_due(self) -> bool:
+        """Return whether a pending HAVE has waited long enough to be sent without a vote (L4)."""
+        if self.have_pending_ms is None:
+            return False
+        wait_end_ms = self.have_pending_ms + self.parameters.have_interval_ms // HAVE_WAIT_DIVISOR
+        return self.host.has_passed(max(self.have_allowed_ms, wait_end_ms))
 
     def send_pending_have(self) -> None:
         """Broadcast a HAVE if one is pending (L4)."""
         if self.have_pending_ms is not None:
-            self.host.send(None, self.make_have(tuple(sorted(self.late))))
-            self.late, self.reported, self.have_pending_ms = set(), self.get_finalized_positions(), None
+            self.host.broadcast(self.make_have(tuple(sorted(self.late))))
+            self.late = set()
+            self.reported = self.get_finalized_positions()
+            self.have_pending_ms = None
             self.have_allowed_ms = self.host.now_ms + self.parameters.have_interval_ms

@@ -13,10 +13,12 @@ def compute_lane_order(seed: bytes, view: int, lanes: int) -> list[int]:
 
 def order_positions(seed: bytes, header: Header, parent: Header) -> list[tuple[int, int]]:
     """Return the (lane, position) of each batch that the block adds, in execution order (O2, O3)."""
-    advances, lanes = list_advances(header, parent), compute_lane_order(seed, header.view, len(header.cut))
-    return [
-        (lane, parent.cut[lane].position + round_number)
-        for round_number in range(1, max(advances) + 1)
-        for lane in lanes
-        if round_number <= advances[lane]
-    ]
+    advances = list_advances(header, parent)
+    lanes = compute_lane_order(seed, header.view, len(header.cut))
+
+    positions = []
+    for round_number in range(1, max(advances) + 1):
+        for lane in lanes:
+            if round_number <= advances[lane]:
+                positions.append((lane, parent.cut[lane].position + round_number))
+    return positions

@@ -17,6 +17,9 @@ MAX_STEP = 4
 MAX_EXPONENT = 40
 """The limit of the backoff. It takes any base timeout beyond any maximum."""
 DECAY_FINALIZATIONS = 32
+"""The backoff falls after this many consecutive finalizations without a rise (T6)."""
+TOLERATED_UNFINALIZED_VIEWS = 2
+"""This many unfinalized views do not count towards the growth of the timeout (T1)."""
 
 
 def get_timeout_factor(has_proposal: bool) -> int:
@@ -31,7 +34,7 @@ def is_active(views_entered: int, last_active: int, committee: Committee) -> boo
 
 @dataclass
 class ViewTimeout:
-    """One validator's estimate of a message delay."""
+    """One validator's estimate of a message delay (T1), with its backoff (T6)."""
 
     committee: Committee
     base_ms: int
@@ -48,25 +51,41 @@ class ViewTimeout:
     def compute(self, view: int, finalized_view: int) -> int:
         """Return the view timeout in `view` (T1)."""
         unfinalized = view - 1 - finalized_view
-        return self._grow(self.backoff + max(0, unfinalized - 2) // self.step)
+        growth = max(0, unfinalized - TOLERATED_UNFINALIZED_VIEWS) // self.step
+        return self._compute_for_exponent(self.backoff + growth)
 
     def on_finalized(self, nullified_views: int, latency_ms: int | None) -> None:
         """Update the backoff, given the validator's nullify votes since the previous finalization (T6)."""
-        before, window = self.backoff, self.committee.max_faulty_leader_run + 1
+        previous_backoff = self.backoff
+        sample_count = self.committee.max_faulty_leader_run + 1
+
+        # 1. Failed views raise the backoff until it covers the block's latency.
         if latency_ms:
             for _ in range(nullified_views // self.step):
-                self.backoff += self.backoff < MAX_EXPONENT and not self._covers(self.backoff, latency_ms)
-            self.latencies = [*self.latencies, latency_ms][-window:]
-        if len(self.latencies) == window:
+                if self.backoff < MAX_EXPONENT and not self._covers(self.backoff, latency_ms):
+                    self.backoff += 1
+            self.latencies = [*self.latencies, latency_ms][-sample_count:]
+
+        # 2. It falls while a lower value covers the median latency.
+        if len(self.latencies) == sample_count:
             while self.backoff > 0 and self._covers(self.backoff - 1, median_high(self.latencies)):
                 self.backoff -= 1
-        self.finalizations_without_rise = 0 if self.backoff > before else self.finalizations_without_rise + 1
-        if self.finalizations_without_rise == DECAY_FINALIZATIONS:
-            self.backoff, self.finalizations_without_rise = max(0, self.backoff - 1), 0
 
-    def _grow(self, exponent: int) -> int:
+        # 3. It also falls after many finalizations without a rise.
+        if self.backoff > previous_backoff:
+            self.finalizations_without_rise = 0
+        else:
+            self.finalizations_without_rise += 1
+
+        if self.finalizations_without_rise == DECAY_FINALIZATIONS:
+            self.backoff = max(0, self.backoff - 1)
+            self.finalizations_without_rise = 0
+
+    def _compute_for_exponent(self, exponent: int) -> int:
+        """Return the view timeout for an exponent: the base times 1.5 to that power, up to the maximum (T1)."""
         exponent = min(exponent, MAX_EXPONENT)
         return min(int(self.base_ms * 3**exponent // 2**exponent), self.max_ms)
 
     def _covers(self, exponent: int, latency_ms: int) -> bool:
-        return latency_ms <= 2 * self._grow(exponent)
+        """Return whether a block's latency is at most twice the view timeout for a backoff exponent (T6)."""
+        return latency_ms <= 2 * self._compute_for_exponent(exponent)

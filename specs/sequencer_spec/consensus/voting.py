@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Container
+from math import ceil
 
 from sequencer_spec.consensus.headers import Header, list_advances
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.vote import Certificate, VoteKind
 
 PROPOSAL = SignatureKind.PROPOSAL
-NOTARIZE, NULLIFY, FINALIZE = VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE
+NOTARIZE = VoteKind.NOTARIZE
+NULLIFY = VoteKind.NULLIFY
+FINALIZE = VoteKind.FINALIZE
 MAX_FUTURE_VIEWS = 16
 """Votes and proposals are stored for at most this many views above the current one (C1)."""
 MAX_STABLE_DISTANCE = 3
+"""A view is stable if it is at most this far above the finalized view (P2)."""
 FULL_PACE_BATCHES = 3
+"""A leader waits for the whole `pace_ms` after a parent with this many batches (P4)."""
+PACE_LIMIT_DIVISOR = 6
 
 FORBIDDEN_AFTER: dict[int, dict[int, str]] = {
     PROPOSAL: {PROPOSAL: "P5", NULLIFY: "P1"},
@@ -25,8 +31,14 @@ FORBIDDEN_AFTER: dict[int, dict[int, str]] = {
 
 
 def find_conflict(kind: int, view: int, signed: Container[tuple[int, int]]) -> tuple[int, str] | None:
-    """Return the kind of an earlier signature that forbids a new one, and the rule. `signed` holds (kind, view)."""
-    return next(((before, rule) for before, rule in FORBIDDEN_AFTER[kind].items() if (before, view) in signed), None)
+    """Return the kind of a logged signature that forbids a new proposal or vote in its view, and the rule's id.
+
+    `signed` holds the (kind, view) of each record in the vote log (P1, P5, V1, V11, V12).
+    """
+    for earlier_kind, rule in FORBIDDEN_AFTER[kind].items():
+        if (earlier_kind, view) in signed:
+            return earlier_kind, rule
+    return None
 
 
 def may_sign(
@@ -37,14 +49,27 @@ def may_sign(
     signed: Collection[tuple[int, int]],
     is_nullified: bool,
 ) -> bool:
-    """Return whether a new proposal or vote is safe (P1, V1, V11, V12, C4, R1). `signed` holds (kind, view)."""
-    is_timely = (current_view <= view and not is_nullified) if kind == FINALIZE else current_view == view
-    is_open = finalized_view < view and all(logged <= view for _, logged in signed)
-    return is_timely and is_open and find_conflict(kind, view, signed) is None
+    """Return whether a validator may sign a new proposal or vote for `view` (P1, V1, V11, V12).
+
+    `signed` holds the (kind, view) of each record in its vote log. `is_nullified` says whether it holds a
+    nullification of the view.
+    """
+    # Nothing is signed for a finalized view (C4), or below the highest logged view (R1).
+    if view <= finalized_view or any(view < logged_view for _, logged_view in signed):
+        return False
+    if find_conflict(kind, view, signed) is not None:
+        return False
+
+    if kind == FINALIZE:
+        return current_view <= view and not is_nullified
+    return current_view == view
 
 
 def is_stable(view: int, finalized_view: int) -> bool:
-    """Return whether finality is recent, which optimistic tips, long advances and V8 require (P2, L9, V8)."""
+    """Return whether a view is close enough to the finalized view for optimistic tips (P2).
+
+    Advances of several batches (L9) and the check for censorship (V8) have the same condition.
+    """
     return view - finalized_view <= MAX_STABLE_DISTANCE
 
 
@@ -57,10 +82,10 @@ def choose_parent_view(
     view: int, finalized_view: int, is_notarized: Callable[[int], bool], is_nullified: Callable[[int], bool]
 ) -> int | None:
     """Return the view of the block that the leader of `view` extends, or None if a certificate is missing (P1)."""
-    for below in range(view - 1, finalized_view, -1):
-        if is_notarized(below):
-            return below
-        if not is_nullified(below):
+    for earlier_view in range(view - 1, finalized_view, -1):
+        if is_notarized(earlier_view):
+            return earlier_view
+        if not is_nullified(earlier_view):
             return None
     return finalized_view
 
@@ -74,16 +99,17 @@ def compute_pace(parent: Header, grandparent: Header | None, pace_ms: int) -> in
     """Return how many milliseconds after receiving `parent` a leader may propose further batches (P4)."""
     if grandparent is None:
         return pace_ms
-    return pace_ms * min(sum(list_advances(parent, grandparent)), FULL_PACE_BATCHES) // FULL_PACE_BATCHES
+    parent_batches = sum(list_advances(parent, grandparent))
+    return pace_ms * min(parent_batches, FULL_PACE_BATCHES) // FULL_PACE_BATCHES
 
 
 def compute_lowest_pace_limit(pace_ms: int) -> int:
     """Return the lowest value in milliseconds at which a leader with spare CPU may cap the pace (P4)."""
-    return -(-pace_ms // 6)
+    return ceil(pace_ms / PACE_LIMIT_DIVISOR)
 
 
 def compute_block_time(parent: Header, wall_ms: int) -> int:
-    """Return the timestamp of a new block (P5)."""
+    """Return the timestamp that a leader gives its proposal: the wall clock, but later than the parent's (P5)."""
     return max(wall_ms, parent.time_ms + 1)
 
 
@@ -94,11 +120,12 @@ def is_height_valid(header: Header, parent: Header) -> bool:
 
 def list_invalid_lanes(header: Header, parent: Header, max_lane_advance: int) -> list[int]:
     """Return the lanes whose tip moves back, moves too far, or changes without moving (V5)."""
-    return [
-        lane
-        for lane, advance in enumerate(list_advances(header, parent))
-        if not 0 <= advance <= max_lane_advance or (advance == 0 and header.cut[lane].digest != parent.cut[lane].digest)
-    ]
+    invalid = []
+    for lane, advance in enumerate(list_advances(header, parent)):
+        is_replaced = advance == 0 and header.cut[lane].digest != parent.cut[lane].digest
+        if advance < 0 or advance > max_lane_advance or is_replaced:
+            invalid.append(lane)
+    return invalid
 
 
 def is_time_valid(header: Header, parent: Header) -> bool:
@@ -108,11 +135,13 @@ def is_time_valid(header: Header, parent: Header) -> bool:
 
 def compute_vote_delay(header: Header, parent: Header, wall_ms: int, max_clock_drift_ms: int) -> int:
     """Return for how many more milliseconds the block's timestamp delays a notarize vote (V7)."""
-    return 0 if header.time_ms == parent.time_ms + 1 else max(0, header.time_ms - max_clock_drift_ms - wall_ms)
+    if header.time_ms == parent.time_ms + 1:
+        return 0
+    return max(0, header.time_ms - max_clock_drift_ms - wall_ms)
 
 
 def is_conflicting(one: Certificate, other: Certificate) -> bool:
-    """Return whether two valid certificates prove that Byzantine power exceeds F (C2)."""
+    """Return whether two valid certificates conflict, which proves that Byzantine power exceeds F (C2)."""
     if one.view != other.view or {one.kind, other.kind} == {NOTARIZE, NULLIFY}:
         return False
     return one.digest != other.digest  # A nullification has the zero digest, which no finalization has.

@@ -28,23 +28,37 @@ class Draw:
     make_input: Callable[[Sampler], Json]
     weight: int = 8
     """The relative number of cases, which is higher for cheap ones."""
+    is_default: bool = True
+    """Whether the default conformance run has `weight` cases of this draw. It leaves out most of the slow ones."""
 
     @property
     def rules(self) -> tuple[str, ...]:
         return tuple(self.sections.split())
 
 
-def _log(handler: str, name: str, rules: str, features: Feature, optional: Feature, weight: int = 1) -> Draw:
+def _log(
+    handler: str,
+    name: str,
+    rules: str,
+    features: Feature,
+    optional: Feature,
+    weight: int = 1,
+    *,
+    is_default: bool = False,
+) -> Draw:
+    """Return a draw of logs that have all of `features` and some of the `optional` ones."""
     return Draw(
         handler=handler,
         name=name,
         sections=rules,
         make_input=lambda rng: draw_log(rng, features, optional).to_input(),
         weight=weight,
+        is_default=is_default,
     )
 
 
 def _file(handler: str, query: str, file_type: type) -> Draw:
+    """Return a draw of the proof files of one type that answer a query about a random log."""
     make_input = partial(proofs.draw_proof_file, query, file_type)
     return Draw(handler, "proof from a log", "objects#proof-files", make_input, weight=2)
 
@@ -54,15 +68,14 @@ def _corrupted(handler: str, field: str, rules: str) -> Draw:
 
     @cache
     def list_inputs() -> list[Json]:
-        return [
-            case.input for case in find_handlers()[handler].list_cases() if not case.is_negative and field in case.input
-        ]
+        cases = find_handlers()[handler].list_cases()
+        return [case.input for case in cases if not case.is_negative and field in case.input]
 
     def make_input(rng: Sampler) -> Json:
         given = rng.choice(list_inputs())
         return given | {field: to_hex(corrupt(rng, from_hex(given[field])))}
 
-    return Draw(handler, f"corrupted {field}", rules, make_input)
+    return Draw(handler, f"corrupted {field}", rules, make_input, is_default=False)
 
 
 _LOAD = Feature.EXTERNAL | Feature.CONGESTION
@@ -72,75 +85,89 @@ _BUILTIN = _LOAD | _CHANGES | Feature.OPTIMISTIC | Feature.EXECUTOR | Feature.EN
 DRAWS = [
     _log("execution_embedded", "embedded rollups", "A5 A8 A15 A19", Feature.NONE, Feature.CONGESTION | Feature.EPOCHS),
     _log("execution_external", "external rollups", "A8 A9 A13 A55", Feature.EXTERNAL, Feature.EPOCHS),
-    _log("execution_executor", "executed rollup", "A11 A12", Feature.EXTERNAL | Feature.EXECUTOR, Feature.EPOCHS),
-    _log("execution_prices", "congestion", "A3 A17 A25 A28 A54", _LOAD, Feature.EPOCHS, weight=2),
+    _log(
+        handler="execution_executor",
+        name="executed rollup",
+        rules="A11 A12",
+        features=Feature.EXTERNAL | Feature.EXECUTOR,
+        optional=Feature.EPOCHS,
+        is_default=True,
+    ),
+    _log("execution_prices", "congestion", "A3 A17 A25 A28 A54", _LOAD, Feature.EPOCHS, weight=2, is_default=True),
     _log("execution_staking", "staking", "E1 K1 K2 K3 K4 K5", Feature.STAKING, Feature.INBOX, weight=3),
     _log(
-        "execution_directory",
-        "registration",
-        "A50 A51 A52 A53",
-        Feature.DIRECTORY,
-        _LOAD | Feature.INBOX | Feature.OPTIMISTIC,
+        handler="execution_directory",
+        name="registration",
+        rules="A50 A51 A52 A53",
+        features=Feature.DIRECTORY,
+        optional=_LOAD | Feature.INBOX | Feature.OPTIMISTIC,
         weight=2,
     ),
     _log("execution_inbox", "inbox", "B4 B5 B8 S2", Feature.INBOX | Feature.EPOCHS, _LOAD),
     _log("execution_encrypted", "encryption", "H5 H6 H8 H9", Feature.ENCRYPTION, _LOAD | Feature.STAKING),
     _log(
-        "execution_security",
-        "optimistic rollups",
-        "W5 W6 W7 W8 W10 W11 W12",
-        Feature.OPTIMISTIC,
-        Feature.EXECUTOR | Feature.INBOX | Feature.EPOCHS,
+        handler="execution_security",
+        name="optimistic rollups",
+        rules="W5 W6 W7 W8 W10 W11 W12",
+        features=Feature.OPTIMISTIC,
+        optional=Feature.EXECUTOR | Feature.INBOX | Feature.EPOCHS,
         weight=2,
     ),
     _log(
-        "execution_validity",
-        "validity rollups",
-        "Z1 Z3 Z6",
-        Feature.VALIDITY,
-        Feature.EXECUTOR | Feature.INBOX | Feature.DIRECTORY | Feature.UPGRADES,
+        handler="execution_validity",
+        name="validity rollups",
+        rules="Z1 Z3 Z6",
+        features=Feature.VALIDITY,
+        optional=Feature.EXECUTOR | Feature.INBOX | Feature.DIRECTORY | Feature.UPGRADES,
     ),
     _log(
-        "execution_devnet",
-        "EVM rollups",
-        "A31 A32 A33 A34 A48",
-        Feature.EVM,
-        Feature.CONGESTION | Feature.INBOX | Feature.EPOCHS,
+        handler="execution_devnet",
+        name="EVM rollups",
+        rules="A31 A32 A33 A34 A48",
+        features=Feature.EVM,
+        optional=Feature.CONGESTION | Feature.INBOX | Feature.EPOCHS,
     ),
     _log(
-        "execution_wrappers",
-        "wrappers",
-        "A36 A38 A47 A48 A57",
-        Feature.EVM | Feature.EXTERNAL | Feature.EXECUTOR,
-        Feature.CONGESTION | Feature.INBOX | Feature.OPTIMISTIC,
+        handler="execution_wrappers",
+        name="wrappers",
+        rules="A36 A38 A47 A48 A57",
+        features=Feature.EVM | Feature.EXTERNAL | Feature.EXECUTOR,
+        optional=Feature.CONGESTION | Feature.INBOX | Feature.OPTIMISTIC,
     ),
     _log("execution_devnet", "registration with an EVM", "A51 A53", Feature.DIRECTORY | Feature.EVM, Feature.INBOX),
     _log("execution_development", "test controls", "A43 A44", Feature.EVM | Feature.CONTROLS, Feature.EPOCHS),
     _log(
-        "execution_upgrades",
-        "upgraded optimistic rollups",
-        "U4",
-        Feature.UPGRADES | Feature.OPTIMISTIC,
-        Feature.EPOCHS | Feature.EXECUTOR,
+        handler="execution_upgrades",
+        name="upgraded optimistic rollups",
+        rules="U4",
+        features=Feature.UPGRADES | Feature.OPTIMISTIC,
+        optional=Feature.EPOCHS | Feature.EXECUTOR,
     ),
-    _log("execution_upgrades", "all features without an EVM", "U4", Feature.UPGRADES, _BUILTIN),
-    _log("execution_upgrades", "all features with an EVM", "U4", Feature.UPGRADES | Feature.EVM, _BUILTIN),
+    _log("execution_upgrades", "all features without an EVM", "U4", Feature.UPGRADES, _BUILTIN, is_default=True),
     _log(
-        "block_queries",
-        "queries without an EVM",
-        "objects#proof-files",
-        Feature.QUERIES,
-        _LOAD | _CHANGES | Feature.OPTIMISTIC,
+        handler="execution_upgrades",
+        name="all features with an EVM",
+        rules="U4",
+        features=Feature.UPGRADES | Feature.EVM,
+        optional=_BUILTIN,
+        is_default=True,
+    ),
+    _log(
+        handler="block_queries",
+        name="queries without an EVM",
+        rules="objects#proof-files",
+        features=Feature.QUERIES,
+        optional=_LOAD | _CHANGES | Feature.OPTIMISTIC,
     ),
     _log(
         "block_queries", "queries with an EVM", "objects#proof-files", Feature.QUERIES | Feature.EVM, Feature.DIRECTORY
     ),
     _log(
-        "block_queries",
-        "queries of a watcher",
-        "W10 W13",
-        Feature.QUERIES | Feature.OPTIMISTIC | Feature.EXECUTOR,
-        Feature.EPOCHS,
+        handler="block_queries",
+        name="queries of a watcher",
+        rules="W10 W13",
+        features=Feature.QUERIES | Feature.OPTIMISTIC | Feature.EXECUTOR,
+        optional=Feature.EPOCHS,
     ),
     Draw("thresholds", "weighted signers", "G1", functions.draw_thresholds, weight=24),
     Draw("leader_schedule", "weighted leaders", "E7", functions.draw_leader_schedule),

@@ -11,7 +11,10 @@ def draw_powers(rng: Sampler, count: int, highest: int = U32_MAX) -> list[int]:
     """Return powers that are equal, almost equal or very different."""
     high = rng.choice((1, 3, 10, rng.integer(1, highest), highest))
     low = rng.choice((1, 1, (high + 1) // 2, max(1, high - 2)))
-    return [rng.integer(low, high), *(rng.integer(low, high) for _ in rng.parts(count - 1))]
+    powers = [rng.integer(low, high)]  # The first power is not a part, so that shrinking leaves a validator.
+    for _ in rng.parts(count - 1):
+        powers.append(rng.integer(low, high))
+    return powers
 
 
 def draw_signers(rng: Sampler, committee: Committee, failure_rate: float) -> list[int]:

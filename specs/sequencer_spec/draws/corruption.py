@@ -22,6 +22,7 @@ def corrupt(rng: Sampler, data: bytes) -> bytes:
 
 
 def _list_paths(value: Any) -> Iterator[tuple[int, ...]]:
+    """Yield the indices that lead to each value within nested tuples, starting with the empty path."""
     yield ()
     if isinstance(value, tuple):
         for index, element in enumerate(value):

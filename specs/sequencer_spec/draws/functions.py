@@ -37,7 +37,10 @@ def draw_leader_schedule(rng: Sampler) -> Json:
 
 
 def _draw_headers(rng: Sampler, max_advance: int, parent_time_ms: int, time_ms: int) -> Json:
-    before = [rng.integer(0, 2**40), *(rng.integer(0, 300) for _ in rng.parts(rng.integer(0, MAX_COMMITTEE_SIZE - 1)))]
+    """Return a header and its parent, between which each lane advances by up to `max_advance` batches."""
+    before = [rng.integer(0, 2**40)]
+    for _ in rng.parts(rng.integer(0, MAX_COMMITTEE_SIZE - 1)):
+        before.append(rng.integer(0, 300))
     after = [position + rng.integer(0, max_advance) for position in before]
     view = rng.integer(1, 2**62)
     parent = BlockHeader(
@@ -65,14 +68,20 @@ def _draw_headers(rng: Sampler, max_advance: int, parent_time_ms: int, time_ms: 
 
 def draw_batch_order(rng: Sampler) -> Json:
     """Draw a block whose lanes advance unevenly."""
-    return {"seed": to_hex(rng.randbytes(32)), **_draw_headers(rng, rng.integer(1, 16), 1, 2)}
+    seed = rng.randbytes(32)
+    headers = _draw_headers(rng, max_advance=rng.integer(1, 16), parent_time_ms=1, time_ms=2)
+    return {"seed": to_hex(seed), **headers}
 
 
 def draw_signed_height(rng: Sampler) -> Json:
     """Draw a block that is usually empty, and close to the end of a commitment interval."""
     interval_ms = rng.integer(1, 3_600_000)
-    time_ms = rng.near(interval_ms * rng.integer(4, 2**30) + rng.choice((0, rng.randrange(interval_ms))))
-    headers = _draw_headers(rng, int(rng.chance(0.2)), time_ms - rng.integer(1, interval_ms + 1), time_ms)
+    interval_start_ms = interval_ms * rng.integer(4, 2**30)
+    offset_ms = rng.choice((0, rng.randrange(interval_ms)))
+    time_ms = rng.near(interval_start_ms + offset_ms)
+    max_advance = 1 if rng.chance(0.2) else 0
+    parent_time_ms = time_ms - rng.integer(1, interval_ms + 1)
+    headers = _draw_headers(rng, max_advance, parent_time_ms, time_ms)
     return {**headers, "has_outcomes": rng.chance(0.1), "commitment_interval_ms": interval_ms}
 
 
@@ -82,7 +91,7 @@ def draw_lane_throttling(rng: Sampler) -> Json:
     lag = rng.integer(1, 64)
     parent_height = lag + rng.randint(2, 150)
     end = parent_height - lag
-    rejections = {
+    rejections_by_kind = {
         1: ("EXPIRED", "SEQUENCE_GAP", "SEQUENCE_USED", "UNFUNDED", "UNDERPRICED", "PENDING_FULL", "GAS_FULL"),
         2: ("STALE", "DUPLICATE", "UNBONDED"),
         4: ("STALE",),
@@ -94,13 +103,12 @@ def draw_lane_throttling(rng: Sampler) -> Json:
     }
     items: list[Json] = []
     for _ in rng.parts(rng.integer(1, 16)):
-        kind = rng.choice(list(rejections))
-        rejection = rng.choice(rejections[kind]) if rng.chance(0.5) else None
+        kind = rng.choice(list(rejections_by_kind))
+        rejection = rng.choice(rejections_by_kind[kind]) if rng.chance(0.5) else None
         height = max(1, rng.near(end - rng.choice((0, 63, rng.randrange(64)))))
         count = rng.integer(1, 4 if rejection else 30)
-        items.append(
-            {"height": height, "lane": rng.randrange(lanes), "kind": kind, "rejection": rejection, "count": count}
-        )
+        lane = rng.randrange(lanes)
+        items.append({"height": height, "lane": lane, "kind": kind, "rejection": rejection, "count": count})
     items.sort(key=lambda item: item["height"])
     return {"lanes": lanes, "parent_height": parent_height, "max_delivery_lag": lag, "items": items}
 
@@ -148,8 +156,14 @@ def draw_state_tree(rng: Sampler) -> Json:
     state = {}
     for _ in rng.parts(rng.integer(0, 300)):
         key = "".join(rng.choices("aB9/-_.:", k=rng.integer(1, 128)))
-        state[key] = rng.choice((str(rng.integer(1, U64_MAX)), to_hex(rng.randbytes(rng.integer(1, 300)))))
-    return {"state": state, "key": rng.choice(list(state)) if state and rng.chance(0.6) else f"kv/{rng.randrange(99)}"}
+        number = rng.integer(1, U64_MAX)
+        data = rng.randbytes(rng.integer(1, 300))
+        state[key] = rng.choice((str(number), to_hex(data)))
+    if state and rng.chance(0.6):
+        proven_key = rng.choice(list(state))
+    else:
+        proven_key = f"kv/{rng.randrange(99)}"
+    return {"state": state, "key": proven_key}
 
 
 def _draw_updates(rng: Sampler, size: int) -> list[dict[int, int]]:
@@ -196,10 +210,13 @@ def draw_inbox_ranges(rng: Sampler) -> Json:
     for _ in rng.parts(rng.randint(1, 6)):
         forced = inbox.force(rng.randbytes(1))
         entry = rng.choice((forced, forced, inbox.deposit(1, rng.randbytes(32), 5), inbox.checkpoint(1, 2)))
-        length = rng.choice((4_096, rng.randint(22, 4_117))) if entry is forced else len(entry)
-        entries.append(
-            {"bytes": to_hex(entry), "length": length, "count": rng.integer(1, 20 if entry is forced else 70)}
-        )
+        if entry is forced:
+            length = rng.choice((4_096, rng.randint(22, 4_117)))
+            count = rng.integer(1, 20)
+        else:
+            length = len(entry)
+            count = rng.integer(1, 70)
+        entries.append({"bytes": to_hex(entry), "length": length, "count": count})
     return {
         "genesis_hash": to_hex(rng.randbytes(32)),
         "epoch": str(rng.integer(0, U64_MAX)),
@@ -226,7 +243,9 @@ def draw_pvss_decryption(rng: Sampler) -> Json:
     shares = []
     for index in rng.sample(range(count), min(count, rng.near(threshold))):
         share = pvss.create_share(ciphertext, index, get_decryption_key(index))
-        shares.append({"index": index, "share": to_hex(corrupt(rng, share) if rng.option(0.05) else share)})
+        if rng.option(0.05):
+            share = corrupt(rng, share)
+        shares.append({"index": index, "share": to_hex(share)})
     keys = [to_hex(key) for key in recipients.keys]
     return {
         "keys": keys,

@@ -120,12 +120,15 @@ def _draw_history(rng: Sampler, first_epoch: int) -> tuple[Network, list[EpochCh
     for _ in rng.parts(rng.randint(1, 5)):
         epoch = first_epoch + len(changes)
         powers = draw_powers(rng, rng.integer(1, 9))
-        members = list(map(make_validator, sorted(rng.sample(range(12), len(powers))), powers))
+        indices = sorted(rng.sample(range(12), len(powers)))
+        members = [make_validator(index, power) for index, power in zip(indices, powers, strict=True)]
         network.committees[epoch + 2] = make_committee(network.genesis.hash, epoch + 2, members)
         time_ms += parameters.epoch_ms + rng.integer(0, 2 * parameters.epoch_ms)
-        change = network.end(epoch, draw_signers(rng, network.committees[epoch], 0.04), time_ms=time_ms)
+        signers = draw_signers(rng, network.committees[epoch], failure_rate=0.04)
+        change = network.end(epoch, signers, time_ms=time_ms)
         if network.genesis.l1 is not None:
-            change = network.sign_for_l1(change, draw_signers(rng, network.committees[epoch], 0.08))
+            l1_signers = draw_signers(rng, network.committees[epoch], failure_rate=0.08)
+            change = network.sign_for_l1(change, l1_signers)
         changes.append(change)
     return network, changes
 
@@ -153,7 +156,8 @@ def draw_light_client(rng: Sampler) -> Json:
         height=max(1, 10 * committee.epoch + rng.choice((0, 1, 5, 5, 5, 9, 10, 11))),
         validators_hash=committee.digest,
     )
-    certificate = network.certify(commitment, committee.epoch, draw_signers(rng, committee, 0.1), committee)
+    signers = draw_signers(rng, committee, failure_rate=0.1)
+    certificate = network.certify(commitment, committee.epoch, signers, committee)
     receipt = replace(prove_outcome(SYSTEM), chain=CertifiedChain((commitment,), certificate))
     start_ms = changes[0].commitment.time_ms if trust and rng.chance(0.8) else genesis.time_ms
     end_ms = start_ms + rng.choice((0, 1, 1, 1, 2)) * genesis.parameters.epoch_ms

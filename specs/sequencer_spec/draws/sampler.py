@@ -43,7 +43,9 @@ class Sampler(Random):
 
     def option(self, probability: float) -> bool:
         """Return True with this probability, as a part that shrinking can turn into False."""
-        return bool(list(self.parts(int(self.chance(probability)))))
+        count = 1 if self.chance(probability) else 0
+        kept = list(self.parts(count))
+        return bool(kept)
 
     def integer(self, low: int, high: int) -> int:
         """Return an integer in low..high. All magnitudes are equally likely, and bounds and powers of 2 are common."""

@@ -2,8 +2,8 @@
 
 `state.ChainState` is the whole state, `genesis.make_genesis_state` creates it, and `block.apply_block` is the
 transition. Every other function applies one rule, which its docstring names. A function whose name starts with `check`
-changes nothing, and returns a reason code or an empty string. The code uses plain dicts and linear scans where a node
-needs journals and indexes.
+changes nothing, and returns a reason code or `NO_FAILURE`, except that those of `vm` raise `Revert`. The code uses
+plain dicts and linear scans where a node needs journals and indexes. `layout` has shared units and layouts.
 
 | Document | Modules, in the order of its rules |
 |---|---|
@@ -11,13 +11,21 @@ needs journals and indexes.
 | atomicity.md, execution | `access` (A7), `commit_rule`, `verdicts`, `legs` and `decisions` (A8), |
 | | `entry` and `certificates` (A9), `commitment` (A11), `executor` (A12), `dependencies` (A16) |
 | atomicity.md, the rest | `fees` (A17), `growth` and `quotas` (A28), `deliveries` and `transfers` (A19), |
-| | `reserves` (A24), `system_items` (A27), `waiting` (A25), `vm`, `plugins` (A40) |
-| evm.md, wrappers.md, execution-clients.md | The package `evm` |
+| | `reserves` (A24), `system_items` (A27), `waiting` (A25), `vm`, `plugins` (A40), |
+| | `meters` and `charges` (A54) |
+| evm.md, wrappers.md, execution-clients.md | The package `evm`, and `client_blocks` (A38) |
 | security.md, validity.md | The package `security` |
 | encryption.md | `decryption` |
 | epochs.md, staking.md | `epochs`, `staking`, `election`, `service` |
 | settlement.md, solvency.md | `inbox`, `deliveries`, `claims` |
 | directory.md | `directory`, `rollup_table` |
 
-atomicity.md defines the terms. In addition, an item's *parents* on a rollup are its direct ancestors there.
+atomicity.md defines the terms. The code adds these:
+
+- A *log entry*, usually named `entry`, is what a node tracks about one item. It is not an entry of a state or a leg.
+- An item's *parents* on a rollup are its direct ancestors there.
+- A bundle is *ready* on an external rollup once its final assumption there is known (A9).
+- *Foreign* outputs are those of a bundle's legs on other rollups (A15).
+- A *draft* is a copy of the system state on which a system item runs, and which an abort discards (A27).
+- A *run* is the result of running legs or a step, together with the writes that the caller may then apply.
 """

@@ -15,7 +15,7 @@ from sequencer_spec.execution.verdicts import collect_verdicts, run_certified_le
 from sequencer_spec.execution.vm import write_all
 from sequencer_spec.execution.waiting import recover_from_timeout, renew_descendants
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.outcome import Status
+from sequencer_spec.types.outcome import NO_FAILURE, FailureReason, Status
 from sequencer_spec.types.primitives import RollupId
 
 
@@ -27,41 +27,58 @@ def reevaluate(state: ChainState) -> None:
             apply_commit_rule(state, entry)
         if entry.status is Status.COMMIT and entry.writes is None and entry.is_fully_resolved:
             compute_writes(state, entry)
+
     while state.entries and state.entries[0].is_fully_resolved:
-        for rollup, writes in (state.entries.pop(0).writes or {}).items():
+        oldest = state.entries.pop(0)
+        for rollup, writes in (oldest.writes or {}).items():
             write_all(state.base[rollup], writes)
 
 
 def apply_commit_rule(state: ChainState, entry: LogEntry) -> None:
-    """Abort on a NO or a failed dep, and commit once all verdicts and deps are in (A8)."""
-    if reason := check_verdicts(state, entry) or check_deps(entry):
+    """Abort an item on a NO or a failed dep, and commit it once all verdicts are YES and all deps committed (A8).
+
+    A bundle can still abort then for its growth (A28), a reserve (A24) or its embedded EVM legs (A48). A decision can
+    renew the deadlines of the bundles behind it (A25).
+    """
+    reason = check_verdicts(state, entry) or check_deps(entry)
+    if reason:
         decide(state, entry, Status.ABORT, reason)
         renew_descendants(state, entry)
-    elif list_missing_verdicts(entry) or any(dep.is_undecided for _, dep in entry.pending_deps):
         return
-    elif entry.bundle is None:
+
+    has_undecided_dep = any(dep.is_undecided for _, dep in entry.pending_deps)
+    if has_undecided_dep or list_missing_verdicts(entry):
+        return
+
+    if entry.bundle is None:
         account_for_delivery(state, entry)
-        decide(state, entry, Status.COMMIT, "")
+        decide(state, entry, Status.COMMIT, reason=NO_FAILURE)
     elif not entry.evm_rollups:
         reason = account_for_bundle(state, entry, entry.bundle)
-        decide(state, entry, Status.ABORT if reason else Status.COMMIT, reason)
+        status = Status.ABORT if reason else Status.COMMIT
+        decide(state, entry, status, reason)
         renew_descendants(state, entry)
-    elif entry.is_deferred:
+    elif entry.was_pending:
         decide_mixed_bundle(state, entry, entry.bundle)
 
 
-def check_verdicts(state: ChainState, entry: LogEntry) -> str:
+def check_verdicts(state: ChainState, entry: LogEntry) -> FailureReason:
     """Return the abort reason of the lowest rollup that gives NO (A8)."""
     for rollup in entry.rollups:
         if entry.verdicts.get(rollup):
             return f"NO:{state.rollups.names[rollup]}:{entry.verdicts[rollup]}"
-    return ""
+    return NO_FAILURE
 
 
-def check_deps(entry: LogEntry) -> str:
+def check_deps(entry: LogEntry) -> FailureReason:
     """Return the abort reason of the first dep that can no longer commit (A8, A16)."""
-    failed = entry.failed_dep or next((dep for dep, other in entry.pending_deps if other.status is Status.ABORT), None)
-    return f"DEP:{failed.hex()}" if failed else ""
+    if entry.failed_dep is not None:
+        return f"DEP:{entry.failed_dep.hex()}"
+
+    for dep_id, dep in entry.pending_deps:
+        if dep.status is Status.ABORT:
+            return f"DEP:{dep_id.hex()}"
+    return NO_FAILURE
 
 
 def list_missing_verdicts(entry: LogEntry) -> list[RollupId]:
@@ -70,7 +87,7 @@ def list_missing_verdicts(entry: LogEntry) -> list[RollupId]:
 
 
 def decide_mixed_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
-    """Run the legs on embedded EVM rollups once nothing else is missing, and keep them on a commit (A48)."""
+    """Decide a mixed bundle by running its legs on embedded EVM rollups, which leave no trace if it aborts (A48)."""
     before = copy_states(state)
     executions, failure = run_wrapper(state, bundle, state.evms, state.block.time_ms)
     if failure is not None:
@@ -80,10 +97,13 @@ def decide_mixed_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> N
         reason = "STATE_FULL"
     else:
         reason = account_for_bundle(state, entry, bundle)
-    decide(state, entry, Status.ABORT if reason else Status.COMMIT, reason)
+
     if reason:
+        decide(state, entry, Status.ABORT, reason)
         restore_states(state, before)
         return
+
+    decide(state, entry, Status.COMMIT, reason=NO_FAILURE)
     for rollup, size in record_growth(state, before).items():
         count_use(state, rollup, "state", size)
     for leg, execution in executions:
@@ -91,31 +111,37 @@ def decide_mixed_bundle(state: ChainState, entry: LogEntry, bundle: Bundle) -> N
 
 
 def apply_deadlines(state: ChainState) -> None:
-    """Abort the items that are due one at a time, oldest first, because each abort may unblock later ones (A8)."""
-    while due := [entry for entry in state.undecided if entry.deadline <= state.tick]:
+    """Abort the items whose deadlines have come, one at a time, because each abort may decide later ones (A8)."""
+    while True:
+        due = [entry for entry in state.undecided if entry.deadline <= state.tick]
+        if not due:
+            return
         time_out(state, due[0])
         reevaluate(state)
 
 
 def time_out(state: ChainState, entry: LogEntry) -> None:
-    """Abort an item that is undecided at its deadline (A8, A13)."""
+    """Abort an item that is undecided at its deadline, and suspend the rollups that were unresponsive (A8, A13)."""
     entry.has_expired = True
     missing = list_missing_verdicts(entry)
     assert entry.needs_executors or not missing, "only a bundle on an external rollup can time out (A8)"
+
     for rollup in missing:
         if has_used_grace_period(state, entry, rollup):
             state.suspended[rollup] = state.height
     recover_from_timeout(state, entry)
+
     if missing:
         reason = "TIMEOUT:" + ",".join(state.rollups.names[rollup] for rollup in missing)
     else:
-        reason = "DEP:" + next(dep for dep, other in entry.pending_deps if other.is_undecided).hex()
+        undecided_deps = [dep_id for dep_id, dep in entry.pending_deps if dep.is_undecided]
+        reason = f"DEP:{undecided_deps[0].hex()}"
     decide(state, entry, Status.ABORT, reason)
 
 
 def has_used_grace_period(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     """Return whether the rollup's executors have known the final assumption long enough to be suspended (A13)."""
-    return rollup in entry.ready and entry.ready[rollup] + state.genesis.min_decide_within <= state.tick
+    return rollup in entry.ready and entry.ready[rollup] + state.amended_genesis.min_decide_within <= state.tick
 
 
 def compute_writes(state: ChainState, entry: LogEntry) -> None:
@@ -124,9 +150,11 @@ def compute_writes(state: ChainState, entry: LogEntry) -> None:
     if entry.transfer is not None:
         destination = entry.transfer.destination
         writes = {destination: compute_credit(entry.transfer, state.get_state(destination, entry))}
+
     for rollup in entry.rollups:
         if rollup in state.secured:
             writes[rollup] = execute_step(state, entry, rollup)
         elif rollup in state.rollups.external and entry.bundle is not None:
             writes[rollup] = run_certified_legs(state, entry, entry.bundle, rollup)
-    entry.writes = {rollup: each for rollup, each in writes.items() if rollup not in state.frozen}
+
+    entry.writes = {rollup: rollup_writes for rollup, rollup_writes in writes.items() if rollup not in state.frozen}

@@ -22,7 +22,7 @@ def link_parents(state: ChainState, entry: LogEntry) -> None:
 
 
 def link_deps(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
-    """Look up each dep at the bundle's position (A16)."""
+    """Look up a bundle's deps at its position, and record the undecided ones and the first that has failed (A16)."""
     for dep in bundle.deps:
         pending = [other for other in state.undecided if other.item_id == dep]
         if pending:
@@ -32,9 +32,10 @@ def link_deps(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:
 
 
 def is_satisfied(state: ChainState, dep: Digest) -> bool:
-    """Return whether the item has committed recently enough (A16)."""
+    """Return whether a dep has committed, and recently enough to be satisfied (A16)."""
     if dep not in state.committed or state.height - state.committed[dep] > MAX_LOOK_BACK_HEIGHTS:
         return False
+
     heights_between = range(state.committed[dep] + 1, state.height)
     times = [state.times_ms[height] for height in heights_between]
     if len(times) >= LOOK_BACK_HEIGHTS and times[-1] - times[0] >= LOOK_BACK_MS:

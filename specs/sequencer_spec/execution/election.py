@@ -4,71 +4,96 @@ from collections.abc import Collection, Mapping, Sequence
 from math import gcd
 
 from sequencer_spec.encoding import U32_MAX
+from sequencer_spec.execution.layout import divide_rounding_up
 from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Address
 
+MIN_COMMITTEE_SIZE = 4
+MAX_TOTAL_BATCH_BYTES = 64 << 20
+BATCH_OVERHEAD_BYTES = 1_024
+
 
 def get_min_size(genesis: Genesis) -> int:
-    """Return the number of full members below which departures and jailing wait."""
-    return min(4, genesis.founders.size)
+    """Return `min_size`, the number of full members below which departures and jailing wait (K1)."""
+    return min(MIN_COMMITTEE_SIZE, genesis.founders.size)
+
+
+def get_max_size(genesis: Genesis) -> int:
+    """Return `max_size`, the most members that an election selects (K1)."""
+    batch_bytes = genesis.parameters.max_batch_bytes + BATCH_OVERHEAD_BYTES
+    return min(MAX_COMMITTEE_SIZE, MAX_TOTAL_BATCH_BYTES // batch_bytes)
 
 
 def list_waiting_changes(
-    queue: Sequence[Address], at_risk: Mapping[Address, int], untried: int, total: int
+    queue: Sequence[Address], at_risk: Mapping[Address, int], unobserved_stake: int, total: int
 ) -> list[Address]:
-    """Return the accounts in the queue of key changes that must serve with their old registration."""
+    """Return the queued accounts whose change of keys waits, because too much stake is at risk (K1, step 4).
+
+    `unobserved_stake` is the stake at risk of the incumbents that are not observed, and `total` is all retained stake.
+    """
     waiting = []
-    for position, account in enumerate(queue):
-        ahead = untried + sum(at_risk[each] for each in queue[:position])
-        if at_risk[account] > 0 and ahead > 0 and 3 * (ahead + at_risk[account]) >= total:
+    stake_ahead = unobserved_stake
+    for account in queue:
+        stake = at_risk[account]
+        if stake > 0 and stake_ahead > 0 and 3 * (stake_ahead + stake) >= total:
             waiting.append(account)
+        stake_ahead += stake
     return waiting
 
 
-def compute_budget(genesis: Genesis, proven: Mapping[Address, int], signing: Collection[Address]) -> int:
-    """Return the most unproven stake that may count."""
-    total = sum(proven.values())
+def compute_budget(genesis: Genesis, retained: Mapping[Address, int], signing: Collection[Address]) -> int:
+    """Return an election's budget for unproven stake, given the retained stakes (K1, step 5)."""
+    total = sum(retained.values())
     if total == 0:
         return genesis.parameters.stake_unit
-    doubtful = sum(stake for account, stake in proven.items() if account not in signing)
-    return max(0, min(total // 4, (total - 1) // 3 - doubtful))
+    not_signing = sum(stake for account, stake in retained.items() if account not in signing)
+    return max(0, min(total // 4, (total - 1) // 3 - not_signing))
 
 
 def count_stakes(
     genesis: Genesis,
     bonded: Mapping[Address, int],
-    proven: Mapping[Address, int],
-    previous: Mapping[Address, int],
+    retained: Mapping[Address, int],
+    next_stakes: Mapping[Address, int],
     signing: Collection[Address],
 ) -> dict[Address, int]:
-    """Return the members' counted stakes.
+    """Spend the budget for unproven stake, and return the counted stakes of the elected members (K1, steps 6 to 8).
 
-    `bonded` covers the eligible accounts that are not jailed. `proven` and `previous` give the proven stakes of the
-    retained incumbents, and their counted stakes in the sitting committee.
+    `bonded` covers the eligible accounts that are not jailed. `retained` has the retained stakes of steps 2 and 3, and
+    `next_stakes` has the counted stakes of the incumbents in committee e + 1.
     """
-    budget = compute_budget(genesis, proven, signing)
-    counted = dict.fromkeys(bonded, 0) | dict(proven)
+    budget = compute_budget(genesis, retained, signing)
+    remaining = budget
+    counted = dict.fromkeys(bonded, 0)
+    counted.update(retained)
     ranked = sorted(bonded, key=lambda account: (-bonded[account], account))
 
-    def offer(account: Address, limit: int) -> int:
-        used = sum(counted.values()) - sum(proven.values())
-        return min(limit, bonded[account], counted[account] + budget - used)
+    # Step 6 lets the incumbents keep what already counts.
+    for account in ranked:
+        if account in retained:
+            goal = min(bonded[account], next_stakes[account])
+            increase = max(0, min(goal - counted[account], remaining))
+            counted[account] += increase
+            remaining -= increase
 
+    # Step 7 admits increases and newcomers.
+    min_newcomer_stake = min(genesis.parameters.stake_unit, budget)
     for account in ranked:
-        if account in proven:
-            counted[account] = max(counted[account], offer(account, previous[account]))
-    for account in ranked:
-        stake = offer(account, bonded[account])
-        if account in signing or (account not in proven and stake >= min(genesis.parameters.stake_unit, budget)):
-            counted[account] = stake
-    max_size = min(MAX_COMMITTEE_SIZE, (64 << 20) // (genesis.parameters.max_batch_bytes + 1_024))
-    largest = sorted(counted, key=lambda account: (-counted[account], account not in proven, account))
-    return {account: counted[account] for account in largest[:max_size] if counted[account] > 0}
+        increase = min(bonded[account] - counted[account], remaining)
+        is_newcomer = account not in retained
+        if account in signing or (is_newcomer and increase >= min_newcomer_stake):
+            counted[account] += increase
+            remaining -= increase
+
+    # In step 8, retained incumbents win ties.
+    largest_first = sorted(counted, key=lambda account: (-counted[account], account not in retained, account))
+    selected = largest_first[: get_max_size(genesis)]
+    return {account: counted[account] for account in selected if counted[account] > 0}
 
 
 def compute_power(genesis: Genesis, stake: int, counted: Collection[int]) -> int:
-    """Return the power of one of the counted stakes."""
+    """Return the voting power of an elected member, given its counted stake and those of all members (K1, step 9)."""
     divisor = gcd(genesis.parameters.stake_unit, *counted)
     if max(counted) > U32_MAX * divisor:
-        divisor = (max(counted) + U32_MAX - 1) // U32_MAX
+        divisor = divide_rounding_up(max(counted), U32_MAX)
     return max(1, stake // divisor)

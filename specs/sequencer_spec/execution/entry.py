@@ -1,6 +1,6 @@
 """Track an admitted item and its dependencies (A7, A9).
 
-An item's parents on a rollup are the earlier unresolved items whose access sets conflict with its own. The item is
+An item's parents on a rollup are its direct ancestors: earlier unresolved items with conflicting keys. The item is
 resolved on that rollup once it and all its ancestors there are decided. An assumption is a digest of the parents'
 outcomes and the item's inputs, which identifies the state on which a verdict was computed.
 
@@ -17,11 +17,11 @@ from dataclasses import dataclass, field
 
 from sequencer_spec.execution.access import Access
 from sequencer_spec.execution.legs import get_inputs, select_outputs
-from sequencer_spec.execution.vm import BlockPosition, Outputs
+from sequencer_spec.execution.vm import BlockPosition, Outputs, Writes
 from sequencer_spec.types.attestation import BundleVerdict, ExecutorCertificate, compute_assumption
 from sequencer_spec.types.bundle import Bundle
-from sequencer_spec.types.outcome import Status
-from sequencer_spec.types.primitives import Digest, RollupId, StateValue
+from sequencer_spec.types.outcome import NO_FAILURE, FailureReason, Status
+from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.types.transfer import Transfer
 
 
@@ -49,7 +49,7 @@ class LogEntry:
     """Whether the item is a plaintext, whose sequence number its encrypted bundle has consumed (H8)."""
     evm_rollups: frozenset[RollupId] = frozenset()
     """The embedded EVM rollups of a mixed bundle, which give their verdicts last (A48)."""
-    is_deferred: bool = False
+    was_pending: bool = False
     """Whether the item was still undecided after its own position."""
     fee: int = 0
     """What the bundle has paid so far (A17)."""
@@ -63,63 +63,65 @@ class LogEntry:
     """Explicit dependencies that were undecided when this item was admitted (A16)."""
     failed_dep: Digest | None = None
     """The first explicit dependency that was neither committed nor pending at admission."""
-    certificates: dict[tuple[RollupId, Digest], BundleVerdict] = field(default_factory=dict)
+    stored_verdicts: dict[tuple[RollupId, Digest], BundleVerdict] = field(default_factory=dict)
     """Certified verdicts, keyed by rollup and assumption (A9)."""
-    evidence: dict[BundleVerdict, ExecutorCertificate] = field(default_factory=dict)
+    verdict_certificates: dict[BundleVerdict, ExecutorCertificate] = field(default_factory=dict)
     """The certificate from which each verdict was stored. Only executors keep it (A12)."""
     has_expired: bool = False
     """Whether the item was still undecided at its deadline."""
-    verdicts: dict[RollupId, str] = field(default_factory=dict)
-    """The verdicts that count so far. An empty string means YES, and any other string is the reason for a NO."""
+    verdicts: dict[RollupId, FailureReason] = field(default_factory=dict)
+    """The verdicts that count so far. `NO_FAILURE` means YES, and any other string is the reason for a NO."""
     outputs: dict[int, Outputs] = field(default_factory=dict)
     """The known outputs, by leg index (A15)."""
     local_outputs: dict[int, Outputs] = field(default_factory=dict)
     """All outputs of the committed legs on external rollups, which only their executors know."""
     ready: dict[RollupId, int] = field(default_factory=dict)
     """Per external rollup: the tick since which its executors have had all inputs for a verdict (A13)."""
-    embedded_writes: dict[RollupId, dict[str, StateValue]] = field(default_factory=dict)
+    embedded_writes: dict[RollupId, Writes] = field(default_factory=dict)
     """Writes on the embedded rollups that have given a verdict. They apply only if the item commits (A8)."""
-    writes: dict[RollupId, dict[str, StateValue]] | None = None
+    writes: dict[RollupId, Writes] | None = None
     """The writes on each rollup, set once the item is committed and resolved (A11)."""
     _resolved: set[RollupId] = field(default_factory=set)
     _assumptions: dict[RollupId, Digest] = field(default_factory=dict)
 
     @property
     def rollups(self) -> Sequence[RollupId]:
-        """The rollups that the item touches, in ascending order."""
+        """The rollups that the item touches, in the ascending order in which their verdicts are read (A8)."""
         return sorted(self.access)
 
     @property
     def is_undecided(self) -> bool:
+        """Whether the item has neither committed nor aborted (A8)."""
         return self.status is Status.PENDING
 
     @property
     def is_fully_resolved(self) -> bool:
-        """Whether the item is resolved on all its rollups."""
+        """Whether the item is resolved on all its rollups (A9)."""
         return all(self.is_resolved(rollup) for rollup in self.parents)
 
     def is_resolved(self, rollup: RollupId) -> bool:
-        """Return whether the item and all its ancestors on the rollup are decided (A11)."""
+        """Return whether the item and all its ancestors on the rollup are decided (A9)."""
         if rollup not in self._resolved and not self.is_undecided and self.has_resolved_parents(rollup):
             self._resolved.add(rollup)
         return rollup in self._resolved
 
     def has_resolved_parents(self, rollup: RollupId) -> bool:
-        """Return whether all parents on the rollup are resolved, so that the item's pre-state is known."""
+        """Return whether the item's direct ancestors on the rollup are resolved, so that a verdict can count (A9)."""
         return all(parent.is_resolved(rollup) for parent in self.parents[rollup])
 
     def compute_own_assumption(self, rollup: RollupId) -> Digest:
-        """Return the digest that this resolved item contributes to its children. Inputs count only if it committed."""
+        """Return the assumption in the links to this resolved ancestor, which has no inputs if it aborted (A9)."""
         if rollup not in self._assumptions:
             inputs = get_inputs(self.bundle, rollup) if self.bundle and self.status is Status.COMMIT else []
             self._assumptions[rollup] = self._compute_assumption(rollup, inputs)
         return self._assumptions[rollup]
 
     def compute_assumption(self, rollup: RollupId) -> Digest:
-        """Return the assumption that a verdict must carry. The parents must be resolved and the inputs known (A9)."""
+        """Return the final assumption on a rollup. The ancestors must be resolved and the inputs known (A9)."""
         return self._compute_assumption(rollup, get_inputs(self.bundle, rollup) if self.bundle else [])
 
     def _compute_assumption(self, rollup: RollupId, inputs: list[tuple[int, str]]) -> Digest:
+        """Hash the links to the direct ancestors on a rollup, and the amounts of the inputs (A9)."""
         parents = self.parents[rollup]
         links = [(parent.item_id, parent.status, parent.compute_own_assumption(rollup)) for parent in parents]
         return compute_assumption(links, select_outputs(inputs, self.outputs))
@@ -132,15 +134,17 @@ class LogEntry:
     @property
     def is_reversed(self) -> bool:
         """Whether the log stores the opposite of one of the verdicts that count (A25)."""
-        return any(
-            bool(stored.reason) != bool(reason)
-            for rollup, reason in self.verdicts.items()
-            for stored in self.list_stored_verdicts(rollup)
-        )
+        for rollup, reason in self.verdicts.items():
+            is_yes = reason == NO_FAILURE
+            for stored in self.list_stored_verdicts(rollup):
+                is_stored_yes = stored.reason == NO_FAILURE
+                if is_stored_yes != is_yes:
+                    return True
+        return False
 
     def list_stored_verdicts(self, rollup: RollupId) -> list[BundleVerdict]:
         """Return a rollup's certified verdicts, oldest first (A9)."""
-        return [verdict for verdict in self.certificates.values() if verdict.rollup == rollup]
+        return [verdict for verdict in self.stored_verdicts.values() if verdict.rollup == rollup]
 
     @property
     def is_contended(self) -> bool:
@@ -163,31 +167,36 @@ class LogEntry:
         for rollup, parents in self.parents.items():
             horizon = max((parent.horizons[rollup] for parent in parents), default=0)
             inherited[rollup] = horizon if rollup in external else min(horizon, limit)
+
         if self.bundle is not None and self.needs_executors:
             self.deadline = self.tick + self.bundle.decide_within
         else:
-            self.deadline = max(self.tick, *inherited.values(), *(dep.deadline for _, dep in self.pending_deps))
+            dep_deadlines = [dep.deadline for _, dep in self.pending_deps]
+            self.deadline = max(self.tick, *inherited.values(), *dep_deadlines)
+
         self.horizons = {rollup: max(self.deadline, horizon) for rollup, horizon in inherited.items()}
 
 
 def find_parents(entries: Sequence[LogEntry], rollup: RollupId, access: Access) -> list[LogEntry]:
-    """Return the unresolved items that a new item with `access` must wait for.
+    """Return the direct ancestors on a rollup of a new item with this access set (A9).
 
     For each key, these are the last writer and, if the new item writes the key, all later readers. `entries` must be in
     log order. An item without an access set writes every key, including keys that no other item declares.
     """
     unresolved = [entry for entry in entries if rollup in entry.access and not entry.is_resolved(rollup)]
-    declared_keys = {key for entry in unresolved for key in entry.access[rollup] or ()}
-    keys = {*declared_keys, "any other key"} if access is None else set(access)
-    found: list[LogEntry] = []
-    for key in keys:
-        is_written = access is None or access[key]
+    if access is None:
+        keys = {"any other key"}
+        for entry in unresolved:
+            keys.update(entry.access[rollup] or ())
+        access = dict.fromkeys(keys, True)
+
+    ancestors = set()
+    for key, is_written in access.items():
         for entry in reversed(unresolved):
             declared = entry.access[rollup]
-            is_writer = declared is None or declared.get(key, False)
-            is_reader = declared is None or key in declared
-            if is_writer or (is_reader and is_written):
-                found.append(entry)
-            if is_writer:
+            if declared is None or declared.get(key, False):  # This is the last writer.
+                ancestors.add(entry)
                 break
-    return [entry for entry in unresolved if entry in found]
+            if is_written and key in declared:
+                ancestors.add(entry)
+    return [entry for entry in unresolved if entry in ancestors]

@@ -20,28 +20,42 @@ def make_root_attestation(state: ChainState, rollup: RollupId) -> RootAttestatio
 
 
 class Executor:
-    """Compares the certificates of one rollup with the results of executing it."""
+    """Compares the certificates of one rollup with the results of executing it (A12)."""
 
     def __init__(self, state: ChainState, rollup: RollupId) -> None:
+        """Start without disputes, and without roots to compare certificates with (A12)."""
         self.disputes: list[ExecutorCertificate] = []
         self._state = state
         self._rollup = rollup
         self._roots: dict[Height, RootAttestation] = {}
 
     def audit_block(self, admitted: Iterable[ExecutorCertificate]) -> None:
-        """Dispute what the latest block has shown to be false, given the certificates that it admitted."""
-        state, rollup = self._state, self._rollup
+        """Dispute the false roots that the latest block has admitted, and the false verdicts that counted (A12)."""
+        state = self._state
+        rollup = self._rollup
+
         for certificate in admitted:
-            attestation = certificate.attestation
-            own = self._roots.get(attestation.height) if isinstance(attestation, RootAttestation) else None
-            if own and isinstance(attestation, RootAttestation) and state.list_geth_rollups([rollup]):
-                own = replace(own, receipt_root=attestation.receipt_root)  # Only its client knows the hash (A38).
-            if attestation.rollup == rollup and own not in (None, attestation):
+            if self._has_false_roots(certificate):
                 self.disputes.append(certificate)
+
         for entry in state.decided:
             if (entry.item_id, rollup) in state.false_verdicts:
-                verdict = entry.certificates[rollup, entry.compute_assumption(rollup)]
-                self.disputes.append(entry.evidence[verdict].select([entry.item_id]))
+                verdict = entry.stored_verdicts[rollup, entry.compute_assumption(rollup)]
+                self.disputes.append(entry.verdict_certificates[verdict].select([entry.item_id]))
+
         if rollup in state.base and rollup not in state.frozen:
             self._roots[state.height] = make_root_attestation(state, rollup)
         self._roots.pop(state.height - AUDITED_HEIGHTS, None)
+
+    def _has_false_roots(self, certificate: ExecutorCertificate) -> bool:
+        """Return whether certified roots differ from the executor's own at a recent height (A12)."""
+        certified = certificate.attestation
+        if not isinstance(certified, RootAttestation) or certified.rollup != self._rollup:
+            return False
+
+        own = self._roots.get(certified.height)
+        if own is None:
+            return False
+        if self._state.list_rollups_with_clients([self._rollup]):
+            own = replace(own, receipt_root=certified.receipt_root)  # Only its client knows the hash (A38).
+        return own != certified

@@ -33,11 +33,12 @@ def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState
         if rollup.plugin is not None and not rollup.executors:
             plugin = environment.plugins.get(rollup.vm)
             require(plugin and plugin.version == rollup.plugin.version, "the plug-in has this version (A40)")
-    rollups, accounts = make_rollup_table(genesis, environment), FeeAccounts(genesis)
+
+    accounts = FeeAccounts(genesis)
     state = ChainState(
         environment=environment,
-        genesis=genesis,
-        rollups=rollups,
+        amended_genesis=genesis,
+        rollups=make_rollup_table(genesis, environment),
         block=BlockPosition(0, genesis.time_ms),
         base={},
         evms={},
@@ -56,36 +57,49 @@ def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState
     )
     for rollup in genesis.rollups:
         start_rollup(state, rollup)
+
     record_stored_sizes(state)
     return state
 
 
-def make_rollup_table(genesis: Genesis, environment: Environment) -> RollupTable:
+def make_rollup_table(amended_genesis: Genesis, environment: Environment) -> RollupTable:
     """Return the rollups of a directory, with their plug-ins (A40, A50)."""
-    table = RollupTable.from_genesis(genesis)
+    table = RollupTable.from_genesis(amended_genesis)
     plugins = {rollup: environment.plugins[vm] for rollup, vm in table.vms.items() if vm in environment.plugins}
-    vms = {**table.vms, **{rollup: plugin.base for rollup, plugin in plugins.items()}}
+    vms = dict(table.vms)
+    for rollup, plugin in plugins.items():
+        vms[rollup] = plugin.base
     return replace(table, vms=vms, plugins=plugins)
 
 
 def start_rollup(state: ChainState, rollup: Rollup) -> None:
-    """Create a rollup's initial state (A33, A53, W6)."""
+    """Start a rollup with its initial state, its block 0 and, if it is secured, its first records (A53, A33, W6)."""
     state.base[rollup.id] = dict(rollup.state)
     if not rollup.executors:
         state.quotas.add_rollup(rollup)
+
     if rollup.vm == EVM_VM and rollup.executors:
-        state.external_evms[rollup.id] = make_evm_rollup(rollup, state.genesis)
+        state.external_evms[rollup.id] = make_evm_rollup(rollup, state.amended_genesis)
         state.base[rollup.id] = dict(state.external_evms[rollup.id].state)
     elif rollup.vm == EVM_VM:
-        state.evms[rollup.id] = make_evm_rollup(rollup, state.genesis)
+        state.evms[rollup.id] = make_evm_rollup(rollup, state.amended_genesis)
         state.base[rollup.id] = state.evms[rollup.id].state
         state.evms = dict(sorted(state.evms.items()))
-        for one, other in permutations(map(state.genesis.get_rollup, state.evms), 2):
-            if one.call_group != 0 and one.call_group == other.call_group:
-                state.evms[one.id].call_group[other.chain_id] = state.evms[other.id]
+        link_call_groups(state)
+
     if rollup.security is Security.OPTIMISTIC:
         state.secured[rollup.id] = SecuredRollup(rollup, compute_state_root(state.base[rollup.id]))
     elif rollup.security is Security.VALIDITY:
-        state.secured[rollup.id] = state.proven[rollup.id] = ValidityRollup(rollup, state.genesis.network_id)
+        state.proven[rollup.id] = ValidityRollup(rollup, state.amended_genesis.network_id)
+        state.secured[rollup.id] = state.proven[rollup.id]
+
     if rollup.is_secured:
         state.executed[rollup.id] = []
+
+
+def link_call_groups(state: ChainState) -> None:
+    """Let the embedded EVM rollups that have the same positive call group call each other (A45)."""
+    rollups = [state.amended_genesis.get_rollup(rollup_id) for rollup_id in state.evms]
+    for caller, callee in permutations(rollups, 2):
+        if caller.call_group != 0 and caller.call_group == callee.call_group:
+            state.evms[caller.id].call_group[callee.chain_id] = state.evms[callee.id]

@@ -5,22 +5,28 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.fees import count_excess_bytes, count_work
+from sequencer_spec.execution.fees import DECLARED_GAS_PER_WORK, count_excess_bytes, count_work
 from sequencer_spec.execution.state import ChainState
+from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 from sequencer_spec.types.primitives import RollupId
 
 WORK_PER_ITEM = 16
 EDGES_PER_ITEM = 16
 EXCESS_BYTES_PER_ITEM = 2_048
-DECLARED_GAS_PER_WORK = 8_000
+PARTNER_BUNDLES_PER_FREE_SLOT = 3
+DELIVERY_SHARE_DIVISOR = 4
 
 
-def check_pending_limits(state: ChainState, entry: LogEntry) -> str:
-    """Refuse an item that would wait and hits a limit on one of its rollups, unless it is forced (A3, B8)."""
+def check_pending_limits(state: ChainState, entry: LogEntry) -> FailureReason:
+    """Reject an item that would wait and hits a pending limit on one of its rollups, unless it is forced (A3, B8)."""
     if entry.is_forced or not entry.would_wait:
-        return ""
-    is_full = any(hits_limit(state, entry, rollup) for rollup in entry.rollups)
-    return "PENDING_FULL" if is_full or any(hits_mixed_limit(state, each) for each in entry.evm_rollups) else ""
+        return NO_FAILURE
+
+    if any(hits_limit(state, entry, rollup) for rollup in entry.rollups):
+        return "PENDING_FULL"
+    if any(hits_mixed_limit(state, rollup) for rollup in entry.evm_rollups):
+        return "PENDING_FULL"
+    return NO_FAILURE
 
 
 def list_backlog(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[LogEntry]:
@@ -30,12 +36,15 @@ def list_backlog(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[L
 
 
 def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
-    """Return whether one of the five limits both applies to the item and is hit (A3)."""
+    """Return whether one of the five pending limits both applies to the item and is hit (A3)."""
     backlog = list_backlog(state, entry, rollup)
-    deliveries = sum(1 for each in backlog if each.transfer is not None)
-    if entry.transfer is not None and deliveries < state.parameters.max_pending_items_per_rollup // 4:
-        return False  # A19
-    reached = list_reached_limits(backlog, rollup, state.parameters.max_pending_items_per_rollup)
+    max_items = state.parameters.max_pending_items_per_rollup
+
+    deliveries = sum(1 for other in backlog if other.transfer is not None)
+    if entry.transfer is not None and deliveries < max_items // DELIVERY_SHARE_DIVISOR:
+        return False  # Bundles cannot take this room from deliveries (A19).
+
+    reached = list_reached_limits(backlog, rollup, max_items)
     return (
         "items" in reached
         or hits_partner_share(state, entry, rollup, backlog)
@@ -46,24 +55,33 @@ def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
 
 
 def list_reached_limits(backlog: Sequence[LogEntry], rollup: RollupId, max_items: int) -> list[str]:
-    """Return the names of the limits that a backlog reaches if N is `max_items` (A3, A25)."""
-    totals_and_shares = {
-        "items": (len(backlog), 1),
-        "work": (sum(count_work(each.bundle) for each in backlog), WORK_PER_ITEM),
-        "dependency_edges": (sum(len(each.parents[rollup]) for each in backlog), EDGES_PER_ITEM),
-        "excess_bytes": (sum(count_excess_bytes(each.bundle) for each in backlog), EXCESS_BYTES_PER_ITEM),
-    }
-    return [name for name, (total, share) in totals_and_shares.items() if total >= share * max_items]
+    """Return the names of the pending limits that a backlog reaches if N is `max_items` (A3, A25)."""
+    reached = []
+    if len(backlog) >= max_items:
+        reached.append("items")
+    if sum(count_work(entry.bundle) for entry in backlog) >= WORK_PER_ITEM * max_items:
+        reached.append("work")
+    if sum(len(entry.parents[rollup]) for entry in backlog) >= EDGES_PER_ITEM * max_items:
+        reached.append("dependency_edges")
+    if sum(count_excess_bytes(entry.bundle) for entry in backlog) >= EXCESS_BYTES_PER_ITEM * max_items:
+        reached.append("excess_bytes")
+    return reached
 
 
 def hits_partner_share(state: ChainState, entry: LogEntry, rollup: RollupId, backlog: Sequence[LogEntry]) -> bool:
-    """Return whether a bundle hits the limit `partner_share` (A3)."""
-    free_slots = state.parameters.max_pending_items_per_rollup - len(backlog)
+    """Return whether the backlog has so many bundles with this bundle's partner that `partner_share` is hit (A3)."""
     partners = list_partners(state, entry, rollup)
-    others = [list_partners(state, other, rollup) for other in backlog]
-    if len(partners) > 1:  # All such bundles count as having one common partner.
-        return sum(1 for each in others if len(each) > 1) >= 3 * free_slots
-    return len(partners) == 1 and others.count(partners) >= 3 * free_slots
+    if not partners:
+        return False
+
+    backlog_partners = [list_partners(state, other, rollup) for other in backlog]
+    if len(partners) == 1:
+        with_same_partner = backlog_partners.count(partners)
+    else:  # All bundles with several partners count as having one common partner.
+        with_same_partner = sum(1 for other_partners in backlog_partners if len(other_partners) > 1)
+
+    free_slots = state.parameters.max_pending_items_per_rollup - len(backlog)
+    return with_same_partner >= PARTNER_BUNDLES_PER_FREE_SLOT * free_slots
 
 
 def list_partners(state: ChainState, entry: LogEntry, rollup: RollupId) -> list[RollupId]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sequencer_spec.encoding import U64_MAX
+from sequencer_spec.execution.layout import get_asset
 from sequencer_spec.execution.vm import LegView, Outputs, Revert, State, is_key, require
 from sequencer_spec.types.bundle import AccessMode, Leg, NonceIs
 from sequencer_spec.types.primitives import MAX_VALUE_BYTES
@@ -23,7 +24,7 @@ GROWTH_PER_PLUGIN_OPERATION = 2_048
 
 @dataclass(frozen=True)
 class PluginVm:
-    """A plug-in that has the operations of the built-in VM `base`, and further ones."""
+    """A plug-in that has the operations of the built-in VM `base`, and further ones (A40)."""
 
     base: str
     version: str = "1"
@@ -44,10 +45,12 @@ def run_plugin_operation(run: Callable[..., None], view: LegView, arguments: Seq
         raise
     except Exception as error:
         raise Revert("VM_ERROR") from error
+
     after = view.written
     old = {key: before.get(key, view.overwritten[key]) for key in after}
     for key, value in after.items():
         require(value == old[key] or is_valid_write(key, value), "VM_ERROR")
+
     require(sum_assets(old) == sum_assets(after), "VM_ERROR")
 
 
@@ -61,32 +64,37 @@ def is_valid_write(key: str, value: int | bytes) -> bool:
 
 
 def sum_assets(entries: State) -> Counter[str]:
-    """Return the amount of each asset in the balances, pools and withdrawn totals among the entries (A40)."""
+    """Return the supply of each asset among state entries, which a plug-in's operation must not change (A40)."""
     totals: Counter[str] = Counter()
     for key, value in entries.items():
-        if isinstance(value, int) and key.startswith("balance/"):
-            totals[key.split("/")[1]] += value
-        elif isinstance(value, int) and key.startswith("pool/"):
-            totals[key.split("/")[-1]] += value
-        elif isinstance(value, int) and key.startswith("withdrawn/"):
+        if not isinstance(value, int):
+            continue
+        if key.startswith(("balance/", "pool/")):
+            totals[get_asset(key)] += value
+        elif key.startswith("withdrawn/"):
             totals["eth"] += value
     return totals
 
 
 def is_valid_code(code: str) -> bool:
-    """Return whether a leg may fail with this code (A40)."""
+    """Return whether a leg on a plug-in may fail with this code (A40)."""
     return re.fullmatch(r"[A-Z][A-Z0-9_]{0,31}", code) is not None
 
 
 def are_valid_outputs(outputs: Outputs) -> bool:
-    """Return whether a leg may have these outputs (A40)."""
+    """Return whether a leg on a plug-in may have these outputs (A40)."""
     are_names = all(re.fullmatch(r"[a-z0-9_]{1,32}", name) for name in outputs)
-    return len(outputs) <= MAX_OUTPUTS and are_names and all(0 <= value <= U64_MAX for value in outputs.values())
+    are_amounts = all(0 <= value <= U64_MAX for value in outputs.values())
+    return len(outputs) <= MAX_OUTPUTS and are_names and are_amounts
 
 
 def compute_max_growth(leg: Leg, is_plugin: bool) -> int:
     """Return the bytes that the leg's share of the state deposit covers (A28)."""
-    values = [value for operation in leg.operations for value in operation.arguments if isinstance(value, bytes)]
-    steps = len(leg.operations) + sum(1 for condition in leg.conditions if isinstance(condition, NonceIs))
-    growth = sum(map(len, values)) + GROWTH_PER_STEP * steps
-    return growth + GROWTH_PER_PLUGIN_OPERATION * len(leg.operations) if is_plugin else growth
+    nonce_conditions = [condition for condition in leg.conditions if isinstance(condition, NonceIs)]
+    growth = GROWTH_PER_STEP * (len(leg.operations) + len(nonce_conditions))
+
+    for operation in leg.operations:
+        growth += sum(len(argument) for argument in operation.arguments if isinstance(argument, bytes))
+        if is_plugin:
+            growth += GROWTH_PER_PLUGIN_OPERATION
+    return growth

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from sequencer_spec.execution.plugins import PluginVm
-from sequencer_spec.types.genesis import Genesis
-from sequencer_spec.types.primitives import RollupId
+from sequencer_spec.types.genesis import Genesis, RollupKind
+from sequencer_spec.types.primitives import Height, RollupId
 
 
 @dataclass(frozen=True)
 class RollupTable:
-    """The names and VMs of the rollups in the directory, and the ids of the external ones."""
+    """The names and VMs of the rollups in the directory, and the ids of the external ones (A50)."""
 
     names: Mapping[RollupId, str]
     vms: Mapping[RollupId, str]
@@ -26,7 +26,15 @@ class RollupTable:
 
     @classmethod
     def from_genesis(cls, genesis: Genesis) -> RollupTable:
-        rollups = genesis.rollups
-        external = frozenset(rollup.id for rollup in rollups if rollup.kind.value == "external")
-        names, vms = {each.id: each.name for each in rollups}, {each.id: each.vm for each in rollups}
-        return cls(names, vms, external, genesis.l1 is not None, genesis.secured_rollups)
+        """Return the table of the directory that a genesis lists, still without plug-ins (A50)."""
+        return cls(
+            names={rollup.id: rollup.name for rollup in genesis.rollups},
+            vms={rollup.id: rollup.vm for rollup in genesis.rollups},
+            external=frozenset(rollup.id for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL),
+            has_l1=genesis.l1 is not None,
+            secured=genesis.secured_rollups,
+        )
+
+    def get_started_vms(self, height: Height) -> dict[RollupId, str]:
+        """Return the VM of each rollup that had started at a height, so that its bundles can send there (A53)."""
+        return {rollup: vm for rollup, vm in self.vms.items() if self.first_heights.get(rollup, 0) <= height}

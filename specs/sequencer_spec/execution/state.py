@@ -17,6 +17,7 @@ from sequencer_spec.execution.evm.rollup import EvmRollup
 from sequencer_spec.execution.evm.transactions import RunCode, refuse_code
 from sequencer_spec.execution.fees import FeeAccounts
 from sequencer_spec.execution.inbox import Inbox
+from sequencer_spec.execution.layout import pack_u64
 from sequencer_spec.execution.plugins import PluginVm
 from sequencer_spec.execution.quotas import Quotas
 from sequencer_spec.execution.reserves import Reserves
@@ -33,17 +34,20 @@ from sequencer_spec.types.attestation import RootAttestation
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.committee import Committee
 from sequencer_spec.types.control import Control
-from sequencer_spec.types.genesis import GETH_VM, Genesis
+from sequencer_spec.types.genesis import VMS_WITH_CLIENTS, Genesis
 from sequencer_spec.types.item import CheckedItem
-from sequencer_spec.types.outcome import Status
+from sequencer_spec.types.outcome import FailureReason, Status
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import Address, Digest, Height, RollupId
 from sequencer_spec.types.steps import Step, StepResult
 
+UNITS_PER_TICK = 1_000
+"""The deadline clock counts thousandths of a tick (A55)."""
+
 
 @dataclass(frozen=True)
 class Environment:
-    """What the specification takes from outside."""
+    """What the specification takes from outside: EVM results, the checks of plaintexts and plug-ins (A32, H5, A40)."""
 
     run_code: RunCode = refuse_code
     """Gives the result of the EVM code that a transaction runs."""
@@ -56,13 +60,13 @@ class Environment:
 
 
 class Decision(NamedTuple):
-    """The final outcome of an admitted item."""
+    """The final outcome of an admitted item (A8)."""
 
     item_id: Digest
     ordered_height: Height
     ordered_index: int
     status: Status
-    reason: str
+    reason: FailureReason
     fee: int
 
 
@@ -84,11 +88,11 @@ class ExecutedStep(NamedTuple):
 
 @dataclass(eq=False, repr=False)
 class ChainState:
-    """What a node knows that executes every rollup. No outcome depends on the state of an external one."""
+    """What a node knows that executes every rollup. No outcome depends on the state of an external one (A11)."""
 
     environment: Environment
-    genesis: Genesis
-    """Its rollups are those of the current directory (A50)."""
+    amended_genesis: Genesis
+    """The genesis with the rollups of the current directory in place of its own. It keeps the genesis hash (A50)."""
     rollups: RollupTable
     block: BlockPosition
     """The latest block that has begun."""
@@ -188,53 +192,75 @@ class ChainState:
 
     @property
     def height(self) -> Height:
+        """The height of the block that is being applied, against which its bundles' conditions hold (A10)."""
         return self.block.height
 
     @property
     def tick(self) -> int:
         """The time on the deadline clock (A55)."""
-        return self.height - self.clock_delay // 1_000
+        return self.height - self.clock_delay // UNITS_PER_TICK
 
     @property
     def parameters(self) -> Parameters:
-        return self.genesis.parameters
+        """The parameters of the current genesis, which only a continuation can change (U3)."""
+        return self.amended_genesis.parameters
 
     @property
     def committee(self) -> Committee:
+        """The committee of the current epoch (E1)."""
         return self.epochs.committees[self.epochs.current]
 
     @property
     def fee_balances(self) -> dict[Address, int]:
+        """The balance from which each account pays fees (A17)."""
         return self.accounts.fee_balances
 
     @property
     def sequences(self) -> dict[tuple[Address, int], int]:
+        """The next sequence number of each payer and nonce key (A6)."""
         return self.accounts.sequences
 
     @property
     def undecided(self) -> list[LogEntry]:
-        """The undecided items, in log order."""
+        """The undecided items, in log order (A8)."""
         return [entry for entry in self.entries if entry.is_undecided]
 
     @property
     def states(self) -> dict[RollupId, State]:
         """The resolved state of every rollup (A11)."""
-        return {rollup: self.get_state(rollup, None) for rollup in self.base}
+        return {rollup: self.get_state(rollup, before=None) for rollup in self.base}
 
     @property
     def system_state(self) -> State:
         """The state of namespace 0 (objects.md, "Exec root")."""
-        state: State = {**self.quotas.entries, **self.reserves.entries, **self.bridge, **self.stored_sizes}
-        state |= self.accounts.entries | self.transfers.entries | self.epochs.entries | self.staking.entries
-        state |= self.inbox.entries | self.directory.entries | self.uploads.entries | self.development
-        state |= {f"suspended/{rollup}": height for rollup, height in self.suspended.items()}
+        state: State = {
+            **self.quotas.entries,
+            **self.reserves.entries,
+            **self.bridge,
+            **self.stored_sizes,
+            **self.accounts.entries,
+            **self.transfers.entries,
+            **self.epochs.entries,
+            **self.staking.entries,
+            **self.inbox.entries,
+            **self.directory.entries,
+            **self.uploads.entries,
+            **self.development,
+        }
+
+        for rollup, height in self.suspended.items():
+            state[f"suspended/{rollup}"] = height
         state["clock_delay"] = self.clock_delay
         state["clock_backlog"] = self.clock_backlog
-        state |= {f"changed/{rollup}": height for rollup, height in self.changed.items()}
-        state |= {f"certified/{rollup}": roots.height for rollup, roots in self.roots.items()}
-        state |= {f"signers/{digest.hex()}": seats for digest, seats in self.signers.items()}
+        for rollup, height in self.changed.items():
+            state[f"changed/{rollup}"] = height
+        for rollup, roots in self.roots.items():
+            state[f"certified/{rollup}"] = roots.height
+        for digest, seats in self.signers.items():
+            state[f"signers/{digest.hex()}"] = seats
         for (namespace, resource), meter in self.meters.items():
-            state[f"meter/{namespace}/{resource}"] = b"".join(number.to_bytes(8) for number in meter)
+            state[f"meter/{namespace}/{resource}"] = pack_u64(meter.time_ms, meter.excess, meter.debt)
+
         state |= self.window_clock.entries
         for secured in self.secured.values():
             state |= secured.entries
@@ -251,14 +277,14 @@ class ChainState:
         return state
 
     def get_resolved_height(self, rollup: RollupId) -> Height:
-        """Return the highest height up to which all items on the rollup are decided (A11)."""
+        """Return a rollup's resolved height, up to which all of its items are decided (A11)."""
         waiting = [entry.block.height for entry in self.undecided if rollup in entry.access]
         return min(waiting) - 1 if waiting else self.height
 
-    def list_geth_rollups(self, rollups: Iterable[RollupId]) -> list[RollupId]:
+    def list_rollups_with_clients(self, rollups: Iterable[RollupId]) -> list[RollupId]:
         """Return those of the rollups that run on an execution client (A38)."""
-        return [rollup for rollup in rollups if self.rollups.vms[rollup] == GETH_VM]
+        return [rollup for rollup in rollups if self.rollups.vms[rollup] in VMS_WITH_CLIENTS]
 
     def get_evm(self, chain_id: int) -> EvmRollup:
-        """Return the embedded EVM rollup with this chain id."""
+        """Return the embedded EVM rollup with this chain id, which a transaction or a condition names (A29)."""
         return next(evm for evm in self.evms.values() if evm.chain_id == chain_id)

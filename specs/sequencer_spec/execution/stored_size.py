@@ -7,9 +7,11 @@ from sequencer_spec.execution.vm import measure
 
 
 def record_stored_sizes(state: ChainState) -> None:
-    """Measure each embedded rollup, and then the system state."""
-    embedded = [rollup.id for rollup in state.genesis.rollups if not rollup.executors]
-    state.stored_sizes = {f"stored_bytes/{rollup}": measure(state.get_state(rollup, None)) for rollup in embedded}
+    """Record the stored size of each embedded rollup, and then that of the system state (A28)."""
+    embedded = [rollup.id for rollup in state.amended_genesis.rollups if not rollup.executors]
+    state.stored_sizes = {
+        f"stored_bytes/{rollup}": measure(state.get_state(rollup, before=None)) for rollup in embedded
+    }
     system = state.system_state
     system.pop("baseline", None)
     state.stored_sizes["stored_bytes/0"] = measure(system)

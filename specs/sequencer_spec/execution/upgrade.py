@@ -10,29 +10,33 @@ from sequencer_spec.types.genesis import Genesis
 
 
 def resume(state: ChainState, genesis: Genesis) -> None:
-    """Run the following blocks under a genesis that continues the latest block. No key of any state changes."""
+    """Adopt the genesis of a continuation for the following blocks, without changing any state entry (U4)."""
     assert genesis.predecessor is not None
     assert genesis.header.height == state.height
-    state.genesis = state.directory.resume(genesis)
+
+    state.amended_genesis = state.directory.resume(genesis)
     state.epochs.resume(genesis)
-    state.staking.genesis = state.genesis
-    state.quotas.limits = state.genesis.state_quotas
+    state.staking.amended_genesis = state.amended_genesis
+    state.quotas.limits = state.amended_genesis.state_quotas
     state.accounts.prices = genesis.parameters
     state.uploads.deposit = genesis.parameters.upload_deposit
+
     for rollup, evm in state.evms.items():
         evm.parameters = genesis.parameters
-        evm.default_gas_limit = compute_gas_limit(state.genesis.get_rollup(rollup), genesis, genesis.parameters)
+        evm.default_gas_limit = compute_gas_limit(state.amended_genesis.get_rollup(rollup), genesis, genesis.parameters)
 
 
 def take_over(state: ChainState, block: BlockPosition) -> None:
-    """Make the changes that precede the items of a continuation's first block. `state.block` is still the parent."""
-    predecessor = state.genesis.predecessor
-    if predecessor is None:
+    """Take the steps that precede the items of a continuation's first block, while `state.block` is its parent (U4)."""
+    predecessor = state.amended_genesis.predecessor
+    if predecessor is None or block.height != predecessor.commitment.height + 1:
         return
-    if block.height == predecessor.commitment.height + 1:
-        if predecessor.is_recovery:
-            state.staking.retire(predecessor.committees[0] + predecessor.committees[1], block.time_ms)
-            state.staking.register_genesis_validators()
-        reset_prices(state)
-        if state.directory.digest:
-            state.directory.record_digest()
+
+    if predecessor.is_recovery:
+        first_committee, next_committee = predecessor.committees
+        state.staking.retire(first_committee + next_committee, block.time_ms)
+        state.staking.register_genesis_validators()
+
+    if state.directory.digest:
+        state.directory.record_digest()
+    reset_prices(state)

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 
 from sequencer_spec.execution.charges import Use, compute_surcharge
 from sequencer_spec.execution.entry import LogEntry
-from sequencer_spec.execution.fees import count_excess_bytes, count_work
+from sequencer_spec.execution.fees import DECLARED_GAS_PER_WORK, count_excess_bytes, count_work
+from sequencer_spec.execution.layout import MIN_PRICE, divide_rounding_up
 from sequencer_spec.execution.legs import get_inputs
 from sequencer_spec.execution.limits import (
-    DECLARED_GAS_PER_WORK,
     EDGES_PER_ITEM,
     EXCESS_BYTES_PER_ITEM,
     WORK_PER_ITEM,
@@ -17,7 +17,7 @@ from sequencer_spec.execution.limits import (
     list_partners,
     list_reached_limits,
 )
-from sequencer_spec.execution.meters import MIN_PRICE, count_duration, get_price
+from sequencer_spec.execution.meters import count_duration, get_price
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.execution.transfers import MAX_IN_FLIGHT, count_sends
 from sequencer_spec.types.bundle import Bundle
@@ -28,6 +28,7 @@ FREE_HEIGHTS = 9
 MAX_BLOCKING_PERIODS = 3
 FREE_KEYS = 8
 KEYS_PER_ROLLUP = 256
+MAX_SLOT_DURATION_MS = 1_000
 
 
 def waits_elsewhere(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
@@ -40,21 +41,27 @@ def waits_elsewhere(state: ChainState, entry: LogEntry, rollup: RollupId) -> boo
 def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     """Return whether the earlier items make the rollup congested for `entry`, the newest one (A25)."""
     backlog = list_backlog(state, entry, rollup)
-    if list_reached_limits(backlog, rollup, (state.parameters.max_pending_items_per_rollup + 1) // 2):
+    half_limit = divide_rounding_up(state.parameters.max_pending_items_per_rollup, 2)
+    if list_reached_limits(backlog, rollup, half_limit):
         return True
-    sends = () if entry.bundle is None else count_sends(entry.bundle)
-    return any(source == rollup and state.transfers.in_flight[source, to] > MAX_IN_FLIGHT // 2 for source, to in sends)
+
+    if entry.bundle is not None:
+        for source, destination in count_sends(entry.bundle):
+            if source == rollup and state.transfers.in_flight[source, destination] > MAX_IN_FLIGHT // 2:
+                return True
+    return False
 
 
 def bound_blocking(state: ChainState, entry: LogEntry) -> None:
     """Lower the deadlines of a new pending item and of the items that block it (A25, A48)."""
-    limit = state.tick + state.genesis.blocking_ticks
+    limit = state.tick + state.amended_genesis.blocking_ticks
     for rollup in entry.rollups:
         for parent in entry.parents[rollup]:
             if waits_elsewhere(state, parent, rollup):
                 parent.limit_deadline(limit)
         if is_congested(state, entry, rollup) and waits_elsewhere(state, entry, rollup):
             entry.limit_deadline(limit)
+
     if entry.evm_rollups:
         entry.limit_deadline(limit)
 
@@ -64,13 +71,13 @@ def bound_inherited_blocking(state: ChainState) -> None:
     for entry in state.entries:
         for rollup, parents in entry.parents.items():
             for parent in parents:
-                if entry.is_deferred and waits_elsewhere(state, parent, rollup):
-                    parent.limit_deadline(state.tick + state.genesis.blocking_ticks)
+                if entry.was_pending and waits_elsewhere(state, parent, rollup):
+                    parent.limit_deadline(state.tick + state.amended_genesis.blocking_ticks)
 
 
 def is_prompt(state: ChainState, entry: LogEntry) -> bool:
     """Return whether a bundle that is decided now has waited for no more blocks than the protocol needs (A25)."""
-    free_heights = 2 * FREE_HEIGHTS if state.list_geth_rollups(entry.rollups) else FREE_HEIGHTS
+    free_heights = 2 * FREE_HEIGHTS if state.list_rollups_with_clients(entry.rollups) else FREE_HEIGHTS
     return not entry.has_expired and state.height - entry.block.height <= free_heights
 
 
@@ -78,28 +85,32 @@ def renew_descendants(state: ChainState, decided: LogEntry) -> None:
     """Give the bundles behind a decided one more time, unless its executors were slow (A25)."""
     has_certified_verdict = decided.needs_executors and not decided.verdicts.keys().isdisjoint(state.rollups.external)
     if decided.is_reversed or (has_certified_verdict and is_prompt(state, decided)):
-        for entry in list_queue(state, decided):
+        for entry in list_waiting_descendants(state, decided):
             renew(state, entry)
 
 
 def recover_from_timeout(state: ChainState, expired: LogEntry) -> None:
-    """Leave the executors time for the new verdicts that the bundles behind a timeout need (A25)."""
-    grace_period = state.genesis.min_decide_within
-    has_lacked_time = any(
-        rollup not in expired.verdicts and 0 < state.tick - known_tick < grace_period
-        for rollup, known_tick in expired.ready.items()
-    )
-    for entry in list_queue(state, expired):
-        answered = {rollup for rollup, _ in entry.certificates if rollup not in state.suspended}
+    """Leave the executors time for the new verdicts that the bundles behind a timeout need (A25).
+
+    If the expired bundle itself left them less than the grace period, each bundle behind it whose deadline is less
+    than a grace period away times out at once.
+    """
+    grace_period = state.amended_genesis.min_decide_within
+    known_ticks = [tick for rollup, tick in expired.ready.items() if rollup not in expired.verdicts]
+    has_lacked_time = any(0 < state.tick - known_tick < grace_period for known_tick in known_ticks)
+
+    for entry in list_waiting_descendants(state, expired):
+        answered = {rollup for rollup, _ in entry.stored_verdicts if rollup not in state.suspended}
         if answered.issuperset(entry.rollups):
             renew(state, entry)
+
         if has_lacked_time and entry.deadline < state.tick + grace_period:
             entry.deadline = state.tick
             entry.has_expired = True
 
 
-def list_queue(state: ChainState, ancestor: LogEntry) -> list[LogEntry]:
-    """Return the undecided bundles that need a verdict and have this ancestor on an external rollup (A25)."""
+def list_waiting_descendants(state: ChainState, ancestor: LogEntry) -> list[LogEntry]:
+    """Return the undecided bundles that need a verdict and queue behind this ancestor on an external rollup (A25)."""
     queue = set()
     for rollup in ancestor.rollups:
         if rollup in state.rollups.external:
@@ -112,31 +123,38 @@ def list_queue(state: ChainState, ancestor: LogEntry) -> list[LogEntry]:
 
 
 def renew(state: ChainState, entry: LogEntry) -> None:
-    """Restart the blocking limit of an undecided bundle, if it touches only external rollups (A25)."""
+    """Restart the blocking limit of an undecided bundle, if it touches only external rollups (A25).
+
+    The deadline never falls, and rises neither beyond `decide_within` nor beyond three blocking limits in total.
+    """
     if entry.bundle and not entry.has_expired and all(rollup in state.rollups.external for rollup in entry.rollups):
-        limit = state.genesis.blocking_ticks
+        limit = state.amended_genesis.blocking_ticks
         latest = entry.tick + min(MAX_BLOCKING_PERIODS * limit, entry.bundle.decide_within)
         entry.deadline = max(entry.deadline, min(state.tick + limit, latest))
 
 
 def list_deposit_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
     """Return the most ticks that a bundle can pay for, on each rollup where it waits elsewhere (A25)."""
-    return {rollup: state.genesis.blocking_ticks for rollup in entry.access if waits_elsewhere(state, entry, rollup)}
+    return {
+        rollup: state.amended_genesis.blocking_ticks for rollup in entry.access if waits_elsewhere(state, entry, rollup)
+    }
 
 
 def list_paid_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
     """Return the ticks that a bundle pays for if it is decided now, on each rollup where it waits elsewhere (A25)."""
     assert entry.bundle is not None
     ticks_pending = state.tick - entry.tick
+
     paid = {}
     for rollup, limit in list_deposit_ticks(state, entry).items():
         if is_prompt(state, entry) or ticks_pending <= FREE_TICKS:
             ticks = 0
         elif rollup in state.rollups.external and not get_inputs(entry.bundle, rollup):
             known_tick = entry.ready.get(rollup, state.tick)
-            free_ticks = FREE_TICKS if known_tick == entry.tick else state.genesis.min_decide_within
+            free_ticks = FREE_TICKS if known_tick == entry.tick else state.amended_genesis.min_decide_within
             has_failed_in_chain = entry.is_reversed and any(entry.verdicts.values())
-            ticks = max(state.tick - known_tick - free_ticks, 1 if has_failed_in_chain else 0)
+            min_ticks = 1 if has_failed_in_chain else 0
+            ticks = max(state.tick - known_tick - free_ticks, min_ticks)
         else:
             ticks = ticks_pending - FREE_TICKS
         paid[rollup] = min(ticks, limit)
@@ -144,8 +162,8 @@ def list_paid_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
 
 
 def compute_due_key_fee(state: ChainState, entry: LogEntry) -> int:
-    """Return the key fee of a bundle that is decided now. Only an upgrade can raise it above the deposit (A25)."""
-    if not entry.is_deferred:
+    """Return the key fee of a bundle that is decided now. It is at most the deposit (A25)."""
+    if not entry.was_pending:
         return 0
     return min(compute_key_fee(state, entry, list_paid_ticks(state, entry)), entry.deposit)
 
@@ -154,70 +172,106 @@ def compute_key_fee(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId,
     """Return the fee for holding a bundle's keys, given the paid ticks on each rollup (A25)."""
     assert entry.bundle is not None
     uses = list_key_uses(state, entry, ticks)
-    lowest = state.parameters.fee_base * uses[0][2] if uses else 0
+    lowest = state.parameters.fee_base * uses[0].amount if uses else 0
     return lowest + compute_surcharge(state, entry.bundle, uses)
 
 
 def list_key_uses(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, int]) -> list[Use]:
-    """Return the same product of keys and ticks for each rollup on which the bundle waits elsewhere (A25)."""
+    """Return the keys times ticks in a bundle's key fee, as a use on each rollup where it waits elsewhere (A25)."""
     assert entry.bundle is not None
-    keys = {rollup: KEYS_PER_ROLLUP if access is None else len(access) for rollup, access in entry.access.items()}
-    embedded = [rollup for rollup in ticks if rollup not in state.rollups.external]
-    x = sum(keys[rollup] * ticks[rollup] for rollup in ticks if rollup not in embedded)
-    k = sum(keys[rollup] for rollup in embedded)
-    t = ticks[embedded[0]] if embedded else 0
-    t1 = t if entry.needs_executors or entry.bundle.deps else 0
-    t2 = t if all(entry.has_resolved_parents(rollup) for rollup in embedded) else state.genesis.blocking_ticks
-    return [(rollup, "keys", x + min(k, FREE_KEYS) * t1 + max(k - FREE_KEYS, 0) * t2) for rollup in ticks]
+    key_ticks = 0
+    embedded_keys = 0
+    embedded_ticks = 0
+    has_unresolved_ancestor = False
+    for rollup, paid_ticks in ticks.items():
+        access = entry.access[rollup]
+        keys = KEYS_PER_ROLLUP if access is None else len(access)
+        if rollup in state.rollups.external:
+            key_ticks += keys * paid_ticks
+        else:
+            embedded_keys += keys
+            embedded_ticks = paid_ticks  # They are the same on all embedded rollups.
+            if not entry.has_resolved_parents(rollup):
+                has_unresolved_ancestor = True
+
+    # The first embedded keys are free for a bundle that only queues.
+    if entry.needs_executors or entry.bundle.deps:
+        key_ticks += min(embedded_keys, FREE_KEYS) * embedded_ticks
+
+    # A bundle holds its keys until it is resolved, for which the further keys pay in advance.
+    further_ticks = state.amended_genesis.blocking_ticks if has_unresolved_ancestor else embedded_ticks
+    key_ticks += max(embedded_keys - FREE_KEYS, 0) * further_ticks
+
+    return [Use(rollup, "keys", key_ticks) for rollup in ticks]
 
 
 def count_held_keys(state: ChainState, entry: LogEntry) -> None:
     """Count the time for which a bundle pays a key fee, on the rollups where it has blocked an item (A54)."""
     for rollup, ticks in list_paid_ticks(state, entry).items():
-        is_blocking = any(each.is_deferred and entry in each.parents.get(rollup, ()) for each in state.entries)
+        is_blocking = any(other.was_pending and entry in other.parents.get(rollup, ()) for other in state.entries)
         if is_blocking:
-            count_duration(state, rollup, "keys", 1, ticks * state.parameters.idle_ms)
+            count_duration(
+                state, namespace=rollup, resource="keys", count=1, duration_ms=ticks * state.parameters.idle_ms
+            )
 
 
 def count_slots(state: ChainState, entries: Sequence[LogEntry], rollup: RollupId) -> int:
     """Return the slots that some items take on a rollup, apart from their dependency edges (A54)."""
-    slots = state.parameters.max_pending_items_per_rollup
-    work = sum(count_work(entry.bundle) for entry in entries)
-    sends = [source for entry in entries if entry.bundle for source, _ in count_sends(entry.bundle).elements()]
-    return max(
-        len(entries),
-        work // WORK_PER_ITEM,
-        work * DECLARED_GAS_PER_WORK * slots // state.parameters.evm_gas_burst if rollup in state.evms else 0,
-        sends.count(rollup) * slots // MAX_IN_FLIGHT,
-        sum(count_excess_bytes(each.bundle) for each in entries) // EXCESS_BYTES_PER_ITEM,
+    work = 0
+    excess_bytes = 0
+    sends = 0
+    for entry in entries:
+        work += count_work(entry.bundle)
+        excess_bytes += count_excess_bytes(entry.bundle)
+        if entry.bundle is not None:
+            sends += sum(count for (source, _), count in count_sends(entry.bundle).items() if source == rollup)
+
+    capacity = state.parameters.max_pending_items_per_rollup
+    slots = max(
+        len(entries), work // WORK_PER_ITEM, excess_bytes // EXCESS_BYTES_PER_ITEM, sends * capacity // MAX_IN_FLIGHT
     )
+    if rollup in state.evms:
+        slots = max(slots, DECLARED_GAS_PER_WORK * work * capacity // state.parameters.evm_gas_burst)
+    return slots
 
 
 def list_slot_uses(state: ChainState, entry: LogEntry, bundle: Bundle) -> list[Use]:
-    """Return what a bundle pays for when it becomes pending (A54)."""
-    periods = max(1, bundle.decide_within // state.genesis.blocking_ticks)
+    """Return the slots that a bundle pays for when it becomes pending (A54)."""
+    periods = max(1, bundle.decide_within // state.amended_genesis.blocking_ticks)
     uses = []
     for rollup in bundle.rollups:
         slots = count_slots(state, [entry], rollup)
-        uses.append((rollup, "slots", slots if waits_elsewhere(state, entry, rollup) else slots * periods))
+        if not waits_elsewhere(state, entry, rollup):
+            slots *= periods
+        uses.append(Use(rollup, "slots", slots))
     return uses
+
+
+def find_touched_rollups(state: ChainState) -> set[RollupId]:
+    """Return the rollups whose slots can be occupied, which are those of the items that the log still holds (A54)."""
+    rollups: set[RollupId] = set()
+    for entry in state.entries:
+        rollups.update(entry.rollups)
+    return rollups
 
 
 def shorten_priced_waits(state: ChainState) -> None:
     """At the start of a block, bound the waits on the rollups whose slots or keys have a raised price (A54)."""
-    for rollup in {rollup for entry in state.entries for rollup in entry.rollups}:
+    for rollup in find_touched_rollups(state):
         if max(get_price(state, rollup, "slots"), get_price(state, rollup, "keys")) > MIN_PRICE:
             for entry in state.entries:
                 if entry.bundle is not None and rollup in entry.access and waits_elsewhere(state, entry, rollup):
-                    entry.limit_deadline(state.tick + state.genesis.blocking_ticks)
+                    entry.limit_deadline(state.tick + state.amended_genesis.blocking_ticks)
 
 
 def count_occupied_slots(state: ChainState) -> None:
     """At the start of a block, count the backlog of each rollup that is at least a quarter full (A54)."""
     capacity = state.parameters.max_pending_items_per_rollup
-    for rollup in {rollup for entry in state.entries for rollup in entry.rollups}:
-        backlog = [each for each in state.entries if rollup in each.access and not each.is_resolved(rollup)]
+    for rollup in find_touched_rollups(state):
+        backlog = [entry for entry in state.entries if rollup in entry.access and not entry.is_resolved(rollup)]
         edges = sum(len(entry.parents[rollup]) for entry in backlog)
         slots = max(count_slots(state, backlog, rollup), edges // EDGES_PER_ITEM)
         if 4 * slots >= capacity:
-            count_duration(state, rollup, "slots", min(slots, capacity), 1_000)
+            count_duration(
+                state, namespace=rollup, resource="slots", count=min(slots, capacity), duration_ms=MAX_SLOT_DURATION_MS
+            )

@@ -14,7 +14,8 @@ from sequencer_spec.generators.requirements import SPECS
 def main(names: list[str]) -> None:
     """Generate the files, and print the requirements that still need attention."""
     handlers = find_handlers()
-    if unknown := sorted(set(names) - set(handlers)):
+    unknown = sorted(set(names) - set(handlers))
+    if unknown:
         sys.exit(f"unknown handler {unknown[0]}; choose from {', '.join(handlers)}")
     (SPECS / "vectors").mkdir(exist_ok=True)
     for name in names or handlers:

@@ -6,6 +6,8 @@ what one node does, and the documents leave some of that to its choice. Such a c
 * If the choice shows only in some outputs, the case's `binding` says which outputs to ignore.
 * If the steps themselves rely on the choice, the case is a *regression case*, and its `choice` names the reason.
 
+A case of either kind can also state `obligations`, which bind every node.
+
 The decision follows from the rules, steps and outputs of a case, so a new case needs no label. The permitted variants
 in `tests/conformance/variants.py` check the result.
 """

@@ -32,7 +32,8 @@ POST = make_leg(DATA, operations=(), entries=(b"entry",))
 COMMITTED, ABORTED, LATE = (
     make_bundle(make_leg(), POST, network_id=GENESIS.network_id, sequence=number) for number in range(3)
 )
-STREAM, FINALITY = "rpc#block-stream", "rpc#verifying-finality"
+STREAM = "rpc#block-stream"
+FINALITY = "rpc#verifying-finality"
 
 
 @samples.report_validity
@@ -61,7 +62,9 @@ def _make_block(
     """Return an unlinked block that orders and decides these bundles. All except `ABORTED` commit."""
     leaves = list_leaves([(b"", samples.sign_bundle(bundle)) for bundle in ordered])
     entries = tuple(map(encode, list_namespace_entries(leaves)))
-    outcomes, bundles, receipts = [], [], []
+    outcomes = []
+    bundles = []
+    receipts = []
     for bundle in ordered if decided is None else decided:
         status = Status.ABORT if bundle is ABORTED else Status.COMMIT
         outcomes.append(OutcomeLeaf(bundle.id, status, "CONTENDED" if bundle is ABORTED else "", 1_000))
@@ -71,7 +74,7 @@ def _make_block(
     outcomes.sort()
     entry = ExecutionEntry(DATA, 0, fill(0), compute_root(receipts))
     names = (genesis.hash, 0, FIRST_HEIGHT, fill(1), genesis.time_ms, fill(2), genesis.committee.digest)
-    roots = (compute_root(each) for each in (entries, (), [*map(encode, outcomes)], [encode(entry)]))
+    roots = (compute_root(leaves) for leaves in (entries, (), [*map(encode, outcomes)], [encode(entry)]))
     data = DataProof(entry, MerklePath(0, 1, ()), tuple(bundles)) if namespace == DATA else None
     own = tuple(leaves.get(namespace, ()))
     return BlockMessage(Commitment(*names, *roots), None, entries, own, tuple(outcomes), (), data)
@@ -79,7 +82,8 @@ def _make_block(
 
 def _sign(block: BlockMessage, draft: Draft | None = None, genesis: Genesis = GENESIS, **changes: Any) -> BlockMessage:
     """Return the block with a certificate. The changes are to what the certificate names and its signatures cover."""
-    commitment, draft = block.commitment, draft or Draft()
+    commitment = block.commitment
+    draft = draft or Draft()
     subject: dict[str, Any] = {
         "epoch": commitment.epoch,
         "height": commitment.height,
@@ -109,11 +113,14 @@ def _give(messages: Sequence[object], namespace: int = ALPHA, genesis: Genesis =
 
 def _list_position_rows() -> Rows:
     """Put each fault in the first, a middle and the last message."""
-    blocks, rows = [_make_block(ALPHA, [ABORTED])] * 4, []
-    good, data = _link(blocks), _link([_make_block(DATA)] * 4)
+    blocks = [_make_block(ALPHA, [ABORTED])] * 4
+    rows = []
+    good = _link(blocks)
+    data = _link([_make_block(DATA)] * 4)
     posts = _link([_make_block(DATA, decided=[COMMITTED])] * 4)
     for i, position in name_positions(4).items():
-        block, subject = good[i], f"A stream whose {position} block"
+        block = good[i]
+        subject = f"A stream whose {position} block"
         changes: dict[str, Any] = {"genesis_hash": fill(9), "validators_hash": fill(9), "height": FIRST_HEIGHT + i + 1}
         for field, value in changes.items():
             rows.append((f"{subject} has another {field}", f"{FINALITY}.2", _give(_link(blocks, i, **{field: value}))))
@@ -153,7 +160,8 @@ def _list_cases() -> list[Case]:
         signed = _sign(empty, digest=hash_tagged(Tag.COMMITMENT, encode(fields)))
         return _give([put(signed, [0], fields)])
 
-    everything, empty = [COMMITTED, ABORTED, LATE], _make_block(ALPHA)
+    everything = [COMMITTED, ABORTED, LATE]
+    empty = _make_block(ALPHA)
     full = _sign(_make_block(ALPHA, everything))
     first, second, third = _link([_make_block(ALPHA, [COMMITTED]), empty, empty])
     ordering = _make_block(DATA, [COMMITTED, COMMITTED, ABORTED, LATE], [COMMITTED, ABORTED])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
@@ -25,6 +25,8 @@ class Case:
     input: Json
     is_negative: bool = False
     """Whether the case shows that something is refused, ignored or aborted."""
+    obligations: Sequence[Json] = ()
+    """The outcomes that every node owes, as `ObligationRecorder` collects them."""
 
 
 @dataclass(frozen=True)
@@ -55,25 +57,22 @@ def render_vectors(handler: Handler, classify: Callable[[str, Case, Json], Json]
     for case in handler.list_cases():
         # The round trip gives the specification exactly what a reader of the file gets.
         expected = handler.run(json.loads(json.dumps(case.input)))
-        cases.append(
-            {
-                "name": case.name,
-                "rules": case.rules.split(),
-                "negative": case.is_negative,
-                **classify(handler.name, case, expected),
-                "input": case.input,
-                "expected": expected,
-            }
-        )
+        rendered: dict[str, Json] = {"name": case.name, "rules": case.rules.split(), "negative": case.is_negative}
+        rendered.update(classify(handler.name, case, expected))
+        if case.obligations:
+            rendered["obligations"] = case.obligations
+        rendered["input"] = case.input
+        rendered["expected"] = expected
+        cases.append(rendered)
     description = [line.strip() for line in handler.description.strip().splitlines()]
-    return (
-        _render({"format": FORMAT_VERSION, "handler": handler.name, "description": description, "cases": cases}) + "\n"
-    )
+    document = {"format": FORMAT_VERSION, "handler": handler.name, "description": description, "cases": cases}
+    return _render(document) + "\n"
 
 
 def _render(value: Json, indent: str = "") -> str:
     """Format JSON with each value on one line if it fits."""
-    compact, inner = json.dumps(value), indent + " "
+    compact = json.dumps(value)
+    inner = indent + " "
     if len(indent + compact) <= LINE_WIDTH or not isinstance(value, dict | list | tuple):
         return compact
     if isinstance(value, dict):

@@ -83,7 +83,8 @@ def list_certificate_rows(
     has_bitmap: bool = True,
 ) -> tuple[Rows, Rows]:
     """Return the valid and the invalid rows of one kind. Executors have a threshold (A9) in place of a quorum (G1)."""
-    everyone, bitmaps = (0, 1, 2, 3), "objects#signer-bitmaps"
+    everyone = (0, 1, 2, 3)
+    bitmaps = "objects#signer-bitmaps"
     valid = {
         "by three of four members": Draft(),
         "by all members": Draft(everyone),

@@ -36,16 +36,21 @@ from sequencer_spec.types.transfer import Transfer
 
 PLUGIN = 8
 PAYEE, RECOVERY, WALLET = (bytes([byte]) * 20 for byte in (0xA1, 0xEC, 0xE0))
-ALICE_USD, BOB_USD = f"balance/usd/{ALICE.hex()}", f"balance/usd/{BOB.hex()}"
+ALICE_USD = f"balance/usd/{ALICE.hex()}"
+BOB_USD = f"balance/usd/{BOB.hex()}"
 
 
 def _make_genesis(has_l1: bool = True) -> Genesis:
     """Return a network with 100 usd, all on alpha. Only beta lacks a recovery address."""
     base = samples.GENESIS
     plugin = Rollup(PLUGIN, "shop", "shop", RollupKind.EMBEDDED, (), plugin=Plugin("1", True))
-    rollups = [replace(each, recovery_address=b"" if each.id == BETA else RECOVERY) for each in (*base.rollups, plugin)]
+    rollups = [
+        replace(rollup, recovery_address=b"" if rollup.id == BETA else RECOVERY) for rollup in (*base.rollups, plugin)
+    ]
     rollups[0] = replace(rollups[0], state=((ALICE_USD, 100),))
-    validators = tuple(replace(each, l1_address=bytes([i + 1]) * 20) for i, each in enumerate(base.validators))
+    validators = tuple(
+        replace(validator, l1_address=bytes([i + 1]) * 20) for i, validator in enumerate(base.validators)
+    )
     return replace(base, validators=validators, rollups=tuple(rollups), l1=L1Config(1, PAYEE) if has_l1 else None)
 
 
@@ -102,7 +107,8 @@ def _list_assignments() -> list[Case]:
     sent: State = {ALICE_USD: 95}
     admitted: State = exits | {"reserve/1/usd": 95, "in_transit/usd": 5}
     queued: State = admitted | {f"transfer/{BETA}/0": encode(TRANSFER), f"transfer/{BETA}/tail": 1}
-    withdrawn, ether = f"withdrawn/{PAYEE.hex()}", f"balance/eth/{BOB.hex()}"
+    withdrawn = f"withdrawn/{PAYEE.hex()}"
+    ether = f"balance/eth/{BOB.hex()}"
     evm: State = {
         f"a/{WALLET.hex()}": _make_account(7 * GWEI + 999),
         f"a/{PAYEE.hex()}": _make_account(GWEI - 1),
@@ -175,8 +181,9 @@ def _list_assignments() -> list[Case]:
 
 def _build_tree(given: Json) -> Json:
     claims = [decode(from_hex(claim), Claim) for claim in given["claims"]]
-    root, proofs = compute_sum_root(claims), [to_wire(ClaimProof.build(claims, i)) for i in range(len(claims))]
-    return {"root": to_hex(root.digest), "total": str(root.total), "proofs": proofs}
+    root = compute_sum_root(claims)
+    proofs = [to_wire(ClaimProof.build(claims, i)) for i in range(len(claims))]
+    return {"root": to_hex(root.digest), "total": str(root.sum), "proofs": proofs}
 
 
 def _list_trees() -> list[Case]:
@@ -193,7 +200,7 @@ def _list_trees() -> list[Case]:
 @samples.report_validity
 def _verify_solvency(given: Json) -> Json:
     proof = verify_file(from_hex(given["file"]), SolvencyProof, samples.read_genesis(given))
-    balances = [{"rollup": rollup, "amount": str(each.claim.amount)} for rollup, each in proof.balances]
+    balances = [{"rollup": rollup, "amount": str(proven.claim.amount)} for rollup, proven in proof.balances]
     return {"asset": proof.asset, "account": to_hex(proof.account), "balances": balances}
 
 
@@ -211,7 +218,8 @@ def _prove(asset: str, account: bytes, claims: list[Claim], *indices: tuple[int,
         SignatureKind.COMMITMENT, 5, commitment.digest, options.get("signers", (0, 1, 2)), genesis=genesis
     )
     chain = CertifiedChain((commitment,), CommitmentCertificate(0, 5, commitment.digest, *signatures))
-    key, path = options.get("key", "ether_deposited"), MerklePath(0, 1, ())
+    key = options.get("key", "ether_deposited")
+    path = MerklePath(0, 1, ())
     deposits = KeyProof(entry.namespace, key, system[key], TreeProof.build(system, key), 5, fill(1), path)
     balances = tuple((rollup, ClaimProof.build(claims, index)) for rollup, index in indices)
     return SolvencyProof(chain, asset, account, balances, MerklePath.build(assets, 0), deposits)
@@ -231,7 +239,8 @@ def _list_solvency_proofs() -> list[Case]:
 
     usd = [balance(ALPHA, ALICE_USD, 50), balance(ALPHA, BOB_USD, 30), balance(BETA, ALICE_USD, 20)]
     eth = [balance(EVM, f"a/{WALLET.hex()}", 5), balance(ALPHA, f"balance/eth/{BOB.hex()}", 7)]
-    good, pair = _prove("usd", ALICE, usd, (ALPHA, 0), (BETA, 2)), [usd[0], replace(usd[1], amount=50)]
+    good = _prove("usd", ALICE, usd, (ALPHA, 0), (BETA, 2))
+    pair = [usd[0], replace(usd[1], amount=50)]
     wrapping = [usd[0], replace(usd[1], amount=U64_MAX), replace(usd[2], amount=51)]
     ether = _prove("eth", WALLET, eth, (EVM, 0))
     valid = [
@@ -265,14 +274,12 @@ def _list_solvency_proofs() -> list[Case]:
         (
             "A certified root whose total understates its leaves",
             "S8.1",
-            _prove(
-                "usd", ALICE, [*pair, usd[2]], (ALPHA, 0), root=compute_sum_root([*pair, usd[2]])._replace(total=100)
-            ),
+            _prove("usd", ALICE, [*pair, usd[2]], (ALPHA, 0), root=compute_sum_root([*pair, usd[2]])._replace(sum=100)),
         ),
         (
             "A sum that equals the supply only modulo 2^64",
             "S4.6",
-            _prove("usd", ALICE, wrapping, (ALPHA, 0), root=compute_sum_root(wrapping)._replace(total=100)),
+            _prove("usd", ALICE, wrapping, (ALPHA, 0), root=compute_sum_root(wrapping)._replace(sum=100)),
         ),
         ("A certified total below the supply", "S8.1", _prove("usd", ALICE, usd[:2], (ALPHA, 0))),
         ("A certified total above the deposits", "S8.1", _prove("eth", WALLET, [*eth, usd[0]], (EVM, 0))),
@@ -315,7 +322,7 @@ def _list_solvency_proofs() -> list[Case]:
     def give(file: SolvencyProof) -> Json:
         return {"genesis": to_wire(networks[file.chain.commitments[-1].genesis_hash]), "file": to_wire(file)}
 
-    alpha, beta = (replace(each, state=()) for each in GENESIS.rollups[:2])
+    alpha, beta = (replace(rollup, state=()) for rollup in GENESIS.rollups[:2])
     pooled = (replace(alpha, state=((ALICE_USD, 60), ("kv/usd", 5))), replace(beta, state=(("pool/a-usd/usd", 40),)))
     networks = {GENESIS.hash: GENESIS}
     for subject, genesis in (

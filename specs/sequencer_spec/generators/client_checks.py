@@ -74,12 +74,15 @@ def _compare(given: Json) -> Json:
 
 
 def _list_request_cases() -> list[Case]:
-    rule, alice, alpha = "objects#proof-files.31", to_hex(ALICE), {"rollup": "alpha"}
+    rule = "objects#proof-files.31"
+    alice = to_hex(ALICE)
+    alpha = {"rollup": "alpha"}
     receipt, inclusion, effects, verdict = map(
         get_sample_file,
         (proofs.Receipt, proofs.InclusionProof, proofs.EffectsProof, proofs.CertificateFile),
     )
-    sequence, deposit = f"sequence/{ALICE.hex()}/2", f"deposit/{ALICE.hex()}"
+    sequence = f"sequence/{ALICE.hex()}/2"
+    deposit = f"deposit/{ALICE.hex()}"
     answers: list[tuple[str, Json, Any]] = [
         ("state", alpha | {"key": "kv/a", "height": 5}, prove_key(genesis=GENESIS)),
         ("sequence", {"address": alice, "nonce_key": 2, "height": 5}, prove_key(0, sequence, genesis=GENESIS)),
@@ -143,7 +146,9 @@ def _read_directory(given: Json) -> Json:
     genesis = samples.read_genesis(given)
     file = verify_file(from_hex(given["file"]), StateProof, genesis)
     return {
-        "rollups": [each.name for each in client_checks.verify_directory(from_hex(given["directory"]), file, genesis)]
+        "rollups": [
+            rollup.name for rollup in client_checks.verify_directory(from_hex(given["directory"]), file, genesis)
+        ]
     }
 
 
@@ -151,7 +156,8 @@ def _list_directory_cases() -> list[Case]:
     entries = tuple(DirectoryEntry(rollup, b"", 0 if rollup.id == ALPHA else 3) for rollup in GENESIS.rollups[:3])
     data = encode(entries)
     digest = hash_tagged(Tag.DIRECTORY, data)
-    proven, absent = prove_key(0, "directory", digest), prove_key(0, "directory", None)
+    proven = prove_key(0, "directory", digest)
+    absent = prove_key(0, "directory", None)
     valid = [
         ("A directory with a proof of its hash", (data, proven)),
         ("No directory with a proof of absence", (b"", absent)),
@@ -170,7 +176,7 @@ def _list_directory_cases() -> list[Case]:
     return samples.list_validity_cases(
         _read_directory,
         lambda pair: {"genesis": to_wire(SMALL_GENESIS), "directory": to_hex(pair[0]), "file": to_wire(pair[1])},
-        *([(subject, "A50.4", pair) for subject, pair in rows] for rows in (valid, invalid)),
+        *([(subject, "A50.4", pair) for subject, pair in group] for group in (valid, invalid)),
     )
 
 
@@ -182,7 +188,8 @@ def _check_age(given: Json) -> Json:
 
 
 def _list_age_cases() -> list[Case]:
-    public, limit = replace(SMALL_GENESIS, time_ms=START_MS), client_checks.DEFAULT_MAX_AGE_MS
+    public = replace(SMALL_GENESIS, time_ms=START_MS)
+    limit = client_checks.DEFAULT_MAX_AGE_MS
 
     def give(genesis: Genesis, *ages: int, max_age_ms: int = limit) -> Json:
         now_ms = START_MS + 10 * limit
@@ -212,19 +219,20 @@ def _list_age_cases() -> list[Case]:
             for i, position in name_positions(3).items()
         ),
     ]
-    rows = ([(subject, "E11.1", given) for subject, given in each] for each in (valid, invalid))
+    rows = ([(subject, "E11.1", given) for subject, given in group] for group in (valid, invalid))
     return samples.list_validity_cases(_check_age, lambda given: given, *rows)
 
 
 @samples.report_validity
 def _find_fork(given: Json) -> Json:
     pairs = combinations((chain.certificate for chain in _verify_states(given)), 2)
-    evidence = [each for pair in pairs for each in client_checks.list_fork_evidence(*pair)]
+    evidence = [found for pair in pairs for found in client_checks.list_fork_evidence(*pair)]
     return {"fork": bool(evidence), "evidence": [*map(to_wire, evidence)]}
 
 
 def _list_fork_cases() -> list[Case]:
-    one, rival = prove_key(), prove_key(value=2, signers=(1, 2, 3))
+    one = prove_key()
+    rival = prove_key(value=2, signers=(1, 2, 3))
     others = tuple(prove_key(height=height) for height in (6, 7, 8))
     harmless = {
         "Two certificates of one commitment are no fork": (one, prove_key(signers=(1, 2, 3))),
@@ -251,16 +259,15 @@ def _choose_committees(given: Json) -> Json:
     light = LightClient(samples.read_genesis(given), int(given["now_ms"]))
     for change in given["changes"]:
         light.apply(decode(from_hex(change), EpochChange))
-    chain, validators = (
-        decode(from_hex(given["proof"]), CertifiedChain),
-        decode(from_hex(given["validators"]), Validators),
-    )
+    chain = decode(from_hex(given["proof"]), CertifiedChain)
+    validators = decode(from_hex(given["validators"]), Validators)
     committees = client_checks.list_recipient_committees(light, chain, validators)
     return {"validators_hashes": [to_hex(committee.digest) for committee in committees]}
 
 
 def _list_committee_cases() -> list[Case]:
-    h, now_ms = History(START_MS), START_MS + 2 * EPOCH_MS + 5_000
+    h = History(START_MS)
+    now_ms = START_MS + 2 * EPOCH_MS + 5_000
     following = h.committees[2]
     recent = h.commit(1, 15, time_ms=now_ms, next_validators_hash=following.digest)
 
@@ -298,7 +305,7 @@ def _list_committee_cases() -> list[Case]:
             give(2, before, h.commit(2, 21, parent=before.digest)),
         ),
     ]
-    rows = ([(subject, "H11", given) for subject, given in each] for each in (valid, invalid))
+    rows = ([(subject, "H11", given) for subject, given in group] for group in (valid, invalid))
     return samples.list_validity_cases(_choose_committees, lambda given: given, *rows)
 
 

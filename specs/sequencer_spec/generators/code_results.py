@@ -33,7 +33,7 @@ def record_results(results: dict[Digest, CodeResult], run_code: RunCode) -> RunC
 
 def render_results(results: Mapping[Digest, CodeResult]) -> Json:
     """Return the part of an input that supplies these results."""
-    return {"code_results": {to_hex(key): _render(each) for key, each in results.items()}} if results else {}
+    return {"code_results": {to_hex(key): _render(result) for key, result in results.items()}} if results else {}
 
 
 def _render(result: CodeResult) -> Json:
@@ -58,15 +58,15 @@ def read_results(given: Json) -> RunCode:
     def run(evm: EvmRollup, leg: Transaction) -> CodeResult:
         result = given["code_results"][to_hex(leg.hash)]
         return CodeResult(
-            "" if result["status"] == "SUCCESS" else result["status"],
-            result["gas"],
-            result["refund"],
-            {int(chain_id): tuple(map(_read_log, logs)) for chain_id, logs in result["logs"].items()},
-            {
+            failure="" if result["status"] == "SUCCESS" else result["status"],
+            gas=result["gas"],
+            refund=result["refund"],
+            logs={int(chain_id): tuple(map(_read_log, logs)) for chain_id, logs in result["logs"].items()},
+            writes={
                 int(chain_id): {key: from_hex(value) for key, value in writes.items()}
                 for chain_id, writes in result["writes"].items()
             },
-            tuple(result["reads"]),
+            reads=tuple(result["reads"]),
         )
 
     return run

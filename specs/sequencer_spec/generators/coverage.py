@@ -42,21 +42,34 @@ class Coverage:
 
     def list_excluded(self, exclusion: Exclusion) -> list[str]:
         """Return the ids of the requirements in a group."""
+        return self.list_requirements(exclusion.ids)
+
+    def list_requirements(self, names: list[str]) -> list[str]:
+        """Return the ids of the requirements that `names` has, directly or through their document or section."""
         return [
-            each
+            requirement
             for section in self.sections
-            for each in section.requirements
-            if {section.document, section.id, each} & set(exclusion.ids)
+            for requirement in section.requirements
+            if {section.document, section.id, requirement} & set(names)
         ]
+
+    def _list_all(self) -> list[str]:
+        return [requirement for section in self.sections for requirement in section.requirements]
 
     def list_protocol(self) -> list[str]:
         """Return the ids of the requirements that every implementation must meet."""
-        excluded = {each for exclusion in self.exclusions.values() for each in self.list_excluded(exclusion)}
-        return [each for section in self.sections for each in section.requirements if each not in excluded]
+        excluded: set[str] = set()
+        for exclusion in self.exclusions.values():
+            excluded.update(self.list_excluded(exclusion))
+        return [requirement for requirement in self._list_all() if requirement not in excluded]
 
     def list_weakly_checked(self) -> list[str]:
         """Return the ids of the protocol's requirements that have no vector, regression case or simulator check."""
-        return [each for each in self.list_protocol() if self.get_kind(each) in ("rpc", "test", "uncovered")]
+        return [
+            requirement
+            for requirement in self.list_protocol()
+            if self.get_kind(requirement) in ("rpc", "test", "uncovered")
+        ]
 
     def get_kind(self, requirement: str) -> str:
         """Return one of `KINDS`."""
@@ -68,19 +81,20 @@ class Coverage:
 
     def list_uncovered(self) -> list[str]:
         """Return the ids of the requirements that nothing checks."""
-        return [
-            each for section in self.sections for each in section.requirements if self.get_kind(each) == "uncovered"
-        ]
+        return [requirement for requirement in self._list_all() if self.get_kind(requirement) == "uncovered"]
 
     def list_unknown(self) -> list[str]:
         """Return the ids that vectors or checks name although the documents do not define them."""
-        known = {each for section in self.sections for each in (section.document, section.id, *section.requirements)}
-        excluded = (each for exclusion in self.exclusions.values() for each in exclusion.ids)
+        known: set[str] = set()
+        for section in self.sections:
+            known.update((section.document, section.id, *section.requirements))
+        excluded = (identifier for exclusion in self.exclusions.values() for identifier in exclusion.ids)
         return sorted({*self.vectors, *self.regressions, *self.checks, *excluded} - known)
 
     def render(self) -> str:
         """Return the contents of `specs/coverage.md`."""
-        protocol, weak = set(self.list_protocol()), len(self.list_weakly_checked())
+        protocol = set(self.list_protocol())
+        weak = len(self.list_weakly_checked())
         lines = [
             "# Coverage",
             "",
@@ -100,7 +114,8 @@ class Coverage:
             if section.requirements:
                 documents[section.document] |= section.requirements
         for document, requirements in documents.items():
-            if counts := Counter(self.get_kind(each) for each in requirements if each in protocol):
+            counts = Counter(self.get_kind(requirement) for requirement in requirements if requirement in protocol)
+            if counts:
                 lines.append(f"| [{document}]({document}.md) | {' | '.join(str(counts[kind]) for kind in KINDS)} |")
         lines += [
             "",
@@ -108,13 +123,10 @@ class Coverage:
         ]
         lines += ["", "| Group | Requirements | Subject |", "|---|--:|---|"]
         lines += [
-            f"| {name} | {len(self.list_excluded(each))} | {each.reason} |" for name, each in self.exclusions.items()
+            f"| {name} | {len(self.list_excluded(exclusion))} | {exclusion.reason} |"
+            for name, exclusion in self.exclusions.items()
         ]
-        lines += ["", "## Index of rules", "", "| Id | Rule |", "|---|---|"]
-        rules = (section for section in self.sections if " · " in section.title)
-        for rule in sorted(rules, key=lambda each: (each.id[0], int(re.sub(r"\D", "", each.id)), each.id)):
-            anchor = re.sub(r"[^\w -]", "", rule.title.lower()).replace(" ", "-")
-            lines.append(f"| {rule.id} | [{rule.title.partition(' · ')[2]}]({rule.document}.md#{anchor}) |")
+        lines += self._render_index()
         for document, requirements in documents.items():
             lines += ["", f"## {document}", "", "| Id | Requirement | Checked by |", "|---|---|---|"]
             for requirement, text in requirements.items():
@@ -123,9 +135,18 @@ class Coverage:
                 lines.append(f"| {requirement}{mark} | {text} | {self._describe(requirement)} |")
         return "\n".join(lines) + "\n"
 
+    def _render_index(self) -> list[str]:
+        lines = ["", "## Index of rules", "", "| Id | Rule |", "|---|---|"]
+        rules = (section for section in self.sections if " · " in section.title)
+        for rule in sorted(rules, key=lambda section: (section.id[0], int(re.sub(r"\D", "", section.id)), section.id)):
+            anchor = re.sub(r"[^\w -]", "", rule.title.lower()).replace(" ", "-")
+            lines.append(f"| {rule.id} | [{rule.title.partition(' · ')[2]}]({rule.document}.md#{anchor}) |")
+        return lines
+
     def _describe(self, requirement: str) -> str:
         for prefix, counts in ("", self.vectors), ("regression: ", self.regressions):
-            if files := counts.get(requirement):
+            files = counts.get(requirement)
+            if files:
                 return prefix + ", ".join(f"[{name}](vectors/{name}.json) ({count})" for name, count in files.items())
         return self.checks.get(requirement, "**uncovered**")
 
@@ -142,8 +163,9 @@ def read_coverage() -> Coverage:
     for path in sorted(SPECS.glob("vectors/*.json")):
         for case in json.loads(path.read_text())["cases"]:
             binding = [] if "choice" in case else case.get("binding", case)["rules"]
-            for rule in {*case["rules"], *binding}:
-                counts = coverage.vectors if rule in binding else coverage.regressions
+            owed = [rule for obligation in case.get("obligations", ()) for rule in obligation["rules"]]
+            for rule in {*case["rules"], *binding, *owed}:
+                counts = coverage.vectors if rule in (*binding, *owed) else coverage.regressions
                 counts.setdefault(rule, Counter())[path.stem] += 1
     for path in sorted(SPECS.glob("coverage/*.toml")):
         coverage.checks.update(tomllib.loads(path.read_text()))

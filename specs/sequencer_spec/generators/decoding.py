@@ -78,14 +78,19 @@ def _derive_object_rows() -> tuple[Rows, Rows]:
     verdict = BundleVerdict(3, fill(1), Verdict.YES, "", tuple((i, "a", 1) for i in four), fill(2))
     refusal = replace(verdict, verdict=Verdict.NO, reason="TOO_LOW@legs[0]", outputs=())
     assertion = Assertion(3, 5, 0, fill(1), (Void(fill(3)), Applied(fill(2))))
-    step, signed = Step(None, samples.TRANSFER, 5, 6, ((0, "a", 1),)), [(fill(i), SIGNATURE) for i in (1, 2)]
+    step = Step(None, samples.TRANSFER, 5, 6, ((0, "a", 1),))
+    signed = [(fill(i), SIGNATURE) for i in (1, 2)]
     segments = [ProvenSegments(i + 1, 0, 1, fill(1), 2, tuple(four)) for i in four]
-    hosts, proofs = (fill(2), fill(3), fill(4)), (SIGNATURE, bytes(65), bytes(65), (SIGNATURE,) * 3)
+    hosts = (fill(2), fill(3), fill(4))
+    proofs = (SIGNATURE, bytes(65), bytes(65), (SIGNATURE,) * 3)
     examples: list[tuple[str, str, Any]] = [
         ("An operation", "operation", Operation("put", (1, "a", b"a"))),
         ("An operation with a reference", "operation", Operation("put", (OutputReference(0, "a"),))),
         ("A leg", "leg", leg),
-        *((f"A leg with {text}", "condition", make_leg(conditions=(each,))) for text, each in conditions.items()),
+        *(
+            (f"A leg with {text}", "condition", make_leg(conditions=(condition,)))
+            for text, condition in conditions.items()
+        ),
         ("A commitment", "commitment", COMMITMENT),
         ("An abort", "outcomeleaf", OutcomeLeaf(fill(1), Status.ABORT, "CONTENDED", 1_000)),
         ("A bundle", "bundle", samples.make_bundle(make_leg(operations=()), deps=(fill(1),))),
@@ -146,10 +151,12 @@ def _list_object_cases() -> list[Case]:
     def assertion(*results: object) -> tuple[str, object]:
         return "Attestation", (Assertion.KIND, 3, 5, 0, fill(1), results)
 
-    references, read = (Operation("put", (OutputReference(0, "a"),) * 8),) * 4, AccessMode.READ
+    references = (Operation("put", (OutputReference(0, "a"),) * 8),) * 4
+    read = AccessMode.READ
     no = {"verdict": Verdict.NO, "reason": "TOO_LOW@legs[1].conditions[0]"}
     zero = fill(0), SIGNATURE
-    legs, attestations = "objects#leg", "objects#bundleverdict"
+    legs = "objects#leg"
+    attestations = "objects#bundleverdict"
     valid = [
         ("The largest integer", "1 2", operation(U64_MAX)),
         ("An operation with arguments of the largest sizes", "2", operation("é" * 64, bytes(1_024), *range(6))),
@@ -250,7 +257,8 @@ def _describe_genesis(given: Json) -> Json:
 def _list_genesis_cases() -> list[Case]:
     def rollup(index: int, **changes: Any) -> Genesis:
         return replace(
-            GENESIS, rollups=tuple(replace(each, **changes) if each.id == index else each for each in GENESIS.rollups)
+            GENESIS,
+            rollups=tuple(replace(rollup, **changes) if rollup.id == index else rollup for rollup in GENESIS.rollups),
         )
 
     def validator(**changes: Any) -> Genesis:
@@ -260,7 +268,9 @@ def _list_genesis_cases() -> list[Case]:
         return replace(GENESIS, parameters=Parameters(**changes))
 
     def with_l1(*addresses: bytes) -> Genesis:
-        validators = tuple(replace(each, l1_address=addresses[i]) for i, each in enumerate(GENESIS.validators))
+        validators = tuple(
+            replace(validator, l1_address=addresses[i]) for i, validator in enumerate(GENESIS.validators)
+        )
         return replace(GENESIS, validators=validators, l1=L1Config(1, b"\xcc" * 20))
 
     def with_second_external(public_key: bytes) -> Genesis:
@@ -268,11 +278,15 @@ def _list_genesis_cases() -> list[Case]:
         second = replace(first, id=99, name="second", executors=(replace(first.executors[0], public_key=public_key),))
         return replace(GENESIS, rollups=(*GENESIS.rollups, second))
 
+    def client(**changes: Any) -> Genesis:
+        return rollup(samples.GETH, **{"vm": "client", "chain_id": 0, **changes})
+
     def secure(index: int = samples.EXTERNAL, security: str = Security.OPTIMISTIC, **changes: Any) -> Genesis:
         return rollup(index, **{"security": security, "gas_per_second": 4_000_000, **changes})
 
     addresses = [bytes([index]) * 20 for index in range(1, 5)]
-    external, executors = samples.EXTERNAL, GENESIS.get_rollup(samples.EXTERNAL).executors
+    external = samples.EXTERNAL
+    executors = GENESIS.get_rollup(samples.EXTERNAL).executors
     copied = replace(executors[0], public_key=GENESIS.validators[0].public_key)
     seated = replace(executors[0], account=GENESIS.validators[0].public_key)
     oversized = (replace(GENESIS.rollups[0], state_quota=2**40 + 1), *GENESIS.rollups[1:])
@@ -314,6 +328,7 @@ def _list_genesis_cases() -> list[Case]:
             "A21",
             replace(GENESIS, validators=samples.list_validators(2, 1, 1, 1, 1, 1)),
         ),
+        ("A client rollup with the highest gas rate", "12", client(gas_per_second=50_000_000)),
         ("A committee of ten", "A21", replace(GENESIS, validators=samples.list_validators(*[1] * 10))),
         (
             "A committee with unequal powers",
@@ -348,7 +363,13 @@ def _list_genesis_cases() -> list[Case]:
         ("A rollup called system", "10", rollup(1, name="system")),
         ("An external data rollup", "11", rollup(external, vm="data")),
         ("A geth rollup below the lowest gas rate", "12", rollup(samples.GETH, gas_per_second=3_999_999)),
+        ("A geth rollup above its highest gas rate", "12", rollup(samples.GETH, gas_per_second=35_000_001)),
         ("An embedded rollup with a gas rate", "12", rollup(samples.EVM, gas_per_second=4_000_000)),
+        ("An embedded client rollup", "11", client(kind=RollupKind.EMBEDDED, executors=())),
+        ("A client rollup with a state", "11", client(state=(("kv/a", 1),))),
+        ("A client rollup with a chain id", "12", client(chain_id=903)),
+        ("A client rollup below the lowest gas rate", "12", client(gas_per_second=3_999_999)),
+        ("A secured client rollup", "20 W1.1", client(security=Security.OPTIMISTIC)),
         ("An embedded geth rollup", "11", rollup(samples.EVM, vm="geth")),
         ("An evm rollup without a chain id", "12", rollup(samples.EVM, chain_id=0)),
         ("A transfer rollup in a call group", "12", rollup(1, call_group=1)),
@@ -387,7 +408,8 @@ def _list_genesis_cases() -> list[Case]:
     def name_entries(prefix: str) -> tuple[tuple[str, bytes], ...]:
         return tuple((f"{prefix}/{number}", b"\1") for number in range(4))
 
-    keys, outer = tuple(map(fill, range(1, 5))), GENESIS.get_rollup(external)
+    keys = tuple(map(fill, range(1, 5)))
+    outer = GENESIS.get_rollup(external)
     owned = replace(executors[0], account=fill(8))
     plugin = replace(outer, vm="shop", plugin=Plugin("1.0", True), executors=(owned,), state=(("a", 1), ("b", b"a")))
     founder = replace(continued.validators[0], account=fill(7))
@@ -396,7 +418,7 @@ def _list_genesis_cases() -> list[Case]:
     listed = replace(outer, id=4, executors=samples.list_executors("x", 4), state=name_entries("kv"))
     large = replace(
         with_l1(*addresses),
-        validators=tuple(replace(each, account=keys[i]) for i, each in enumerate(continued.validators)),
+        validators=tuple(replace(validator, account=keys[i]) for i, validator in enumerate(continued.validators)),
         rollups=(
             *(replace(GENESIS.get_rollup(samples.EVM), id=i, name=f"r{i}", chain_id=i) for i in (1, 2, 3)),
             listed,
@@ -417,8 +439,11 @@ def _list_genesis_cases() -> list[Case]:
     )
     constraints.add("A continuation", "objects#genesis", resumed)
     constraints.add_rules("A genesis of longer lists", "objects#genesis", large)
-    valid, invalid = valid + constraints.valid, invalid + constraints.invalid
-    cases = samples.list_validity_cases(_describe_genesis, lambda each: {"genesis": to_wire(each)}, valid, invalid)
+    valid = valid + constraints.valid
+    invalid = invalid + constraints.invalid
+    cases = samples.list_validity_cases(
+        _describe_genesis, lambda genesis: {"genesis": to_wire(genesis)}, valid, invalid
+    )
     return samples.expand_rules("objects#genesis", cases)
 
 
@@ -526,7 +551,7 @@ def _list_message_cases() -> list[Case]:
         return {"stream": sent[0], "bytes": to_wire(sent[1])}
 
     constraints = Constraints(lambda body: _decode_message(give(send(body)))["valid"])
-    for body in sorted(bodies, key=lambda each: len(encode(each))):
+    for body in sorted(bodies, key=lambda candidate: len(encode(candidate))):
         constraints.add(f"The message {type(body).__name__}", rule, body)
     valid += [(subject, rules, send(body)) for subject, rules, body in constraints.valid]
     invalid += [(subject, rules, send(body)) for subject, rules, body in constraints.invalid]

@@ -23,7 +23,10 @@ ShareSource: TypeAlias = Callable[[Decryption], Sequence[ValidatorShares]]
 
 def add_encryption_keys(genesis: Genesis) -> Genesis:
     """Return the genesis in which validator i has the key `get_encryption_key(i)`."""
-    validators = [replace(each, encryption_key=get_encryption_key(i)) for i, each in enumerate(genesis.validators)]
+    validators = [
+        replace(validator, encryption_key=get_encryption_key(index))
+        for index, validator in enumerate(genesis.validators)
+    ]
     return replace(genesis, validators=tuple(validators))
 
 
@@ -37,7 +40,20 @@ def get_recipients(committee: Committee) -> pvss.Recipients:
 def make_outer(genesis: Genesis, gas: int = 0, payer: bytes = ALICE, **changes: Any) -> Bundle:
     """Return an encrypted bundle whose only entry is addressed to nobody."""
     leg = Leg(0, payer, (), (Operation("decrypt", (gas,)),), None, (b"?",))
-    return replace(Bundle(genesis.network_id, payer, 0, 0, 1, 2**32 - 1, 0, (), (leg,)), **changes)
+    return replace(
+        Bundle(
+            network_id=genesis.network_id,
+            payer=payer,
+            nonce_key=0,
+            sequence=0,
+            valid_from=1,
+            valid_until=2**32 - 1,
+            decide_within=0,
+            deps=(),
+            legs=(leg,),
+        ),
+        **changes,
+    )
 
 
 def set_entries(outer: Bundle, *entries: bytes) -> Bundle:
@@ -47,20 +63,25 @@ def set_entries(outer: Bundle, *entries: bytes) -> Bundle:
 
 def encrypt_message(message: bytes, outer: Bundle, *recipients: pvss.Recipients) -> Bundle:
     """Return the encrypted bundle with one ciphertext of a padded item for each of the recipients."""
-    return set_entries(outer, *(pvss.encrypt(message, compute_label(outer), each, fill(0x5E)) for each in recipients))
+    label = compute_label(outer)
+    ciphertexts = [pvss.encrypt(message, label, recipient_set, fill(0x5E)) for recipient_set in recipients]
+    return set_entries(outer, *ciphertexts)
 
 
 def release_shares(decryption: Decryption, validators: Sequence[int] = (0, 1, 3)) -> list[ValidatorShares]:
     """Return the shares of these validators, or none if the block has no ciphertexts."""
-    return [decryption.release(each, get_decryption_key(each)) for each in validators if decryption.ciphertexts]
+    if not decryption.ciphertexts:
+        return []
+    return [decryption.release(validator, get_decryption_key(validator)) for validator in validators]
 
 
 def record_shares(block: Json, source: ShareSource) -> ShareSource:
     """Return a source that also writes its shares into the input of a case."""
 
     def record(decryption: Decryption) -> Sequence[ValidatorShares]:
-        if shares := source(decryption):
-            block["shares"] = [to_hex(encode(each)) for each in shares]
+        shares = source(decryption)
+        if shares:
+            block["shares"] = [to_hex(encode(released)) for released in shares]
         return shares
 
     return record
@@ -68,7 +89,7 @@ def record_shares(block: Json, source: ShareSource) -> ShareSource:
 
 def read_shares(block: Json) -> ShareSource:
     """Return the source of the shares in the input of a case."""
-    return lambda _: [decode(from_hex(each), ValidatorShares) for each in block.get("shares", ())]
+    return lambda _: [decode(from_hex(encoded), ValidatorShares) for encoded in block.get("shares", ())]
 
 
 def check_outcomes(outcomes: Sequence[str], patterns: str) -> None:

@@ -17,7 +17,9 @@ from sequencer_spec.types.encryption import allocate_shares
 HOLDERS = (0, 1, 1, 2)
 """The second validator holds two shares."""
 RECIPIENTS = pvss.Recipients(tuple(map(get_encryption_key, HOLDERS)), 3)
-LABEL, MESSAGE, SEED = fill(0x1A), b"a secret", fill(0x5E)
+LABEL = fill(0x1A)
+MESSAGE = b"a secret"
+SEED = fill(0x5E)
 VALID = pvss.encrypt(MESSAGE, LABEL, RECIPIENTS, SEED)
 CHALLENGE_START = 32 + 33 * len(HOLDERS)
 BODY_START = CHALLENGE_START + 32 * (1 + RECIPIENTS.threshold)
@@ -86,7 +88,8 @@ def _list_verification_cases() -> list[Case]:
     def make(data: bytes, label: bytes = LABEL, recipients: pvss.Recipients = RECIPIENTS) -> Json:
         return _describe(label, recipients) | {"ciphertext": to_hex(data)}
 
-    lower, cubic = replace(RECIPIENTS, threshold=2), _deal((1, 2, 3, 4), r=(7, 8, 9, 10))
+    lower = replace(RECIPIENTS, threshold=2)
+    cubic = _deal((1, 2, 3, 4), r=(7, 8, 9, 10))
     valid = {
         "A ciphertext": make(VALID),
         "A ciphertext with an empty body": make(_deal((1, 2, 3))),
@@ -122,7 +125,7 @@ def _list_verification_cases() -> list[Case]:
 
 def _run_decryption(given: Json) -> Json:
     ciphertext = _verify(given)
-    shares = {each["index"]: from_hex(each["share"]) for each in given["shares"]}
+    shares = {share["index"]: from_hex(share["share"]) for share in given["shares"]}
     verdicts = [pvss.is_valid_share(ciphertext, index, share) for index, share in shares.items()]
     is_enough = all(verdicts) and len(shares) >= given["threshold"]
     message = pvss.decrypt(ciphertext, shares) if is_enough else None
@@ -152,7 +155,8 @@ def _list_decryption_cases() -> Iterator[Case]:
 
     for indices in ((0, 1, 2), (3, 1, 0), (1, 2, 3), (0, 1, 2, 3)):
         yield make(f"The shares {indices} decrypt", "H2.1 H2.2", VALID, _release(VALID, *indices), True, True)
-    good, x = _release(VALID, 0, 1, 2), int.from_bytes(get_decryption_key(0))
+    good = _release(VALID, 0, 1, 2)
+    x = int.from_bytes(get_decryption_key(0))
     other_nonce = good | {0: _prove(good[0][:33], x)}
     yield make("A proof with another nonce is valid", "H2.1 H2.2", VALID, other_nonce, True, True)
     for subject, data in (
@@ -163,10 +167,12 @@ def _list_decryption_cases() -> Iterator[Case]:
     ):
         yield make(f"A ciphertext with {subject} has no message", "H2.3", data, _release(data, 0, 1, 3), True, False)
     # The same polynomial under another label gives the same points, so only the proofs differ.
-    first, relabelled = _deal((1, 2, 3)), pvss.deal((1, 2, 3), (7, 8, 9), b"", fill(2), RECIPIENTS)
+    first = _deal((1, 2, 3))
+    relabelled = pvss.deal((1, 2, 3), (7, 8, 9), b"", fill(2), RECIPIENTS)
     shares = _release(relabelled, 0, label=fill(2))
     yield make("A share that was proven under another label is invalid", "H2.1", first, shares, False, False)
-    point, c = good[0][:33], good[0][33:65]
+    point = good[0][:33]
+    c = good[0][33:65]
     halved = pvss.combine((pow(2, -1, Q), VALID[32:65]))
     for subject, index, share in (
         ("Another point with a proof by the share's key", 0, _prove(pvss.G, x)),

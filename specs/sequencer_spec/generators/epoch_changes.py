@@ -47,7 +47,8 @@ class Network:
         first_epoch: int = 0,
     ) -> None:
         validators = [
-            replace(each, l1_address=get_address(_get_l1_key(each.name))) for each in samples.list_validators(*powers)
+            replace(validator, l1_address=get_address(_get_l1_key(validator.name)))
+            for validator in samples.list_validators(*powers)
         ]
         self.genesis: Genesis = replace(
             samples.GENESIS, time_ms=time_ms, validators=tuple(validators), rollups=samples.GENESIS.rollups[:1], l1=l1
@@ -63,15 +64,17 @@ class Network:
             make_validator(7),
         )
         self.committees = {
-            epoch: make_committee(self.genesis.hash, epoch, each)
-            for epoch, each in enumerate((first, first, later, later), first_epoch)
+            epoch: make_committee(self.genesis.hash, epoch, members)
+            for epoch, members in enumerate((first, first, later, later), first_epoch)
         }
 
     def end(
         self, epoch: int = 0, signers: Sequence[int] = (0, 1, 3), keys: Committee | None = None, **changes: Any
     ) -> EpochChange:
         """Return the end of an epoch, signed with the keys of its own committee unless `keys` names another."""
-        committee, following, genesis_hash = self.committees[epoch], self.committees[epoch + 1], self.genesis.hash
+        committee = self.committees[epoch]
+        following = self.committees[epoch + 1]
+        genesis_hash = self.genesis.hash
         fields = (genesis_hash, epoch, 10 * (epoch + 1), fill(1), self.genesis.time_ms + 1, fill(2), committee.digest)
         roots = (fill(3), fill(4), fill(5), fill(6))
         commitment = replace(Commitment(*fields, *roots, following.digest, fill(7)), **changes)
@@ -84,7 +87,7 @@ class Network:
     ) -> CommitmentCertificate:
         subject = (commitment.height, commitment.digest)
         message = compute_signing_bytes(self.genesis.hash, epoch, SignatureKind.COMMITMENT, *subject)
-        signatures = tuple(sign(get_seed(keys.validators[each].name), message) for each in signers)
+        signatures = tuple(sign(get_seed(keys.validators[signer].name), message) for signer in signers)
         return CommitmentCertificate(epoch, *subject, encode_signers(signers), signatures)
 
     def sign_for_l1(
@@ -95,7 +98,7 @@ class Network:
             l1 or self.genesis.l1 or L1, change.commitment, BRIDGE, change.next_validators
         )
         validators = self.committees[change.commitment.epoch].validators
-        signatures = tuple(sign_l1_digest(_get_l1_key(validators[each].name), digest) for each in signers)
+        signatures = tuple(sign_l1_digest(_get_l1_key(validators[signer].name), digest) for signer in signers)
         return replace(change, l1_certificate=L1Certificate(BRIDGE, encode_signers(signers), signatures))
 
     def give(self, *changes: EpochChange) -> Json:
@@ -114,7 +117,8 @@ def _follow(given: Json) -> Json:
 
 def _list_changes() -> list[Case]:
     n = Network(None)
-    first, second = n.end(0), n.end(1)
+    first = n.end(0)
+    second = n.end(1)
 
     def certificate(**changes: Any) -> Json:
         return n.give(replace(first, certificate=replace(first.certificate, **changes)))
@@ -211,10 +215,13 @@ def _sign_checkpoint(draft: Draft) -> Json:
 
 
 def _list_derived_changes() -> list[Case]:
-    n, single = Network(L1), Network(None, powers=(1,))
+    n = Network(L1)
+    single = Network(None, powers=(1,))
     valid, invalid = list_certificate_rows("A change with a certificate", "6", "6", _sign_commitment)
     signed, unsigned = list_certificate_rows("A change with an L1 certificate", "9", "9", _sign_checkpoint)
-    valid, invalid, changes = valid + signed, invalid + unsigned, tuple(map(n.end, range(3)))
+    valid = valid + signed
+    invalid = invalid + unsigned
+    changes = tuple(map(n.end, range(3)))
 
     for epoch, position in name_positions(3).items():
         good = changes[epoch]
@@ -235,10 +242,11 @@ def _list_derived_changes() -> list[Case]:
         change = single.end(1, (0,), next_validators_hash=following.digest)
         return single.give(single.end(0, (0,)), replace(change, next_validators=validators))
 
-    members, constraints = tuple(map(make_validator, range(3))), Constraints()
+    members = tuple(map(make_validator, range(3)))
+    constraints = Constraints()
     constraints.add("A next validator", "objects#validator", members[0])
-    valid += [(subject, rules, elect(each)) for subject, rules, each in constraints.valid]
-    invalid += [(subject, rules, elect(each)) for subject, rules, each in constraints.invalid]
+    valid += [(subject, rules, elect(members)) for subject, rules, members in constraints.valid]
+    invalid += [(subject, rules, elect(members)) for subject, rules, members in constraints.invalid]
     invalid.append(("An empty next committee", "objects#validator", elect()))
     for i, position in name_positions(3).items():
         powerless = put(members, [i], replace(members[i], power=0))

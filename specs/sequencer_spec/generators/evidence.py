@@ -59,7 +59,8 @@ def _sign_batch(declared: int, payload: bytes) -> InvalidBatch:
 
 
 def _list_cases() -> list[Case]:
-    double, backwards = _equivocate(1), Tip(4, fill(3))
+    double = _equivocate(1)
+    backwards = Tip(4, fill(3))
     valid = [
         ("A pair of notarize votes for different blocks", "X1 4 6", double),
         ("A pair of finalize votes for different blocks", "X2 4 6", _equivocate(2)),
@@ -129,7 +130,7 @@ def _list_cases() -> list[Case]:
 def _compare(given: Json) -> Json:
     pair = [decode(from_hex(given[name]), SignedDigest) for name in ("first", "second")]
     for rule, (one, other) in product(EQUIVOCATIONS, permutations(pair)):
-        halves = ((each.digest, each.signature) for each in (one, other))
+        halves = ((half.digest, half.signature) for half in (one, other))
         file = to_wire(Equivocation(rule, 0, one.signer, one.number, *halves))
         if _verify(given | {"file": file})["valid"]:
             return {"evidence": file}
@@ -141,7 +142,9 @@ def _list_pairs() -> list[Case]:
         signature = samples.sign_digest(signer, kind, number, fill(byte), epoch, GENESIS)
         return to_wire(SignedDigest(kind, epoch, signer, number, fill(byte), signature))
 
-    notarize, nullify, finalize = SignatureKind.NOTARIZE, SignatureKind.NULLIFY, SignatureKind.FINALIZE
+    notarize = SignatureKind.NOTARIZE
+    nullify = SignatureKind.NULLIFY
+    finalize = SignatureKind.FINALIZE
     return [
         Case(name, rules, {"genesis": to_wire(GENESIS), "first": first, "second": second}, "nothing" in name)
         for name, rules, first, second in (

@@ -44,18 +44,21 @@ ACCOUNT_BYTES = 146
 
 
 def _run(given: Json, get_source: Callable[[Json], ShareSource] = read_shares, run_code: RunCode | None = None) -> Json:
-    chain, reports = Chain(samples.read_genesis(given), run_code=run_code or read_results(given)), []
+    chain = Chain(samples.read_genesis(given), run_code=run_code or read_results(given))
+    reports = []
     state = chain.state
     keys = [f"meter/{namespace}/{resource}" for namespace in (0, *state.evms) for resource in ("gas", "state")]
     for block in given["blocks"]:
-        items, interval_ms = [from_hex(item) for item in block["items"]], int(block["time_ms"]) - chain.header.time_ms
-        results, system = chain.execute(items, get_source(block), interval_ms=interval_ms), state.system_state
+        items = [from_hex(item) for item in block["items"]]
+        interval_ms = int(block["time_ms"]) - chain.header.time_ms
+        results = chain.execute(items, get_source(block), interval_ms=interval_ms)
+        system = state.system_state
         reports.append(
             {
-                "results": [{"status": each.status.name, "reason": each.reason} for each in results],
+                "results": [{"status": result.status.name, "reason": result.reason} for result in results],
                 "system": {key: str(system.get(key, 0)) for key in state.quotas.entries},
                 "meters": {key: to_hex(value) for key in keys if isinstance(value := system.get(key), bytes)},
-                "sealed": [_describe_block(key, state.evms[key], each) for key, each in state.sealed.items()],
+                "sealed": [_describe_block(key, state.evms[key], sealed) for key, sealed in state.sealed.items()],
                 "commitment": to_hex(chain.commitment.digest),
             }
         )
@@ -70,8 +73,10 @@ def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
         "base_fee": str(block.header.base_fee),
         "excess": str(block.header.excess),
         "prev_randao": to_hex(block.header.prev_randao),
-        "receipts": [{"status": int(each.is_success), "gas_used": each.gas_used} for each in block.receipts],
-        "accounts": {to_hex(each): [str(number) for number in rollup.get_account(each)[:2]] for each in addresses},
+        "receipts": [{"status": int(receipt.is_success), "gas_used": receipt.gas_used} for receipt in block.receipts],
+        "accounts": {
+            to_hex(address): [str(number) for number in rollup.get_account(address)[:2]] for address in addresses
+        },
         "header_state_root": to_hex(block.header.state_root),
         "receipt_root": to_hex(block.header.hash),
     }
@@ -91,13 +96,13 @@ def _make_genesis(
     state |= {f"c/{keccak(code).hex()}/0": code, f"s/{CAROL.hex()}/{fill(1).hex()}": b"\7"}
     for address, code in PROGRAMS.items() if groups else ():
         state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
-    templates = (each for each in samples.GENESIS.rollups if each.vm == EVM_VM)
+    templates = (rollup for rollup in samples.GENESIS.rollups if rollup.vm == EVM_VM)
     rollups = [
-        replace(each, state=tuple(sorted(state.items())), call_group=group)
-        for each, group in zip(templates, groups or (0, 0), strict=True)
+        replace(template, state=tuple(sorted(state.items())), call_group=group)
+        for template, group in zip(templates, groups or (0, 0), strict=True)
     ]
     if room is not None:
-        rollups = [replace(each, state_quota=measure(dict(state)) + room) for each in rollups]
+        rollups = [replace(rollup, state_quota=measure(dict(state)) + room) for rollup in rollups]
     for number in range(100, 100 + idle):
         rollups.append(replace(rollups[0], id=number, name=f"idle{number}", chain_id=number, state=()))
     validators = samples.list_validators(1)
@@ -143,7 +148,7 @@ def _make_case(name: str, rules: str, statuses: str, blocks: dict[int, list[Any]
 def _make_inbox_case() -> Case:
     genesis = _make_genesis(evm_gas_burst=1, evm_gas_per_second=1)
     genesis = add_l1(
-        replace(genesis, rollups=tuple(replace(each, state=(), state_quota=0) for each in genesis.rollups))
+        replace(genesis, rollups=tuple(replace(rollup, state=(), state_quota=0) for rollup in genesis.rollups))
     )
     marked = make_transaction(nonce=2, gas=30_000, access_list=((FORCED_ONLY_ADDRESS, ()),))
     tipped = make_transaction(nonce=1, max_fee=2 * MIN_BASE_FEE, priority_fee=1)
@@ -191,17 +196,20 @@ def _list_encrypted_cases() -> list[Case]:
         listed = [
             {
                 "time_ms": str(genesis.time_ms + height),
-                "items": [to_wire(each if isinstance(each, bytes) else samples.sign_bundle(each)) for each in items],
+                "items": [to_wire(item if isinstance(item, bytes) else samples.sign_bundle(item)) for item in items],
             }
             for height, (items, _) in enumerate(blocks, 1)
         ]
         given = {"genesis": to_wire(genesis), "blocks": listed}
         found = _run(given, partial(record_shares, source=partial(release_shares, validators=[0])))
         for report, (_, patterns) in zip(found["blocks"], blocks, strict=True):
-            encrypted_bundles.check_outcomes([each["reason"] or each["status"] for each in report["results"]], patterns)
+            encrypted_bundles.check_outcomes(
+                [result["reason"] or result["status"] for result in report["results"]], patterns
+            )
         return Case(name, rules, given, True)
 
-    plain, gap = make_transaction(), send(mark(0, nonce=1))
+    plain = make_transaction()
+    gap = send(mark(0, nonce=1))
     twice = replace(mark(2), access_list=mark(2).access_list * 2)
     third = encrypt(send(mark(2, nonce=2)), 2)
     return [
@@ -401,7 +409,9 @@ def _list_alias_cases() -> list[Case]:
 
 
 def _list_cases() -> list[Case]:
-    one, two, bobs = make_transaction(), make_transaction(chain_id=902), make_transaction("bob")
+    one = make_transaction()
+    two = make_transaction(chain_id=902)
+    bobs = make_transaction("bob")
     wordy = replace(one, data=b"\0\1" * 200)
     tipped = replace(one, priority_fee=3 * MIN_BASE_FEE, max_fee=3 * MIN_BASE_FEE)
 

@@ -88,13 +88,16 @@ def _emit(evm: EvmRollup, log: Log, needed: int, gas: int) -> CodeResult:
 def _run_relay(evm: EvmRollup, leg: Transaction, gas: int) -> CodeResult:
     spent = 24 + 6 * ((len(leg.data) + 31) // 32) + COLD_GAS
     forwarded = gas - spent - (gas - spent) // 64
-    chain_id, data = int.from_bytes(leg.data[:32]), leg.data[HEADER_BYTES:]
+    chain_id = int.from_bytes(leg.data[:32])
+    data = leg.data[HEADER_BYTES:]
     if chain_id not in evm.call_group:
-        failure, spent = "REVERT", spent + 4
+        failure = "REVERT"
+        spent += 4
     elif leg.data[HEADER_BYTES - 20 : HEADER_BYTES] == EMPTY_ACCOUNT and not leg.value:
         return CodeResult("", spent + FIRST_WRITE_GAS + COLD_GAS + 19)
     elif forwarded < FIRST_WRITE_GAS + 2 * COLD_GAS:
-        failure, spent = "HALT", spent + forwarded
+        failure = "HALT"
+        spent += forwarded
     else:
         failure, remote = _run_marker_contract(data, forwarded - FIRST_WRITE_GAS - COLD_GAS)
         spent += FIRST_WRITE_GAS + COLD_GAS + remote

@@ -57,7 +57,9 @@ def _export(n: Network, changes: Sequence[EpochChange] = (), snapshot: Snapshot 
 def _add_entries(snapshot: Snapshot, added: States) -> Snapshot:
     states = {namespace: snapshot.states[namespace] | entries for namespace, entries in added.items()}
     chunks = {namespace: split_chunks(list_in_tree_order(state)) for namespace, state in states.items()}
-    namespaces = tuple(replace(each, state=chunks.get(each.namespace, each.state)) for each in snapshot.namespaces)
+    namespaces = tuple(
+        replace(stored, state=chunks.get(stored.namespace, stored.state)) for stored in snapshot.namespaces
+    )
     proof = snapshot.baseline.proof and TreeProof.build((snapshot.states | states)[0], "baseline")
     return replace(snapshot, namespaces=namespaces, baseline=replace(snapshot.baseline, proof=proof))
 
@@ -92,11 +94,13 @@ def _list_proofs() -> Iterator[Case]:
     n.grow(1)
     early = _export(n)
     n.grow(3)
-    first, second = n.end_epoch(0), n.end_epoch(1)
+    first = n.end_epoch(0)
+    second = n.end_epoch(1)
     yield _make_case("A closing block needs no change of its own", "U2.2", n, _export(n, [first]))
     yield _make_case("The changes may end with the commitment itself", "U2.2", n, _export(n, [first, second]))
     n.grow(1)
-    export, trust = _export(n, [first, second]), (1, second.commitment.digest)
+    export = _export(n, [first, second])
+    trust = (1, second.commitment.digest)
     yield _make_case(
         "An export that includes the trusted epoch is valid", "U2.1 U2.3 U2.4 S12.1", n, export, trust=trust
     )
@@ -105,7 +109,8 @@ def _list_proofs() -> Iterator[Case]:
         yield _make_case(name, "U2.1", n, export, trust=other, refused="no trusted epoch")
 
     snapshot = n.ledger.take_snapshot()
-    proof, (system, *others) = snapshot.baseline.proof, snapshot.baseline.states
+    proof = snapshot.baseline.proof
+    system, *others = snapshot.baseline.states
     forged = Baseline(proof, (system, *others[:-1], (*others[-1][:2], ((("transit/0", b"x"),),))))
     for subject, baseline in (
         ("no baseline", Baseline(None, ())),
@@ -128,7 +133,8 @@ def _list_proofs() -> Iterator[Case]:
         return replace(export, snapshot=encode(_add_entries(n.ledger.take_snapshot(), added)))
 
     weak = [n.end_epoch(epoch, (0, 1)) for epoch in (0, 1)]
-    signatures, other_root = export.certificate.signatures, n.certify_height(5, exec_root=fill(9))
+    signatures = export.certificate.signatures
+    other_root = n.certify_height(5, exec_root=fill(9))
 
     old_signatures = n.sign_quorum(SignatureKind.COMMITMENT, 1, 5, export.commitment.digest)[1]
     for subject, rules, refused, invalid in (
@@ -154,10 +160,8 @@ def _list_proofs() -> Iterator[Case]:
 def _list_pending() -> Iterator[Case]:
     n = Network(rollups=(samples.GENESIS.get_rollup(EXTERNAL),))
     n.grow(1)
-    deposit, participants = (
-        replace(samples.TRANSFER, source=0, destination=EXTERNAL),
-        ((EXTERNAL, 21, (), None, ()),),
-    )
+    deposit = replace(samples.TRANSFER, source=0, destination=EXTERNAL)
+    participants = ((EXTERNAL, 21, (), None, ()),)
     snapshot = certify_with(
         n, {}, PendingRecord(None, deposit, 1, 0, 0, 1, 21, Status.PENDING, False, 0, 0, participants)
     )
@@ -179,7 +183,9 @@ def _list_fixed_fields() -> Iterator[Case]:
     secured = replace(secured, security=Security.OPTIMISTIC, gas_per_second=4_000_000)
     n = Network(rollups=(attested, secured))
     n.grow(1)
-    alpha, newer, case = n.genesis.rollups[0], Plugin("2", False), partial(_make_genesis_case, n, _export(n))
+    alpha = n.genesis.rollups[0]
+    newer = Plugin("2", False)
+    case = partial(_make_genesis_case, n, _export(n))
     changed = replace(alpha, state_quota=9_000), replace(attested, plugin=newer), secured
     free: dict[str, Any] = {"name": "next", "parameters": Parameters(upload_deposit=1), "allowed_validators": (BOB,)}
     yield case("every permitted change", "U3.1 U3.2", "", rollups=changed, **free)
@@ -214,7 +220,7 @@ def _list_fixed_fields() -> Iterator[Case]:
 def _list_state_checks() -> Iterator[Case]:
     n = Network(has_l1=True, epoch_ms=1_000)
     n.grow(1)
-    signatures = tuple(n.make_l1_vote(each).signature for each in PEERS)
+    signatures = tuple(n.make_l1_vote(peer).signature for peer in PEERS)
     change = replace(n.end_epoch(0), l1_certificate=L1Certificate(n.ledger.bridge, encode_signers(PEERS), signatures))
     yield _make_genesis_case(n, _export(n, [change]), "an L1 and the last checkpoint", "U3.3", "")
     yield _make_genesis_case(n, _export(n), "an L1 but without the last checkpoint", "U3.3", "checkpoint")
@@ -228,7 +234,8 @@ def _list_state_checks() -> Iterator[Case]:
     def case(subject: str, rules: str, refused: str, system: State, **changes: Any) -> Case:
         return _make_genesis_case(n, _export(n, (), certify_with(n, {0: system})), subject, rules, refused, **changes)
 
-    old, key = n.genesis.committee.validators[0], HEIR.public_key.hex()
+    old = n.genesis.committee.validators[0]
+    key = HEIR.public_key.hex()
     for subject, rules, refused, heir in (
         ("an old consensus key", "U3.4", "old key", replace(HEIR, public_key=old.public_key)),
         ("an old L1 key", "U3.4", "old key", replace(HEIR, l1_address=old.l1_address)),
@@ -245,11 +252,12 @@ def _list_state_checks() -> Iterator[Case]:
     yield case("a slashed account", "U3.5", "slashed", {f"stake/{key}": bytes(32) + b"\1"})
     parameters = replace(n.genesis.parameters, upload_deposit=1)
     yield case("another deposit during an upload", "U3.2", "", {"upload_deposits": 5}, parameters=parameters)
-    powers = HEIR.power + sum(each.power for each in n.genesis.validators)
+    powers = HEIR.power + sum(validator.power for validator in n.genesis.validators)
     units = U64_MAX - powers * n.genesis.parameters.stake_unit - sum(amount for _, amount in n.genesis.fee_balances)
     yield case("the largest supply", "U3.6", "", {"burned": units})
     yield case("a supply beyond 64 bits", "U3.6", "supply", {"burned": units + 1})
-    rich, burned = replace(HEIR, account=old.account), units + n.genesis.parameters.stake_unit + 1
+    rich = replace(HEIR, account=old.account)
+    burned = units + n.genesis.parameters.stake_unit + 1
     yield case("a surplus stake and a supply beyond 64 bits", "U3.6", "supply", {"burned": burned}, validators=(rich,))
     yield case("just enough gas for the registered rollups", "U3.7", "", {"rollup_budgets": 1})
     yield case("too little gas for the registered rollups", "U3.7", "gas", {"rollup_budgets": 2})

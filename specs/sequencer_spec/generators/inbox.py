@@ -33,7 +33,9 @@ def checkpoint(epoch: int, height: int) -> bytes:
 
 def add_l1(genesis: Genesis) -> Genesis:
     """Return the genesis with a contract, and with L1 addresses for its validators."""
-    validators = [replace(each, l1_address=bytes([number]) * 20) for number, each in enumerate(genesis.validators, 1)]
+    validators = [
+        replace(validator, l1_address=bytes([number]) * 20) for number, validator in enumerate(genesis.validators, 1)
+    ]
     return replace(genesis, validators=tuple(validators), l1=L1Config(1, b"\xc0" * 20))
 
 
@@ -47,19 +49,26 @@ def certify(genesis_hash: Digest, body: InboxBody, names: Sequence[str]) -> byte
 
 def _run(given: Json) -> Json:
     entries = [
-        from_hex(each["bytes"]).ljust(each["length"], b"\0") for each in given["entries"] for _ in range(each["count"])
+        from_hex(entry["bytes"]).ljust(entry["length"], b"\0")
+        for entry in given["entries"]
+        for _ in range(entry["count"])
     ]
-    index, inbox_hash, ranges = int(given["first_index"]), from_hex(given["previous_hash"]), []
+    index = int(given["first_index"])
+    inbox_hash = from_hex(given["previous_hash"])
+    ranges = []
     for inbox_range in cut_ranges(entries):
         body = InboxBody(int(given["epoch"]), index, inbox_hash, tuple(inbox_range), ())
-        index, inbox_hash = index + len(inbox_range), body.inbox_hash
+        index += len(inbox_range)
+        inbox_hash = body.inbox_hash
         message = to_hex(body.compute_signing_bytes(from_hex(given["genesis_hash"])))
         ranges.append({"count": len(inbox_range), "inbox_hash": to_hex(inbox_hash), "signing_bytes": message})
     return {"ranges": ranges}
 
 
 def _list_cases() -> Iterator[Case]:
-    paid, small, large = (deposit(1, fill(2), 5), 65), (force(b"x"), 22), (force(b"x"), 4_117)
+    paid = (deposit(1, fill(2), 5), 65)
+    small = (force(b"x"), 22)
+    large = (force(b"x"), 4_117)
     for name, runs in (
         ("One entry of each kind", [(paid, 1), (small, 1), ((checkpoint(0, 9), 17), 1), ((FREEZE, 1), 1)]),
         ("A range has at most 64 entries", [(paid, 129)]),

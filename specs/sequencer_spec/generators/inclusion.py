@@ -6,25 +6,32 @@ from sequencer_spec.consensus.inclusion import Certificate, Includer, add_certif
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill
 
-SUBJECT, FIRST_HEIGHT, VALIDATORS = fill(9), 10, 4
+SUBJECT = fill(9)
+FIRST_HEIGHT = 10
+VALIDATORS = 4
 
 
 def _run(given: Json) -> Json:
     includer = Includer(given["validators"], given["index"], given["epoch"], given["min_decide_within"])
-    held = [Certificate(from_hex(each["id"]), from_hex(each["subject"]), each["deadline"]) for each in given["held"]]
+    held = [
+        Certificate(from_hex(described["id"]), from_hex(described["subject"]), described["deadline"])
+        for described in given["held"]
+    ]
     added = {}
     for height in range(given["first_height"], given["last_height"] + 1):
         if height == given["seen_height"]:
-            includer.seen_heights = {each.subject: height for each in held}
-        added.update({each.id: height for each in add_certificates(includer, held, height)})
-    return {"added_at": [added.get(each.id) for each in held]}
+            includer.seen_heights = {certificate.subject: height for certificate in held}
+        added.update({certificate.id: height for certificate in add_certificates(includer, held, height)})
+    return {"added_at": [added.get(certificate.id) for certificate in held]}
 
 
 def _make_input(rank: int, epoch: int = 0, seen: int | None = None, deadline: int = 99, **changes: Json) -> Json:
     """Return the input for the validator that has `rank` in epoch 0."""
-    index = next(each for each in range(VALIDATORS) if compute_rank(Includer(VALIDATORS, each, 0, 1), SUBJECT) == rank)
+    index = next(peer for peer in range(VALIDATORS) if compute_rank(Includer(VALIDATORS, peer, 0, 1), SUBJECT) == rank)
     subjects = changes.pop("subjects", [SUBJECT])
-    held = [{"id": to_hex(fill(n)), "subject": to_hex(each), "deadline": deadline} for n, each in enumerate(subjects)]
+    held = [
+        {"id": to_hex(fill(n)), "subject": to_hex(subject), "deadline": deadline} for n, subject in enumerate(subjects)
+    ]
     heights = {"first_height": FIRST_HEIGHT, "last_height": FIRST_HEIGHT + 14, "seen_height": seen}
     validator = {"validators": VALIDATORS, "index": index, "epoch": epoch, "min_decide_within": 6, "held": held}
     return validator | heights | changes

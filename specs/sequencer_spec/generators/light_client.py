@@ -39,7 +39,7 @@ class History(Network):
     def __init__(self, time_ms: int, first_epoch: int = 0) -> None:
         super().__init__(None, time_ms, first_epoch=first_epoch)
         self.changes = [
-            self.end(first_epoch + each, time_ms=time_ms + (each + 1) * (EPOCH_MS + 1_000)) for each in range(3)
+            self.end(first_epoch + offset, time_ms=time_ms + (offset + 1) * (EPOCH_MS + 1_000)) for offset in range(3)
         ]
 
     def commit(self, epoch: int, height: int, **changes: Any) -> Commitment:
@@ -63,14 +63,19 @@ class History(Network):
 
 
 def _list_cases() -> list[Case]:
-    h, seeded = History(START_MS), History(DEVELOPMENT_TIME_MS)
+    h = History(START_MS)
+    seeded = History(DEVELOPMENT_TIME_MS)
     first, second, third = changes = h.changes
-    old, new, earlier = h.commit(1, 15), h.commit(3, 35), h.commit(2, 30)
+    old = h.commit(1, 15)
+    new = h.commit(3, 35)
+    earlier = h.commit(2, 30)
     crossing = (earlier, h.commit(3, 31, parent=earlier.digest))
-    genesis_expiry, expiry = START_MS + EPOCH_MS + PERIOD_MS, third.commitment.time_ms + EPOCH_MS + PERIOD_MS
+    genesis_expiry = START_MS + EPOCH_MS + PERIOD_MS
+    expiry = third.commitment.time_ms + EPOCH_MS + PERIOD_MS
     late_start = h.end(2, time_ms=START_MS + 2 * PERIOD_MS)
     other_members = replace(third, next_validators=first.next_validators)
-    foreign, unclosed = h.commit(2, 30, genesis_hash=fill(9)), h.end(2, claims_root=fill(0))
+    foreign = h.commit(2, 30, genesis_hash=fill(9))
+    unclosed = h.end(2, claims_root=fill(0))
     closing = h.end(1, time_ms=second.commitment.time_ms, batch_root=FIRST.batch_root, outcome_root=FIRST.outcome_root)
     stranger = replace(old, validators_hash=fill(9))
     naturalized = h.commit(3, 31, parent=foreign.digest)
@@ -158,7 +163,8 @@ def _compare_ends(given: Json) -> Json:
 
 def _list_ends() -> list[Case]:
     h = History(START_MS)
-    first, rival = h.changes[0], h.end(0, time_ms=START_MS + EPOCH_MS)
+    first = h.changes[0]
+    rival = h.end(0, time_ms=START_MS + EPOCH_MS)
     return [
         Case(
             name,

@@ -36,7 +36,7 @@ def _list_messages() -> Iterator[Case]:
     def give(body: object) -> Json:
         stream, number = routes[type(body)]
         first, *rest = encode((number, body)).split(encode(SIGNATURE) * 128)
-        parts = [part for each in rest for part in ([to_hex(encode(SIGNATURE)), 128], [to_hex(each), 1])]
+        parts = [part for piece in rest for part in ([to_hex(encode(SIGNATURE)), 128], [to_hex(piece), 1])]
         return {"stream": stream, "parts": [[to_hex(first), 1], *parts]}
 
     batch = replace(BATCH, header=replace(BATCH.header, epoch=3))
@@ -46,7 +46,8 @@ def _list_messages() -> Iterator[Case]:
     )
     yield Case("An empty response suits any epoch", "E6", give(messages.Batches(1, ())))
     full = Certificate(VoteKind.FINALIZE, 0, 2, fill(1), b"\xff" * 16, (SIGNATURE,) * 128)
-    vote, have = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, full), messages.Have((), (), ())
+    vote = Vote(VoteKind.NULLIFY, 0, 3, fill(0), SIGNATURE, True, full)
+    have = messages.Have((), (), ())
     for name, count in (("A Hello below 1 MiB is valid", 58), ("A Hello above 1 MiB is invalid", 59)):
         given = give(messages.Hello(fill(1), 0, 3, 1, 2, fill(1), (full,) * count, (vote,) * 64, have))
         assert _route(given)["valid"] == (count == 58), name
@@ -55,8 +56,10 @@ def _list_messages() -> Iterator[Case]:
 
 @samples.report_validity
 def _verify_manifest(given: Json) -> Json:
-    genesis, manifest = samples.read_genesis(given), decode(from_hex(given["manifest"]), messages.SnapshotManifest)
-    header, (commitment,) = manifest.header, manifest.chain.commitments
+    genesis = samples.read_genesis(given)
+    manifest = decode(from_hex(given["manifest"]), messages.SnapshotManifest)
+    header = manifest.header
+    (commitment,) = manifest.chain.commitments
     require(len(manifest.chunks) == -(-manifest.size // _CHUNK_BYTES), "the chunks must cover the size")
     require((header.epoch, len(header.cut)) == (0, len(genesis.validators)), "the header must suit the committee")
     require(
@@ -87,7 +90,8 @@ def _list_manifests() -> list[Case]:
 
 
 def _verify_vote(given: Json) -> Json:
-    genesis, attestation = samples.read_genesis(given), decode(from_hex(given["attestation"]), Attestation)
+    genesis = samples.read_genesis(given)
+    attestation = decode(from_hex(given["attestation"]), Attestation)
     seat = dict(enumerate(genesis.get_rollup(attestation.rollup).executors)).get(given["executor"])
     message = compute_attestation_signing_bytes(genesis.hash, attestation)
     return {"valid": seat is not None and verify(seat.public_key, message, from_hex(given["signature"]))}

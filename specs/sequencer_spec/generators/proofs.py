@@ -80,7 +80,7 @@ ITEMS = [
 ]
 """The block at height 5. The rollups 4 and 7 have no legs in it."""
 CHECKED = [(item, TRANSFER if item == ITEMS[DELIVERY] else check_item(item, GENESIS)) for item in ITEMS]
-IDS = [compute_item_id(*each) for each in CHECKED]
+IDS = [compute_item_id(*checked) for checked in CHECKED]
 LEAVES = list_leaves(CHECKED)
 COMMITS = sorted(OutcomeLeaf(IDS[index], Status.COMMIT, "", 1_000) for index in (SWAP, SYSTEM, DELIVERY, EVM_BUNDLE))
 TIMEOUT = OutcomeLeaf(IDS[TIMED_OUT], Status.ABORT, "TIMEOUT:gamma", 1_000)
@@ -102,7 +102,8 @@ def _extend(commitments: list[Commitment], added: int = 1, **changes: Any) -> li
 
 
 def _certify(commitments: list[Commitment], kind: int = SignatureKind.COMMITMENT, **options: Any) -> CertifiedChain:
-    height, digest = options.pop("height", commitments[-1].height), commitments[-1].digest
+    height = options.pop("height", commitments[-1].height)
+    digest = commitments[-1].digest
     signatures = samples.sign_quorum(kind, height, digest, **options)
     certificate = CommitmentCertificate(options.get("epoch", 0), height, digest, *signatures)
     return CertifiedChain(tuple(commitments), certificate)
@@ -122,7 +123,8 @@ def list_chain_rows(good: Any, genesis: Genesis = GENESIS, *, is_complete: bool 
 
     Every format gets the false parents. With `is_complete`, it gets the faults of every other rule too.
     """
-    first, rule = good.chain.commitments[0], "objects#proof-files"
+    first = good.chain.commitments[0]
+    rule = "objects#proof-files"
 
     def build(faulty: int | None = None, **changes: Any) -> Any:
         return replace(good, chain=_certify(_link(first, faulty, **changes), genesis=genesis))
@@ -147,7 +149,7 @@ def _compute_root(elements: Iterable[object]) -> bytes:
 
 
 def _build_path(elements: Sequence[object], element: object) -> MerklePath:
-    return MerklePath.build([encode(each) for each in elements], elements.index(element))
+    return MerklePath.build([encode(leaf) for leaf in elements], elements.index(element))
 
 
 FIRST = _make_commitment(batch_root=compute_batch_root(LEAVES), outcome_root=_compute_root(COMMITS))
@@ -166,7 +168,9 @@ def _locate(namespace: int, leaf: object, leaves: Leaves = LEAVES) -> Position:
 
 
 def _prove_inclusion(index: int) -> InclusionProof:
-    kind, item_id, legs = get_item_kind(CHECKED[index][1]), IDS[index], list_legs(CHECKED[index][1])
+    kind = get_item_kind(CHECKED[index][1])
+    item_id = IDS[index]
+    legs = list_legs(CHECKED[index][1])
     located = [(leg, _locate(rollup, LegLeaf(item_id, i, len(legs), leg))) for i, (rollup, leg) in enumerate(legs)]
     return InclusionProof(CHAIN, kind, item_id, _locate(0, EnvelopeLeaf(kind, item_id)), tuple(located))
 
@@ -192,8 +196,9 @@ def prove_layout(kind: int, envelope_namespace: int, *leg_namespaces: int) -> In
 
 def prove_outcome(index: int, decided_after: int = 0) -> Receipt:
     """Return a valid receipt for one of `ITEMS`."""
-    outcomes, proof = [TIMEOUT] if decided_after else COMMITS, _prove_inclusion(index)
-    (outcome,) = (each for each in outcomes if each.bundle_id == IDS[index])
+    outcomes = [TIMEOUT] if decided_after else COMMITS
+    proof = _prove_inclusion(index)
+    (outcome,) = (leaf for leaf in outcomes if leaf.bundle_id == IDS[index])
     chain = _certify(_extend([FIRST], decided_after, outcome_root=_compute_root(outcomes)))
     return Receipt(
         chain, decided_after, proof.kind, outcome, _build_path(outcomes, outcome), proof.envelope, proof.legs
@@ -208,8 +213,10 @@ _UNLESS_CHAIN = tuple(f"Receipt.{field.name}" for field in fields(Receipt)[1:])
 
 
 def _list_receipts() -> tuple[Rows, Rows]:
-    good, late = prove_outcome(SWAP), prove_outcome(TIMED_OUT, 6)
-    system, commit = prove_outcome(SYSTEM), OutcomeLeaf(IDS[TIMED_OUT], Status.COMMIT, "", 1_000)
+    good = prove_outcome(SWAP)
+    late = prove_outcome(TIMED_OUT, 6)
+    system = prove_outcome(SYSTEM)
+    commit = OutcomeLeaf(IDS[TIMED_OUT], Status.COMMIT, "", 1_000)
 
     def chain(commitments: list[Commitment], **options: Any) -> Receipt:
         return replace(good, chain=_certify(commitments, **options))
@@ -345,7 +352,9 @@ def _list_lists() -> tuple[Rows, Rows]:
 
 def _list_absences() -> tuple[Rows, Rows]:
     def gap(before: int | None, after: int | None) -> AbsenceProof:
-        return AbsenceProof(CHAIN, *(None if each is None else _prove_entry(each) for each in (before, after)))
+        return AbsenceProof(
+            CHAIN, *(None if neighbour is None else _prove_entry(neighbour) for neighbour in (before, after))
+        )
 
     later = {namespace: leaves for namespace, leaves in LEAVES.items() if namespace >= 3}
     later_chain = _certify([_make_commitment(batch_root=compute_batch_root(later))])
@@ -434,7 +443,7 @@ def _list_effects() -> tuple[Rows, Rows]:
         return CommittedEvmBlock(rlp.encode(header), transactions, receipts)
 
     def prove(*blocks: CommittedEvmBlock) -> EffectsProof:
-        rollups = (each.id for each in GENESIS.rollups if each.chain_id in (901, 902))
+        rollups = (rollup.id for rollup in GENESIS.rollups if rollup.chain_id in (901, 902))
         roots = {key: keccak(block.header) for key, block in zip(rollups, blocks, strict=False)}
         entries = tuple(ExecutionEntry(key, 5, fill(0), roots.get(key, EMPTY_ROOT)) for key in range(8))
         return EffectsProof(_certify([_make_commitment(exec_root=_compute_root(entries))]), digest, entries, blocks)
@@ -444,7 +453,8 @@ def _list_effects() -> tuple[Rows, Rows]:
 
     digest = keccak(TRANSACTIONS[0].raw)
     system = encode_system_transaction(902, 901, digest)
-    source, remote = seal(TRANSACTIONS[0].raw), seal(system)
+    source = seal(TRANSACTIONS[0].raw)
+    remote = seal(system)
     good = prove(source, remote)
     outer = replace(GENESIS, rollups=(*GENESIS.rollups[:-1], replace(GENESIS.rollups[-1], vm="evm")))
     entries = put(good.entries, [-1], good.entries[-1]._replace(receipt_root=fill(3)))
@@ -489,10 +499,8 @@ def _list_certificates() -> tuple[Rows, Rows]:
         genesis, certificate = certify_as_executors(draft)
         return _give(CertificateFile(certificate.attestation, draft.bitmap, (), certificate.signatures), genesis)
 
-    constraints, assertion = (
-        Constraints(),
-        Assertion(EXTERNAL, 9, 0, fill(1), (Applied(fill(2), TRANSFER), Void(fill(3)))),
-    )
+    constraints = Constraints()
+    assertion = Assertion(EXTERNAL, 9, 0, fill(1), (Applied(fill(2), TRANSFER), Void(fill(3))))
     constraints.add_rules("A signed YES", "1", replace(verdict, outputs=((0, "a", 5), (0, "b", 5))))
     root = RootAttestation(EXTERNAL, 9, 8, fill(1), fill(2))
     constraints.add_rules("A signed root", "1", root)
@@ -586,7 +594,8 @@ def _make_handler(
         invalid += list_tamperings("A file", "objects#proof-files", good, f"{layout.__name__}.chain")
         if layout is not CertificateFile:
             linked, unlinked = list_chain_rows(good, is_complete=layout is Receipt)
-            valid, invalid = valid + linked, invalid + unlinked
+            valid = valid + linked
+            invalid = invalid + unlinked
         cases = samples.list_validity_cases(run, lambda row: row if type(row) is dict else _give(row), valid, invalid)
         return samples.expand_rules("objects#proof-files", cases)
 
@@ -599,7 +608,8 @@ def _make_handler(
 
 @samples.report_validity
 def _verify_data(given: Json) -> Json:
-    proof, commitment = decode(from_hex(given["proof"]), DataProof), decode(from_hex(given["commitment"]), Commitment)
+    proof = decode(from_hex(given["proof"]), DataProof)
+    commitment = decode(from_hex(given["commitment"]), Commitment)
     published = [
         {"bundle_id": to_hex(bundle_id), "leg": index, "entries": [to_hex(entry) for entry in leg.entries]}
         for bundle_id, index, leg in proof.verify(given["rollup"], commitment, from_hex(given["network_id"]))
@@ -642,7 +652,7 @@ def _list_data_cases() -> list[Case]:
         ),
     ]
     aborts = [AbortedBundle(fill(number), (0, 1, 2)) for number in (7, 8)]
-    first, last = ([(each.id, index, Status.ABORT, ()) for index in each.leg_indices] for each in aborts)
+    first, last = ([(aborted.id, index, Status.ABORT, ()) for index in aborted.leg_indices] for aborted in aborts)
     three = prove(aborts[0], committed, aborts[1], root=_compute_root([*first, receipts[-1], *last]))
     valid.append(("A proof of three bundles", root, three))
     posts = samples.make_bundle(leg, replace(leg, entries=()), replace(leg, entries=(b"third",)))
@@ -692,7 +702,9 @@ HANDLERS = [
         "effects_proof",
         EffectsProof,
         "height (decimal), and transactions (the hash of the transaction, then those of its system transactions).",
-        lambda proof, genesis: {"transactions": [to_hex(each) for each in proof.list_transactions(genesis)]},
+        lambda proof, genesis: {
+            "transactions": [to_hex(transaction) for transaction in proof.list_transactions(genesis)]
+        },
         _list_effects,
     ),
     _make_handler(

@@ -68,37 +68,61 @@ def get_encryption_key(validator: int) -> bytes:
 
 def list_executors(prefix: str, count: int) -> tuple[GenesisExecutor, ...]:
     """Return executors whose names consist of the prefix and a letter."""
-    return tuple(GenesisExecutor(name := prefix + chr(ord("a") + index), get_key(name)) for index in range(count))
+    names = [prefix + chr(ord("a") + index) for index in range(count)]
+    return tuple(GenesisExecutor(name, get_key(name)) for name in names)
 
 
 def list_validators(*powers: int) -> tuple[GenesisValidator, ...]:
     """Return the validators v0, v1, … with these powers."""
-    return tuple(GenesisValidator(f"v{i}", get_key(f"v{i}"), power, "", "", "") for i, power in enumerate(powers))
+    return tuple(
+        GenesisValidator(f"v{index}", get_key(f"v{index}"), power, "", "", "") for index, power in enumerate(powers)
+    )
 
 
-ALICE, BOB, CAROL = get_key("alice"), get_key("bob"), get_key("carol")
+ALICE = get_key("alice")
+BOB = get_key("bob")
+CAROL = get_key("carol")
 ACCOUNT_SEEDS = {get_key(name): get_seed(name) for name in ("alice", "bob", "carol")}
 ALPHA, BETA, EXTERNAL, DATA, EVM, OTHER_EVM, GETH = range(1, 8)
 GENESIS = Genesis(
-    PROTOCOL_VERSION,
-    "vectors",
-    1_700_000_000_000,
-    SCHEME,
-    list_validators(1, 1, 1, 1),
-    (
+    protocol_version=PROTOCOL_VERSION,
+    name="vectors",
+    time_ms=1_700_000_000_000,
+    scheme=SCHEME,
+    validators=list_validators(1, 1, 1, 1),
+    rollups=(
         Rollup(ALPHA, "alpha", "transfer", RollupKind.EMBEDDED, ()),
         Rollup(BETA, "beta", "amm", RollupKind.EMBEDDED, ()),
         Rollup(EXTERNAL, "gamma", "transfer", RollupKind.EXTERNAL, (), list_executors("gamma-", 3)),
         Rollup(DATA, "blobs", "data", RollupKind.EMBEDDED, ()),
         Rollup(EVM, "one", "evm", RollupKind.EMBEDDED, (), chain_id=901),
         Rollup(OTHER_EVM, "two", "evm", RollupKind.EMBEDDED, (), chain_id=902),
-        Rollup(GETH, "geth", "geth", RollupKind.EXTERNAL, (), list_executors("geth-", 1), 903, gas_per_second=10**7),
+        Rollup(
+            id=GETH,
+            name="geth",
+            vm="geth",
+            kind=RollupKind.EXTERNAL,
+            state=(),
+            executors=list_executors("geth-", 1),
+            chain_id=903,
+            gas_per_second=10**7,
+        ),
     ),
-    (),
-    Parameters(),
+    fee_balances=(),
+    parameters=Parameters(),
 )
 SMALL_GENESIS = replace(GENESIS, rollups=GENESIS.rollups[:1])
-TRANSFER = Transfer(ALPHA, BETA, "usd", ALICE, BOB, 5, fill(0x33), 0, 0)
+TRANSFER = Transfer(
+    source=ALPHA,
+    destination=BETA,
+    asset="usd",
+    sender=ALICE,
+    to=BOB,
+    amount=5,
+    bundle_id=fill(0x33),
+    leg=0,
+    operation=0,
+)
 
 
 KNOWN_EPOCHS = (
@@ -109,13 +133,32 @@ KNOWN_EPOCHS = (
 
 def make_continuation(genesis: Genesis, epoch: int = 0, height: int = 2, is_closing: bool = False) -> Genesis:
     """Return a genesis with the same fields that continues an arbitrary block at the genesis time."""
-    roots = fill(4), fill(5), fill(6), fill(7), fill(8), fill(is_closing)
-    last = Commitment(genesis.hash, epoch, height, fill(1), genesis.time_ms, fill(2), fill(3), *roots)
-    retired = genesis.committee.validators[:1]
-    return replace(
-        genesis,
-        predecessor=Predecessor(last, (retired, retired), 20, genesis.hash, 5, genesis.parameters, is_recovery=True),
+    last = Commitment(
+        genesis_hash=genesis.hash,
+        epoch=epoch,
+        height=height,
+        block_digest=fill(1),
+        time_ms=genesis.time_ms,
+        parent=fill(2),
+        validators_hash=fill(3),
+        batch_root=fill(4),
+        pending_root=fill(5),
+        outcome_root=fill(6),
+        exec_root=fill(7),
+        next_validators_hash=fill(8),
+        claims_root=fill(1 if is_closing else 0),
     )
+    retired = genesis.committee.validators[:1]
+    predecessor = Predecessor(
+        commitment=last,
+        committees=(retired, retired),
+        first_founder_id=20,
+        network_id=genesis.hash,
+        first_time_ms=5,
+        first_parameters=genesis.parameters,
+        is_recovery=True,
+    )
+    return replace(genesis, predecessor=predecessor)
 
 
 def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg:
@@ -125,7 +168,18 @@ def make_leg(rollup: int = ALPHA, *operations: Operation, **changes: Any) -> Leg
 
 def make_bundle(*legs: Leg, **changes: Any) -> Bundle:
     """Return a bundle that Alice pays for."""
-    return replace(Bundle(GENESIS.network_id, ALICE, 0, 0, 1, 2**32 - 1, 0, (), legs or (make_leg(),)), **changes)
+    bundle = Bundle(
+        network_id=GENESIS.network_id,
+        payer=ALICE,
+        nonce_key=0,
+        sequence=0,
+        valid_from=1,
+        valid_until=2**32 - 1,
+        decide_within=0,
+        deps=(),
+        legs=legs or (make_leg(),),
+    )
+    return replace(bundle, **changes)
 
 
 def sign_bundle(bundle: Bundle) -> SignedBundle:

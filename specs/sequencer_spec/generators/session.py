@@ -8,12 +8,15 @@ from sequencer_spec.encoding import InvalidError
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.session import ACK, DATA, PEER_STREAM, PING, SYN, WINDOW_UPDATE
 
-INTERVAL, BUSY, READY = {"event": "interval"}, {"event": "busy"}, {"event": "ready"}
+INTERVAL = {"event": "interval"}
+BUSY = {"event": "busy"}
+READY = {"event": "ready"}
 KIB = 1 << 10
 
 
 def _run(given: Json) -> Json:
-    session, closed_at = spec.open_session(given["stream"]), None
+    session = spec.open_session(given["stream"])
+    closed_at = None
     for index, step in enumerate(given["steps"]):
         try:
             if step["event"] == "frame":
@@ -55,13 +58,14 @@ def _zeros(total_bytes: int) -> Json:
 
 def _list_cases() -> Iterator[Case]:
     def case(name: str, rules: str, *steps: Json, stream: str = "votes") -> Case:
-        ids = " ".join(f"p2p#{each}" for each in rules.split())
+        ids = " ".join(f"p2p#{rule}" for rule in rules.split())
         return Case(name, ids, {"stream": stream, "steps": list(steps)}, "closes" in name)
 
     sent = _message(b"one") + _message(b"") + _message(b"three")
-    ping, reply = _frame(PING, SYN, 0, 7), _frame(PING, ACK, 0, 0)
+    ping = _frame(PING, SYN, 0, 7)
+    reply = _frame(PING, ACK, 0, 0)
     yield case("Messages in one frame are delivered in order", "streams.4", _data(sent))
-    yield case("Messages may be split at any byte", "streams.4", *(_data(bytes([each])) for each in sent))
+    yield case("Messages may be split at any byte", "streams.4", *(_data(bytes([byte])) for byte in sent))
     yield case("A busy consumer gets each message once afterwards", "streams.4", BUSY, _data(sent), READY, READY)
     for name, limit in spec.MAX_MESSAGE_BYTES.items():
         yield case(f"The largest message of the {name} stream arrives", "framing.1", _zeros(4 + limit), stream=name)
@@ -88,7 +92,9 @@ def _list_cases() -> Iterator[Case]:
     yield case("Each interval without receiving ends with a ping", "keepalive-and-closing.1", *[INTERVAL] * 3)
     yield case("The fourth silent interval closes the connection", "keepalive-and-closing.2", *[INTERVAL] * 6)
     yield case("Any frame restarts the count of silence", "keepalive-and-closing.2", *[*[INTERVAL] * 4, reply] * 2)
-    head, tail, second = _data(sent[:5]), _data(sent[5:7]), [ping, INTERVAL]
+    head = _data(sent[:5])
+    tail = _data(sent[5:7])
+    second = [ping, INTERVAL]
     yield case("A message may take 20 intervals", "keepalive-and-closing.3", *[head, *second * 20, tail] * 2)
     yield case("A message that takes longer closes the connection", "keepalive-and-closing.3", head, *second * 22)
 

@@ -69,14 +69,19 @@ def _list_bundle_cases() -> list[Case]:
     }
     seeds = [to_hex(seed) for seed in samples.ACCOUNT_SEEDS.values()]
     return [
-        Case(name, "A1 objects#encoding.2", {"bundle": to_wire(each), "seeds": seeds}) for name, each in bundles.items()
+        Case(name, "A1 objects#encoding.2", {"bundle": to_wire(bundle), "seeds": seeds})
+        for name, bundle in bundles.items()
     ]
 
 
 def _compute_binding(given: Json) -> Json:
     conditions = tuple(
-        EvmCondition(each["chain_id"], each["kind"], *(from_hex(each[key]) for key in ("value", "address", "slot")))
-        for each in given["conditions"]
+        EvmCondition(
+            condition["chain_id"],
+            condition["kind"],
+            *(from_hex(condition[key]) for key in ("value", "address", "slot")),
+        )
+        for condition in given["conditions"]
     )
     legs = [
         Transaction(
@@ -126,12 +131,14 @@ def _list_binding_cases() -> list[Case]:
 def _make_certificate_handler(name: str, layout: Any, kind: SignatureKind, rule: str) -> Handler:
     @samples.report_validity
     def run(given: Json) -> Json:
-        genesis, certificate = samples.read_genesis(given), decode(from_hex(given["certificate"]), layout)
+        genesis = samples.read_genesis(given)
+        certificate = decode(from_hex(given["certificate"]), layout)
         certificate.verify(genesis.hash, genesis.committee)
         return {"signers": list(certificate.signers)}
 
     def build(draft: Draft, epoch: int = 0, signed_kind: int = kind) -> Json:
-        genesis, prefix = draft.set_committee(samples.SMALL_GENESIS), (kind,) if layout is Certificate else ()
+        genesis = draft.set_committee(samples.SMALL_GENESIS)
+        prefix = (kind,) if layout is Certificate else ()
         signatures = draft.sign(genesis.hash, epoch, signed_kind, 7, fill(2))
         certificate = layout(*prefix, epoch, 7, fill(2), draft.bitmap, signatures)
         return {"genesis": to_wire(genesis), "certificate": to_wire(certificate)}
@@ -196,9 +203,12 @@ def _sign_with(key: bytes, secret: int, point: bytes, nonce: int, remainder: int
 
 
 def _list_signature_cases() -> list[Case]:
-    secret, nonce, rule = 12_345, 67_890, "objects#signatures.1 G3.1"
-    key, point = _multiply_base(secret), _multiply_base(nonce)
-    mixed_key, mixed_point = (crypto_core_ed25519_add(each, ORDER_8_POINT) for each in (key, point))
+    secret = 12_345
+    nonce = 67_890
+    rule = "objects#signatures.1 G3.1"
+    key = _multiply_base(secret)
+    point = _multiply_base(nonce)
+    mixed_key, mixed_point = (crypto_core_ed25519_add(addend, ORDER_8_POINT) for addend in (key, point))
     _, message, signature = _sign_with(key, secret, point, nonce)
     unreduced = point + (int.from_bytes(signature[32:], "little") + GROUP_ORDER).to_bytes(32, "little")
     valid = [

@@ -40,11 +40,11 @@ _RULES = "messages#snapshotmanifest"
 @samples.report_validity
 def _run(given: Json) -> Json:
     snapshot = verify_snapshot(from_hex(given["snapshot"]), decode(from_hex(given["commitment"]), Commitment))
-    states = [dict(decode(from_hex(each), tuple[tuple[StateKey, StoredValue], ...])) for each in given["states"]]
+    states = [dict(decode(from_hex(encoded), tuple[tuple[StateKey, StoredValue], ...])) for encoded in given["states"]]
     system = snapshot.states.get(0) or next(
-        each for each in states if compute_state_root(each) == snapshot.namespaces[0].state
+        candidate for candidate in states if compute_state_root(candidate) == snapshot.namespaces[0].state
     )
-    external = [each.id for each in samples.read_genesis(given).rollups if each.executors]
+    external = [rollup.id for rollup in samples.read_genesis(given).rollups if rollup.executors]
     large = [[key, to_hex(root)] for key, root in sorted(check_state_forms(snapshot, system, external))]
     return {"obtained": large, "stored": large}
 
@@ -57,13 +57,15 @@ def _make_case(subject: str, n: Network, snapshot: Snapshot, is_valid: bool, *st
         "snapshot": snapshot,
     }
     given: Json = {name: to_wire(value) for name, value in fields.items()}
-    given["states"] = [to_wire(join_chunks(each)) for each in states]
+    given["states"] = [to_wire(join_chunks(state)) for state in states]
     assert _run(given)["valid"] == is_valid, subject
     return Case(f"A snapshot with {subject} is {'valid' if is_valid else 'invalid'}", _RULES, given, not is_valid)
 
 
 def _set_state(snapshot: Snapshot, namespace: int, state: Any) -> Snapshot:
-    namespaces = (replace(each, state=state) if each.namespace == namespace else each for each in snapshot.namespaces)
+    namespaces = (
+        replace(stored, state=state) if stored.namespace == namespace else stored for stored in snapshot.namespaces
+    )
     return replace(snapshot, namespaces=tuple(namespaces))
 
 
@@ -95,7 +97,8 @@ def _list_sizes(n: Network) -> Iterator[Case]:
         is_large = size > MAX_INLINE_STATE_BYTES
         for namespace, name in ((0, "system state"), (ALPHA, "rollup")):
             whole = certify_with(n, {0: {f"stored_bytes/{namespace}": size}})
-            state, root = whole.namespaces[namespace].state, whole.namespaces[namespace].entry.state_root
+            state = whole.namespaces[namespace].state
+            root = whole.namespaces[namespace].entry.state_root
             yield _make_case(f"the entries of a {name} of {size} bytes", n, whole, not is_large)
             yield _make_case(
                 f"the root of a {name} of {size} bytes", n, _set_state(whole, namespace, root), is_large, state

@@ -57,9 +57,10 @@ def _run(tree: PartialTree, step: Step, rollup: RollupId, genesis: Genesis, run_
 @samples.report_validity
 def _replay(given: Json) -> Json:
     witness = [*map(from_hex, given["witness"]), *[bytes(given["filler"]["length"])] * given["filler"]["count"]]
-    tree, step = PartialTree.from_witness(from_hex(given["root"]), witness), decode(from_hex(given["step"]), Step)
+    tree = PartialTree.from_witness(from_hex(given["root"]), witness)
+    step = decode(from_hex(given["step"]), Step)
     result, reason, _ = _run(tree, step, given["rollup"], samples.read_genesis(given), read_results(given))
-    loaded = sorted({to_hex(sha256(each).digest()) for each in tree.loaded})
+    loaded = sorted({to_hex(sha256(preimage).digest()) for preimage in tree.loaded})
     return {"result": to_wire(result), "reason": reason, "load": measure_nodes(tree.loaded), "loaded": loaded}
 
 
@@ -111,7 +112,8 @@ def _stack_branches(depth: int, bottom: Sequence[bytes] = ()) -> list[bytes]:
 
 
 def _list_result_cases() -> Iterator[Case]:
-    send, withdraw = op("send", ALPHA, "usd", BOB, 5), op("withdraw", _PAYEE, 10**6)
+    send = op("send", ALPHA, "usd", BOB, 5)
+    withdraw = op("withdraw", _PAYEE, 10**6)
     pay = op("transfer", "usd", BOB, 5)
     rows: list[tuple[str, str, Sequence[Leg], str]] = [
         ("A transfer gives the next root", "W9.1 W9.3", [_on_secured(NonceIs(ALICE, 0), pay)], ""),
@@ -153,7 +155,8 @@ def _list_result_cases() -> Iterator[Case]:
     ]
     for name, rules, legs, expect in rows:
         yield _make_case(name, rules, step := _make_step(*legs), _make_witness(_STATE, step), expect)
-    step, nodes = _make_step(_on_secured(withdraw)), list_preimages(_STATE)
+    step = _make_step(_on_secured(withdraw))
+    nodes = list_preimages(_STATE)
     yield _make_case("A withdrawal without an L1 makes the step void", "W9.6", step, nodes, "NO_BRIDGE", _WITHOUT_L1)
     step = _make_step(leg(ALPHA), _on_secured(op("set", "kv/0", ref(0, "value"))))
     yield _make_case("A reference gets the step's input", "W9.1", replace(step, inputs=((0, "value", 9),)), nodes)
@@ -170,13 +173,13 @@ def _list_update_cases() -> Iterator[Case]:
     by_digit = [[key for key in keys if get_digit(key, 0) == digit] for digit in range(16)]
     few_children: State = dict.fromkeys((*by_digit[1][:3], *by_digit[5][:3], *by_digit[9][:3]), 1)
     larger: State = few_children | dict.fromkeys((*by_digit[1][:6], by_digit[15][0]), 1)
-    many_children: State = {each[0]: 1 for each in by_digit[:10]}
+    many_children: State = {group[0]: 1 for group in by_digit[:10]}
     deletion = _make_step(_on_secured(op("delete", by_digit[5][0])))
     for name, step, state in (
         ("A ninth entry splits a bucket", _make_step(_on_secured(op("set", "kv/a", 1))), dict.fromkeys(keys[:8], 1)),
         ("A deletion that collapses a branch loads all its children", deletion, few_children),
         ("A deletion loads children only until they have nine entries", deletion, larger),
-        ("A deletion that leaves eight children joins them", deletion, {each[0]: 1 for each in by_digit[:9]}),
+        ("A deletion that leaves eight children joins them", deletion, {group[0]: 1 for group in by_digit[:9]}),
         (
             "A deletion beside a branch joins nothing",
             deletion,
@@ -200,7 +203,8 @@ def _list_witness_cases() -> Iterator[Case]:
     witness = _make_witness(_STATE, step)
     yield _make_case("The order of a witness does not matter", "W9.2", step, [witness[0], *witness[:0:-1]])
     for index in range(1, len(witness)):
-        name, rest = f"A witness without node {index} is invalid, and does not make the step void", witness[:]
+        name = f"A witness without node {index} is invalid, and does not make the step void"
+        rest = witness[:]
         del rest[index]
         yield _make_case(name, "W9.2", step, rest, "invalid")
     room = MAX_WITNESS_SIZE - measure_nodes(witness) - 3
@@ -237,7 +241,8 @@ def _list_limit_cases() -> Iterator[Case]:
 
     def make(read_count: int, length: int) -> tuple[Step, list[bytes]]:
         entries = ((key, bytes(256 + (length + index) // 8)) for index, key in enumerate((last, *others)))
-        bucket, deep = _make_bucket(*entries), _stack_branches(11)
+        bucket = _make_bucket(*entries)
+        deep = _stack_branches(11)
         root = Tag.STATE_NODE.value + sha256(bucket).digest() + 15 * sha256(deep[0]).digest()
         legs = _on_secured(*reads[:36]), _on_secured(*reads[36:read_count], op("set", last, 1))
         return _make_step(leg(ALPHA), *legs), [root, bucket, *deep]
@@ -248,7 +253,7 @@ def _list_limit_cases() -> Iterator[Case]:
         run_step(tree, step, EXTERNAL, RollupTable.from_genesis(_GENESIS))
         return measure_nodes(tree.loaded)
 
-    read_count = max(each for each in range(60, 90) if measure(each, 0) <= MAX_LOAD)
+    read_count = max(count for count in range(60, 90) if measure(count, 0) <= MAX_LOAD)
     length = MAX_LOAD - measure(read_count, 0)
     yield _make_case("A step may load exactly the limit", "W9.3 W9.4", *make(read_count, length))
     yield _make_case("One more byte makes it void", "W9.4 W9.6", *make(read_count, length + 1), "WITNESS_LIMIT@legs[1]")
@@ -296,7 +301,8 @@ def _list_evm_cases() -> Iterator[Case]:
         )
 
     ether = replace(samples.TRANSFER, source=0, destination=REMOTE, asset="eth", to=_PAYEE.rjust(32, b"\0"))
-    marker, invalid = {"to": MARKER_CONTRACT, "value": 0, "gas": 60_000}, "INVALID_TRANSACTION"
+    marker = {"to": MARKER_CONTRACT, "value": 0, "gas": 60_000}
+    invalid = "INVALID_TRANSACTION"
     rows: list[tuple[str, str, Step, State, str]] = [
         ("A transfer of ether loads its accounts and the head", "W9.1 W9.3", transact(), {}, ""),
         ("A call loads the code and the storage slot", "W9.3", transact(**marker, data=samples.fill(1)), {}, ""),
@@ -371,14 +377,17 @@ def _list_evm_cases() -> Iterator[Case]:
 def _list_plugin_cases() -> Iterator[Case]:
     probe = replace(_SECURED, vm="probe", plugin=Plugin("1", has_balances=True))
     without_l1 = replace(_WITHOUT_L1, rollups=(_WITHOUT_L1.rollups[0], probe))
-    with_l1, funds, total = add_l1(without_l1), balance(ALICE, "eth"), f"withdrawn/{'ab' * 20}"
+    with_l1 = add_l1(without_l1)
+    funds = balance(ALICE, "eth")
+    total = f"withdrawn/{'ab' * 20}"
     for name, operation, expect, genesis in (
         ("is a transfer of operation 0", op("move", funds, total), "", with_l1),
         ("without an L1 is void", op("move", funds, total), "NO_BRIDGE", without_l1),
         ("to a payee in upper case is void", op("move", funds, f"withdrawn/{'AB' * 20}"), "VM_ERROR", with_l1),
         ("of bytes is void", op("write", total, b"1"), "VM_ERROR", with_l1),
     ):
-        step, nodes = _make_step(_on_secured(op("read", "kv/0"), operation)), list_preimages({funds: 10**7})
+        step = _make_step(_on_secured(op("read", "kv/0"), operation))
+        nodes = list_preimages({funds: 10**7})
         yield _make_case(f"A plug-in's own withdrawal {name}", "W9.5", step, nodes, expect, genesis)
 
 

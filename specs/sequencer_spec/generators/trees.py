@@ -28,8 +28,10 @@ def _follow_path(given: Json) -> Json:
 
 
 def _list_path_cases() -> list[Case]:
-    rule, elements = "objects#merkle-lists.1", [b"a", b"b", b"c", b"d", b"e"]
-    middle, last = MerklePath.build(elements, 2), MerklePath.build(elements, 4)
+    rule = "objects#merkle-lists.1"
+    elements = [b"a", b"b", b"c", b"d", b"e"]
+    middle = MerklePath.build(elements, 2)
+    last = MerklePath.build(elements, 4)
     valid = [
         ("The path of an only element", rule, MerklePath(0, 1, ())),
         ("A path with siblings on both sides", rule, middle),
@@ -84,8 +86,11 @@ def _follow_tree_proof(given: Json) -> Json:
 
 
 def _list_tree_proof_cases() -> list[Case]:
-    rule, good, nine = "objects#state-tree.1", TreeProof.build(_make_state(9), "kv/0"), tuple(_make_state(9).items())
-    ((bitmap, digests),), own = good.levels, 1 << get_digit("kv/0", 0)
+    rule = "objects#state-tree.1"
+    good = TreeProof.build(_make_state(9), "kv/0")
+    nine = tuple(_make_state(9).items())
+    ((bitmap, digests),) = good.levels
+    own = 1 << get_digit("kv/0", 0)
     valid = [
         ("A proof of a present key", rule, good),
         ("A proof of absence that ends in an empty subtree", rule, replace(good, entries=())),
@@ -103,7 +108,8 @@ def _list_tree_proof_cases() -> list[Case]:
         ("A proof with 65 levels", rule, TreeProof((), ((0, ()),) * 65)),
         ("A bucket that stores the amount zero", "objects#encoding", TreeProof((("kv/0", 0),), ())),
     ]
-    four, empty_levels = tuple(_make_state(4).items()), ((0, ()),) * 3
+    four = tuple(_make_state(4).items())
+    empty_levels = ((0, ()),) * 3
     for i, position in name_positions(3).items():
         own = 1 << get_digit("kv/0", i)
         other = 2 if own == 1 else 1
@@ -152,7 +158,7 @@ def _update_claims(given: Json) -> Json:
     amounts: dict[bytes, bytes] = {}
     versions = []
     for changes in given["updates"]:
-        amounts |= {each[:53]: each[53:] for each in map(from_hex, changes)}
+        amounts |= {change[:53]: change[53:] for change in map(from_hex, changes)}
         kept = sorted((head, int.from_bytes(amount)) for head, amount in amounts.items() if amount)
         root, pages = encode_pages([Claim(ClaimKind(head[0]), head[1:33], head[33:], amount) for head, amount in kept])
         index = {f"page/eth/{path}": page for path, page in pages.items() if page}
@@ -162,7 +168,7 @@ def _update_claims(given: Json) -> Json:
 
 def _list_claim_updates() -> list[Case]:
     claims = [Claim(ClaimKind.BALANCE, fill(i), fill(i)[:20], i).to_bytes() for i in range(1, 31)]
-    removals = [each[:53] for each in claims]
+    removals = [claim[:53] for claim in claims]
     histories = {
         "A page splits at 15 claims and joins at 14": [claims[:14], claims[14:15], removals[:1]],
         "A branch forgets a child that becomes empty": [claims, removals[:15], removals[15:]],

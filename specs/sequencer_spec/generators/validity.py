@@ -3,7 +3,7 @@
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.poseidon import to_bytes
-from sequencer_spec.validity import NOBODY, ValidityState, make_account_key
+from sequencer_spec.validity import NOBODY, ValidityState, compute_tree_key
 
 ALICE, BOB, CAROL, DAVE = (f"balance/USD/{fill(number).hex()}" for number in range(1, 5))
 STATE = {ALICE: "100", BOB: "7"}
@@ -14,7 +14,7 @@ def _run_steps(given: Json) -> Json:
     state = ValidityState.from_genesis(from_hex(given["network_id"]), given["rollup"], amounts)
     first = state.compute_digest()
     for number, step in enumerate(given["steps"]):
-        payer, recipient = (make_account_key(step[role]) if step[role] else NOBODY for role in ("payer", "recipient"))
+        payer, recipient = (compute_tree_key(step[role]) if step[role] else NOBODY for role in ("payer", "recipient"))
         state.run(number, payer, recipient, int(step["amount"]))
     digests = {
         "first": first,

@@ -38,7 +38,9 @@ def put(value: Any, path: Sequence[int], new: Any) -> Any:
 
 
 def _list_parts(value: Any) -> list[Any]:
-    return list(value) if isinstance(value, tuple) else [getattr(value, f.name) for f in dataclasses.fields(value)]
+    if isinstance(value, tuple):
+        return list(value)
+    return [getattr(value, field.name) for field in dataclasses.fields(value)]
 
 
 @dataclass(frozen=True)
@@ -74,12 +76,13 @@ def _is_decodable(value: Any, annotation: Any) -> bool:
 
 
 def _resolve(value: Any, annotation: Any) -> tuple[Any, tuple[Range | Pattern, ...]]:
-    origin, arguments = typing.get_origin(annotation), typing.get_args(annotation)
+    origin = typing.get_origin(annotation)
+    arguments = typing.get_args(annotation)
     if origin is Annotated:
         kind, bounds = _resolve(value, arguments[0])
         return kind, (*bounds, *arguments[1:])
     if origin in (typing.Union, types.UnionType):
-        return _resolve(value, next(each for each in arguments if _is_decodable(value, each)))
+        return _resolve(value, next(argument for argument in arguments if _is_decodable(value, argument)))
     return annotation, ()
 
 
@@ -92,20 +95,33 @@ def _walk(
     positions: tuple[tuple[str, str], ...] = (),
 ) -> Iterator[_Site]:
     is_optional = type(None) in typing.get_args(annotation)
-    site = _Site(value, *_resolve(value, annotation), is_optional, path, name.lstrip("."), field, positions)
+    kind, bounds = _resolve(value, annotation)
+    site = _Site(
+        value=value,
+        kind=kind,
+        bounds=bounds,
+        is_optional=is_optional,
+        path=path,
+        name=name.lstrip("."),
+        field=field,
+        positions=positions,
+    )
     yield site
     arguments = typing.get_args(site.kind)
     if site.is_list:
-        for i, position in name_positions(len(value)).items():
+        for index, position in name_positions(len(value)).items():
             inner = (*positions, (field, position))
-            yield from _walk(value[i], arguments[0], (*path, i), f"{name}[{i}]", f"{field}[]", inner)
+            yield from _walk(value[index], arguments[0], (*path, index), f"{name}[{index}]", f"{field}[]", inner)
     elif arguments:
-        for i, each in enumerate(arguments):
-            yield from _walk(value[i], each, (*path, i), f"{name}[{i}]", f"{field}[{i}]", positions)
+        for index, argument in enumerate(arguments):
+            yield from _walk(value[index], argument, (*path, index), f"{name}[{index}]", f"{field}[{index}]", positions)
     elif value is not None and not site.is_scalar:
         hints = typing.get_type_hints(site.kind, include_extras=True)
-        for i, (key, part) in enumerate(zip([key for key in hints if key != "KIND"], _list_parts(value), strict=True)):
-            yield from _walk(part, hints[key], (*path, i), f"{name}.{key}", f"{site.kind.__name__}.{key}", positions)
+        keys = [key for key in hints if key != "KIND"]
+        for index, (key, part) in enumerate(zip(keys, _list_parts(value), strict=True)):
+            yield from _walk(
+                part, hints[key], (*path, index), f"{name}.{key}", f"{site.kind.__name__}.{key}", positions
+            )
 
 
 def _increment(value: Any, step: int = 1) -> Any:
@@ -126,6 +142,7 @@ def _increment(value: Any, step: int = 1) -> Any:
 
 
 def _is_new(seen: set[object], *keys: object) -> bool:
+    """Add the keys to `seen`, and return whether any of them was missing."""
     is_new = not seen.issuperset(keys)
     seen.update(keys)
     return is_new
@@ -137,7 +154,9 @@ def list_tamperings(subject: str, rules: str, sample: Any, *skipped: str) -> Row
     Each field is changed once. Each list is changed and shortened at its three positions, emptied and extended. The
     fields named in `skipped`, such as `Receipt.chain`, stay as they are.
     """
-    sample, seen, rows = decode(encode(sample), type(sample)), set[object](), []
+    sample = decode(encode(sample), type(sample))
+    seen = set[object]()
+    rows = []
     sites = list(_walk(sample, type(sample)))
     kept = [site.path for site in sites if site.field in skipped]
     for site in sites:
@@ -148,9 +167,9 @@ def list_tamperings(subject: str, rules: str, sample: Any, *skipped: str) -> Row
         if site.is_scalar and _is_new(seen, without_indices, site.field, *site.positions):
             edits = [(f"another {site.name}", _increment(site.value))]
         elif site.is_list and site.value:
-            for i, position in name_positions(len(site.value)).items():
+            for index, position in name_positions(len(site.value)).items():
                 if _is_new(seen, (site.field, position, "removed")):
-                    edits.append((f"{site.name}[{i}] removed", site.value[:i] + site.value[i + 1 :]))
+                    edits.append((f"{site.name}[{index}] removed", site.value[:index] + site.value[index + 1 :]))
             if _is_new(seen, (site.field, "emptied")):
                 edits.append((f"empty {site.name}", ()))
             if _is_new(seen, (site.field, "extended")):
@@ -191,36 +210,58 @@ def _list_violations(site: _Site, seen: set[object]) -> Iterator[tuple[str, Any]
         yield from ((f"of {number}", number) for number in outside if number >= 0)
     elif isinstance(site.value, enum.Enum):
         yield "in capitals", site.value.value.upper()
-    elif limits := _get_limits(site):
-        low, high = limits
-        # A fixed length is too short in every field, but too long only in the first that has it.
-        for size in (low - 1, high + 1) if low < high or _is_new(seen, low) else (low - 1,):
-            unit = "" if isinstance(site.value, int) else " elements" if site.is_list else " bytes"
-            if (resized := _resize(site.value, size)) is not None:
-                yield f"of {size:,}{unit}", resized
-        for text, changed in (("that ends with a space", "{} "), ("that starts with a digit", "0{}")):
-            if isinstance(site.value, str) and not site.bounds[0].allows(changed.format(site.value)):
-                yield text, changed.format(site.value)
+    else:
+        yield from _list_bound_violations(site, seen)
+
+
+def _list_bound_violations(site: _Site, seen: set[object]) -> Iterator[tuple[str, Any]]:
+    """Yield values that are just outside the site's range or pattern, if it has one."""
+    limits = _get_limits(site)
+    if limits is None:
+        return
+    low, high = limits
+    sizes = [low - 1]
+    # A fixed length is too short in every field, but too long only in the first that has it.
+    if low < high or _is_new(seen, low):
+        sizes.append(high + 1)
+    if isinstance(site.value, int):
+        unit = ""
+    elif site.is_list:
+        unit = " elements"
+    else:
+        unit = " bytes"
+    for size in sizes:
+        resized = _resize(site.value, size)
+        if resized is not None:
+            yield f"of {size:,}{unit}", resized
+    for text, changed in (("that ends with a space", "{} "), ("that starts with a digit", "0{}")):
+        if isinstance(site.value, str) and not site.bounds[0].allows(changed.format(site.value)):
+            yield text, changed.format(site.value)
 
 
 def _list_edits(site: _Site, sites: list[_Site]) -> Iterator[tuple[str, object, Any]]:
     """Yield other values within the site's annotation, each with a text and the position that it exercises."""
-    value, name = site.value, site.name
+    value = site.value
+    name = site.name
     if site.is_optional:
         yield f"no {name}", None, None
     if site.is_list:
         yield f"empty {name}", None, ()
-        for i, position in name_positions(max(0, len(value) - 1)).items():
-            swapped = (*value[:i], value[i + 1], value[i], *value[i + 2 :])
-            yield f"{name}[{i}] and its successor swapped", (position, "swapped"), swapped
-            yield f"{name}[{i}] in place of its successor", (position, "repeated"), put(value, [i + 1], value[i])
+        for index, position in name_positions(max(0, len(value) - 1)).items():
+            swapped = (*value[:index], value[index + 1], value[index], *value[index + 2 :])
+            yield f"{name}[{index}] and its successor swapped", (position, "swapped"), swapped
+            yield (
+                f"{name}[{index}] in place of its successor",
+                (position, "repeated"),
+                put(value, [index + 1], value[index]),
+            )
     elif isinstance(value, enum.Enum):
         yield from ((f"{name} {member.name}", None, member) for member in site.kind)
     elif site.is_scalar and not isinstance(value, bool):
         extremes = [_resize(value, size) for size in (0, 1, *(_get_limits(site) or ()))]
         if isinstance(value, bytes):
             extremes += [bytes(len(value)), b"\xff" * len(value)]
-        yield from ((f"another {name}", None, each) for each in extremes if each is not None)
+        yield from ((f"another {name}", None, extreme) for extreme in extremes if extreme is not None)
         for other in sites:
             if other.field == site.field:
                 yield f"{name} equal to {other.name}", site.positions[-1:], other.value
@@ -230,10 +271,13 @@ def _list_edits(site: _Site, sites: list[_Site]) -> Iterator[tuple[str, object, 
 
 def _find_broken_rule(value: Any, path: tuple[int, ...]) -> tuple[str, str] | None:
     """Return the class and the message of the innermost `validate` along the path that fails."""
-    if path and (broken := _find_broken_rule(_list_parts(value)[path[0]], path[1:])):
-        return broken
+    if path:
+        broken = _find_broken_rule(_list_parts(value)[path[0]], path[1:])
+        if broken:
+            return broken
     try:
-        getattr(value, "validate", bool)()
+        if hasattr(value, "validate"):
+            value.validate()
     except InvalidError as error:
         return type(value).__name__, str(error)
     return None
@@ -268,13 +312,18 @@ class Constraints:
                 continue
             is_reachable = True
             for side, size in zip(extremes, _get_limits(site) or (), strict=False):
-                if (resized := _resize(site.value, size)) is None:
+                resized = _resize(site.value, size)
+                if resized is None:
                     continue
                 if not site.is_list:
                     changed = put(extremes[side], site.path, resized)
-                    extremes[side] = changed if is_valid(changed) else extremes[side]
-                elif side == "upper" and (is_reachable := is_valid(longest := put(sample, site.path, resized))):
-                    self.valid.append((f"{subject} with {site.name} of {size:,} elements", rules, longest))
+                    if is_valid(changed):
+                        extremes[side] = changed
+                elif side == "upper":
+                    longest = put(sample, site.path, resized)
+                    is_reachable = is_valid(longest)
+                    if is_reachable:
+                        self.valid.append((f"{subject} with {site.name} of {size:,} elements", rules, longest))
             for text, new in _list_violations(site, self._seen):
                 # A list that is invalid even at its limit would be refused by an implementation without that limit.
                 if is_reachable or len(new) < len(site.value):
@@ -291,6 +340,7 @@ class Constraints:
             for text, position, new in _list_edits(site, sites):
                 if new is not None and not all(bound.allows(new) for bound in site.bounds):
                     continue
-                broken = _find_broken_rule(changed := put(sample, site.path, new), site.path)
+                changed = put(sample, site.path, new)
+                broken = _find_broken_rule(changed, site.path)
                 if broken and _is_new(self._seen, broken, (broken, position) if position else broken):
                     self.invalid.append((f"{subject} with {text} (rule: {broken[1]})", rules, changed))

@@ -19,129 +19,243 @@ MAX_BLOCKS = 32
 REQUEST_INTERVAL_MS = 10
 TIMEOUT_MS = 2_000
 PEER_TERM_MS = 10_000
+"""A follower switches to the next peer after this time."""
 DATA_WAIT_MS = 1_000
+"""Once a block has lacked data for this long, the node asks all peers for it."""
 DATA_RETRY_MS = 250
 BEHIND_HEIGHTS = 8
 MAX_HEADERS = 512
 
 
 def request_blocks(node: Node) -> None:
-    """Ask for the next block if that is due, and switch peers after a failure or a full term."""
-    sync, now_ms, height = node.block_sync, node.now_ms, node.head.height
-    is_expired = node.is_following and not (list_trusted_epochs(node) or node.genesis.is_development)  # E13
-    if is_expired or node.is_before_trust or node.is_closed or pauses_block_sync(node):
+    """Request the next finalized blocks from one peer, if block sync is due and no request is open (R2)."""
+    sync = node.block_sync
+    if not may_request_blocks(node):
         return
+
     if sync.deadline_ms is not None:
         if not node.has_passed(sync.deadline_ms):
             return
-        sync.deadline_ms, sync.switch_ms, sync.late = None, 0, sync.late | {sync.last}
-    wait_ms = 0 if node.decryption and node.index is None else DATA_WAIT_MS  # H10
-    is_blocked = node.waiting_since_ms is not None and node.has_passed(node.waiting_since_ms + wait_ms)
-    if not (peers := list_sources(node, is_blocked)) or not node.has_passed(sync.next_ms):
+        # The node tries another peer, but still accepts the late response once.
+        sync.deadline_ms = None
+        sync.switch_ms = 0
+        sync.late.add(sync.last)
+
+    is_blocked = has_waited_for_data(node)
+    peers = list_sources(node, is_blocked)
+    if not peers or not node.has_passed(sync.next_ms):
         return
-    if now_ms >= sync.switch_ms or node.decryption or not node.is_following:
-        sync.advance(peers - node.pruned or peers)
-        sync.switch_ms = now_ms + PEER_TERM_MS
-    sync.next_ms = now_ms + (DATA_RETRY_MS if is_blocked else REQUEST_INTERVAL_MS * node.is_following)
-    sync.proven = {above: digest for above, digest in sync.proven.items() if above > height}
-    sync.start, sync.deadline_ms = max(height, min(sync.proven, default=0) - MAX_HEADERS) + 1, now_ms + TIMEOUT_MS
+
+    choose_peer(node, peers)
+    send_request(node)
+
+    if is_blocked:
+        sync.next_ms = node.now_ms + DATA_RETRY_MS
+    elif node.is_following:
+        sync.next_ms = node.now_ms + REQUEST_INTERVAL_MS
+    else:
+        sync.next_ms = node.now_ms
+
+
+def may_request_blocks(node: Node) -> bool:
+    """Return whether the node trusts its epoch (E13), and waits for no epoch change (E6) or snapshot (R2)."""
+    has_trust_expired = node.is_following and not list_trusted_epochs(node) and not node.genesis.is_development
+    if has_trust_expired or node.is_before_trust:
+        return False
+    return not node.is_closed and not pauses_block_sync(node)
+
+
+def has_waited_for_data(node: Node) -> bool:
+    """Return whether the next finalized block has lacked data for so long that block sync asks all peers (R2)."""
+    if node.waiting_since_ms is None:
+        return False
+
+    # Only members are sent decryption shares, so a follower has nothing to wait for (H10).
+    is_follower_without_shares = node.decryption is not None and node.index is None
+    wait_ms = 0 if is_follower_without_shares else DATA_WAIT_MS
+    return node.has_passed(node.waiting_since_ms + wait_ms)
+
+
+def list_sources(node: Node, is_blocked: bool) -> set[int]:
+    """Return the peers that may have the next block, or none if the node has no reason for block sync (R2)."""
+    if node.is_following:
+        return set(node.peers) if is_blocked or not node.waiting else set()
+    if is_blocked:
+        return set(node.heights)
+
+    is_behind = max(node.heights.values(), default=0) >= node.newest_header.height + BEHIND_HEIGHTS
+    has_backlog = len(node.waiting) >= BEHIND_HEIGHTS and node.decryption is None
+    has_requested_next = node.block_sync.start == node.head.height + 1
+    if is_behind or (has_backlog and not has_requested_next):
+        return {peer for peer, height in node.heights.items() if height > node.head.height}
+    return set()
+
+
+def choose_peer(node: Node, peers: set[int]) -> None:
+    """Turn to the next peer for block sync, and skip those that have pruned the block while others remain (R2).
+
+    A follower stays with a peer that serves it until that peer's term ends.
+    """
+    sync = node.block_sync
+    if node.is_following and node.decryption is None and node.now_ms < sync.switch_ms:
+        return
+
+    unpruned = peers - node.pruned
+    sync.advance(unpruned or peers)
+    sync.switch_ms = node.now_ms + PEER_TERM_MS
+
+
+def send_request(node: Node) -> None:
+    """Request the blocks after the head or, in a long run, the headers up to the lowest proven digest (R2)."""
+    sync = node.block_sync
+    sync.proven = {height: digest for height, digest in sync.proven.items() if height > node.head.height}
+    lowest_proven = min(sync.proven, default=0)
+    sync.start = max(node.head.height, lowest_proven - MAX_HEADERS) + 1
+
+    sync.deadline_ms = node.now_ms + TIMEOUT_MS
     node.deadlines.add(sync.deadline_ms)
     node.send(sync.last, SyncRequest(sync.start, MAX_BLOCKS))
 
 
-def list_sources(node: Node, is_blocked: bool) -> set[int]:
-    """Return the peers that may have the next block, or none if the node has no reason to request it."""
-    if node.is_following:
-        return set(node.peers if is_blocked or not node.waiting else ())
-    is_behind = max(node.heights.values(), default=0) >= node.newest_header.height + BEHIND_HEIGHTS
-    has_backlog = len(node.waiting) >= BEHIND_HEIGHTS and not node.decryption
-    is_due = is_behind or (has_backlog and node.block_sync.start != node.head.height + 1)
-    return {peer for peer, height in node.heights.items() if is_blocked or (is_due and height > node.head.height)}
-
-
 def verify_response(node: Node, peer: int, response: SyncResponse) -> list[FinalizedBlock]:
-    """Return the new final blocks of a response, if the node has requested it."""
-    sync, parent = node.block_sync, node.get_parent(node.waiting[0].header if node.decryption else node.head)
+    """Verify a response to block sync and return its new final blocks, or none if it was not requested (R2)."""
+    sync = node.block_sync
+    newest_begun = node.head if node.decryption is None else node.waiting[0].header
+    parent = node.get_parent(newest_begun)
     blocks = [block for block in response.blocks if block.header.height > parent.height]
-    is_outdated = response.blocks and response.blocks[-1].header.height < sync.start
-    if peer == sync.last and sync.deadline_ms is not None and not is_outdated:
-        sync.deadline_ms = None
-    elif peer in sync.late and (blocks or not response.blocks):
-        sync.late.remove(peer)
-    else:
+
+    was_requested = close_request(node, peer, response, has_new_blocks=bool(blocks))
+    if not was_requested or (parent.is_closing and response.blocks):
         return []
-    if parent.is_closing and response.blocks:
+
+    if not blocks:
+        sync.oldest[peer] = response.oldest
+        pass_over(node, peer, parent.height)
         return []
-    sync.oldest[peer] = 0 if blocks else response.oldest
-    is_long = blocks and blocks[0].header.epoch <= parent.epoch and (sync.proven or len(response.blocks) > MAX_HEADERS)
-    if not blocks or (blocks[0].header.height > parent.height + 1 and not is_long):
-        sync.switch_ms *= peer != sync.last
-        node.heights[peer] = min(node.heights.get(peer, 0), parent.height)
-        return []
-    if is_long:
+    sync.oldest[peer] = 0
+
+    first = blocks[0].header
+    is_long_run = bool(sync.proven) or len(response.blocks) > MAX_HEADERS
+    if is_long_run and first.epoch <= parent.epoch:
         blocks = walk_backwards(node, blocks, response.epoch_change)
+    elif first.height > parent.height + 1:
+        pass_over(node, peer, parent.height)
+        return []
     else:
         verify_finality(node, blocks[-1], response.epoch_change)
-    has_batches = any(block.batches for block in blocks)
-    require(len(blocks) <= MAX_BLOCKS or not has_batches, "a long run has only headers")
-    for block in blocks:
-        verify_link(node, block.header, parent)
-        if block.finalization and block.finalization.digest == block.header.digest:
-            verify_finality(node, block, None)
-        if has_batches:
-            verify_batches(node, block, parent)
-        parent = block.header
+
+    verify_blocks(node, blocks, parent)
     return blocks
 
 
+def close_request(node: Node, peer: int, response: SyncResponse, has_new_blocks: bool) -> bool:
+    """Close the open or timed-out request for blocks that a response answers, and return whether one exists (R2)."""
+    sync = node.block_sync
+    is_outdated = bool(response.blocks) and response.blocks[-1].header.height < sync.start
+    if peer == sync.last and sync.deadline_ms is not None and not is_outdated:
+        sync.deadline_ms = None
+        return True
+
+    if peer in sync.late and (has_new_blocks or not response.blocks):
+        sync.late.remove(peer)
+        return True
+    return False
+
+
+def pass_over(node: Node, peer: int, height: int) -> None:
+    """Stop counting a peer as ahead when it has not served the block after `height`, and try another one (R2)."""
+    node.heights[peer] = min(node.heights.get(peer, 0), height)
+    if peer == node.block_sync.last:
+        node.block_sync.switch_ms = 0
+
+
+def verify_blocks(node: Node, blocks: list[FinalizedBlock], parent: BlockHeader) -> None:
+    """Check that synced blocks form a chain from `parent`, and that their finalizations and batches are valid (R2)."""
+    has_batches = any(block.batches for block in blocks)
+    require(len(blocks) <= MAX_BLOCKS or not has_batches, "a long run has only headers")
+
+    for block in blocks:
+        verify_link(node, block.header, parent)
+        if block.finalization and block.finalization.digest == block.header.digest:
+            verify_finality(node, block, change=None)
+        if has_batches:
+            verify_batches(node, block, parent)
+        parent = block.header
+
+
 def walk_backwards(node: Node, blocks: list[FinalizedBlock], change: EpochChange | None) -> list[FinalizedBlock]:
-    """Return the proven blocks if they reach down to the head. Otherwise record the digest below them (R2)."""
-    proven, first = node.block_sync.proven, blocks[0].header.height
-    lowest, has_gap = min(proven, default=0), blocks[-1].header.height >= first + len(blocks)
-    run = blocks[: lowest + 1 - first] if first <= lowest < first + len(blocks) - has_gap else []
-    require(not run or run[-1].header.digest == proven[lowest], "the block conflicts with a final one")
-    is_anchored = run and (has_gap or run == blocks)
-    if not is_anchored:
-        run = blocks[-1:] if has_gap else blocks
-    if not is_anchored or run[-1].finalization:
-        verify_finality(node, run[-1], change)
+    """Take one step backwards through a long run of blocks that a single finalization proves (R2).
+
+    Return the proven blocks if they reach down to the head. Otherwise store the digest below them, and return none.
+    """
+    run = select_proven_run(node, blocks, change)
     if not run[-1].header.is_suffix:
         node.proven_height = max(node.proven_height, run[-1].header.height)
-    if (below := run[0].header.height - 1) == node.head.height:
+
+    height_below = run[0].header.height - 1
+    if height_below == node.head.height:
         return run
+
     for parent, child in pairwise(run):
         verify_link(node, child.header, parent.header)
-    if not proven or below < lowest:
-        proven[below] = run[0].header.parent_digest
-    else:
+
+    proven = node.block_sync.proven
+    if not proven or height_below < min(proven):
+        proven[height_below] = run[0].header.parent_digest
+    else:  # The response has brought no progress, so the node tries another peer.
         node.block_sync.switch_ms = 0
     return []
 
 
+def select_proven_run(node: Node, blocks: list[FinalizedBlock], change: EpochChange | None) -> list[FinalizedBlock]:
+    """Return the part of a response in a long run whose last block a stored digest or a finalization proves (R2)."""
+    proven = node.block_sync.proven
+    lowest_proven = min(proven, default=0)
+    first_height = blocks[0].header.height
+
+    # The block that carries the finalization can follow the others after a gap.
+    has_gap = blocks[-1].header.height >= first_height + len(blocks)
+    consecutive = blocks[:-1] if has_gap else blocks
+
+    if first_height <= lowest_proven < first_height + len(consecutive):
+        run = blocks[: lowest_proven - first_height + 1]
+        require(run[-1].header.digest == proven[lowest_proven], "the block conflicts with a final one")
+        if has_gap or len(run) == len(blocks):
+            if run[-1].finalization is not None:
+                verify_finality(node, run[-1], change)
+            return run
+
+    verify_finality(node, blocks[-1], change)
+    return [blocks[-1]] if has_gap else blocks
+
+
 def verify_link(node: Node, header: BlockHeader, parent: BlockHeader) -> None:
-    """Check that a header continues the chain within the node's epoch (R2, E6)."""
+    """Check that a synced header continues the chain within the node's epoch (R2, E6)."""
     require(header.height == parent.height + 1, "the heights must be consecutive")
     require(header.parent_digest == parent.digest, "each header must be the parent of the next")
-    require((header.epoch, len(header.cut)) == (node.epoch.number, node.committee.size), "the epoch has ended")
+    require(header.epoch == node.epoch.number and len(header.cut) == node.committee.size, "the epoch has ended")
     require(not header.is_suffix, "a suffix block is never synced")
 
 
 def verify_batches(node: Node, block: FinalizedBlock, parent: BlockHeader) -> None:
-    """Check that a block carries exactly the signed batches that its cut adds (R2, O2)."""
+    """Check that a synced block carries exactly the signed batches that its cut adds (R2, O2)."""
     positions = [(batch.header.lane, batch.header.position) for batch in block.batches]
     require(positions == order_positions(node.committee.seed, block.header, parent), "wrong positions")
-    digests = [tip.digest for tip in block.header.cut]
+
+    expected_digests = [tip.digest for tip in block.header.cut]
     for batch in reversed(block.batches):
-        header, owner = batch.header, node.committee.validators[batch.header.lane].public_key
-        require(batch.digest == digests[header.lane], "wrong digest")
+        header = batch.header
+        owner_key = node.committee.validators[batch.header.lane].public_key
+        require(batch.digest == expected_digests[header.lane], "wrong digest")
         require(compute_payload_hash(batch.payload) == header.payload_hash, "wrong payload")
-        require(verify(owner, header.compute_signing_bytes(node.genesis.hash), batch.signature), "wrong signature")
-        digests[header.lane] = header.parent
+        require(verify(owner_key, header.compute_signing_bytes(node.genesis.hash), batch.signature), "wrong signature")
+        expected_digests[header.lane] = header.parent
 
 
 def verify_finality(node: Node, last: FinalizedBlock, change: EpochChange | None) -> None:
-    """Check the finalization of the last block, or the epoch change that replaces it (R2, E6)."""
-    certificate, header = last.finalization, last.header
+    """Check the finalization of the last synced block, or the epoch change that replaces it (R2, E6)."""
+    certificate = last.finalization
+    header = last.header
     if certificate is not None:
         subject = (certificate.kind, certificate.view, certificate.digest)
         require(subject == (VoteKind.FINALIZE, header.view, header.digest), "the certificate must finalize the block")

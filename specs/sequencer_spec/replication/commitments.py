@@ -6,56 +6,103 @@ from sequencer_spec.consensus.signed_heights import is_catching_up
 from sequencer_spec.evidence import SignedDigest
 from sequencer_spec.replication import evidence
 from sequencer_spec.replication.node import Node
-from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, decode_signers, encode_signers, sign
+from sequencer_spec.signatures import SignatureKind, compute_signing_bytes, encode_signers, sign
 from sequencer_spec.types.commitment import Commitment, CommitmentCertificate, CommitmentVote
 
 
 def sign_commitment(node: Node, commitment: Commitment) -> None:
-    """Broadcast and count a vote on the commitment of a signed height."""
-    subject, max_lag = (commitment.height, commitment.digest), node.genesis.parameters.max_delivery_lag
-    if (
-        node.may_sign
-        and node.index is not None
-        and not is_catching_up(commitment.height, node.certified_height, max_lag)
-    ):
-        message = compute_signing_bytes(node.genesis.hash, commitment.epoch, SignatureKind.COMMITMENT, *subject)
-        vote = CommitmentVote(commitment.epoch, *subject, sign(node.settings.secret_key, message))
-        node.epoch.commitment_votes.append(vote)
-        node.broadcast(vote)
-        on_vote(node, node.index, vote)
+    """Sign, broadcast and count a vote on the commitment of a signed height, unless the node is catching up (E2)."""
+    if node.index is None or not node.may_sign:
+        return
+    if is_catching_up(commitment.height, node.certified_height, node.genesis.parameters.max_delivery_lag):
+        return
+
+    digest = commitment.digest
+    message = compute_signing_bytes(
+        genesis_hash=node.genesis.hash,
+        epoch=commitment.epoch,
+        kind=SignatureKind.COMMITMENT,
+        number=commitment.height,
+        digest=digest,
+    )
+    vote = CommitmentVote(commitment.epoch, commitment.height, digest, sign(node.settings.secret_key, message))
+
+    node.epoch.commitment_votes.append(vote)
+    node.broadcast(vote)
+    on_vote(node, node.index, vote)
 
 
 def on_vote(node: Node, signer: int, vote: CommitmentVote) -> None:
-    """Compare a vote with its signer's others and with the node's result, and count it if it is the signer's first."""
-    signed = SignedDigest(SignatureKind.COMMITMENT, vote.epoch, signer, vote.height, vote.digest, vote.signature)
-    if vote.height < node.certified_height or not evidence.observe(node, signed):
+    """Count a signer's first commitment vote for a height (E2), and look for a double commitment (X6)."""
+    if vote.height < node.certified_height:
         return
-    if (own := node.get_digest(vote.height)) is not None and own != vote.digest:
-        evidence.report(node, signed)
-    votes = {
-        each.signer: each.signature
-        for each in sorted(node.epoch.signed.values(), key=lambda each: each.signer)
-        if (each.kind, each.digest) == (signed.kind, vote.digest) and evidence.is_authentic(node, each)
-    }
-    if node.committee.is_quorum(votes):
-        on_certificate(
-            node, CommitmentCertificate(vote.epoch, vote.height, vote.digest, encode_signers(votes), (*votes.values(),))
+
+    signed = SignedDigest(
+        kind=SignatureKind.COMMITMENT,
+        epoch=vote.epoch,
+        signer=signer,
+        number=vote.height,
+        digest=vote.digest,
+        signature=vote.signature,
+    )
+    is_first = evidence.observe(node, signed)
+    if not is_first:
+        return
+
+    own_digest = node.get_digest(vote.height)
+    if own_digest is not None and own_digest != vote.digest:
+        evidence.share(node, signed)
+    assemble_certificate(node, vote)
+
+
+def assemble_certificate(node: Node, vote: CommitmentVote) -> None:
+    """Form a commitment certificate if a quorum has validly signed the same commitment as this vote (E2)."""
+    signatures = {}
+    for signed in node.epoch.signed.values():
+        is_matching = signed.kind == SignatureKind.COMMITMENT and signed.digest == vote.digest
+        if is_matching and evidence.is_authentic(node, signed):
+            signatures[signed.signer] = signed.signature
+
+    signers = sorted(signatures)
+    if node.committee.is_quorum(signers):
+        certificate = CommitmentCertificate(
+            epoch=vote.epoch,
+            height=vote.height,
+            digest=vote.digest,
+            signer_bitmap=encode_signers(signers),
+            signatures=tuple(signatures[signer] for signer in signers),
         )
+        on_certificate(node, certificate)
 
 
 def on_certificate(node: Node, certificate: CommitmentCertificate) -> None:
-    """Keep a newer certificate, which also shows how far its signers are (R2)."""
+    """Verify and keep a newer commitment certificate (E2), which also shows how far its signers are (R2)."""
     if certificate.height <= node.certified_height:
         return
+
     certificate.verify(node.genesis.hash, node.committee)
-    node.certificate, signers = certificate, decode_signers(certificate.signer_bitmap)
-    node.record_heights(signers, certificate.height)
-    for signer, signature in zip(signers, certificate.signatures, strict=True):
-        fields = certificate.epoch, signer, certificate.height, certificate.digest, signature
-        evidence.observe(node, SignedDigest(SignatureKind.COMMITMENT, *fields))
+    node.certificate = certificate
+    node.record_heights(certificate.signers, certificate.height)
+
+    for signer, signature in zip(certificate.signers, certificate.signatures, strict=True):
+        signed = SignedDigest(
+            kind=SignatureKind.COMMITMENT,
+            epoch=certificate.epoch,
+            signer=signer,
+            number=certificate.height,
+            digest=certificate.digest,
+            signature=signature,
+        )
+        evidence.observe(node, signed)
 
 
 def compare_results(node: Node) -> None:
-    """Raise the alarm if a quorum has certified a result other than the node's (E2, E5, R2)."""
-    for certificate in filter(None, (node.certificate, *(change.certificate for change in node.changes))):
-        node.has_alarm |= node.get_digest(certificate.height) not in (None, certificate.digest)
+    """Raise the alarm if a quorum has certified a commitment other than the node's (E2, E5, R2)."""
+    certificates = [change.certificate for change in node.changes]
+    if node.certificate is not None:
+        certificates.append(node.certificate)
+
+    for certificate in certificates:
+        own_digest = node.get_digest(certificate.height)
+        if own_digest is not None and own_digest != certificate.digest:
+            node.has_alarm = True

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from contextlib import suppress
 
 from sequencer_spec.encoding import InvalidError, require
 from sequencer_spec.peer_messages import EpochChanges, GetEpochChanges
@@ -18,26 +17,35 @@ TIMEOUT_MS = 500
 
 
 def assemble_change(node: Node) -> None:
-    """Form the epoch change once the node's own closing commitment is certified (E5)."""
-    certificate, l1, epoch = node.certificate, node.genesis.l1, node.epoch
+    """Form the epoch change once the node's own closing commitment is certified (E5).
+
+    With an L1, a member first signs the checkpoint, and the change waits for a quorum of such signatures.
+    """
+    certificate = node.certificate
+    l1 = node.genesis.l1
+    epoch = node.epoch
     if not node.is_closed or node.has_alarm or len(node.changes) > epoch.number:
         return
     if certificate is None or certificate.digest != node.commitment.digest:
         return
-    validators, l1_certificate = node.ledger.get_committee(epoch.number + 1).validators, None
+
+    validators = node.ledger.get_committee(epoch.number + 1).validators
+    l1_certificate = None
     if l1 is not None:
         if epoch.l1_digest is None:
             epoch.l1_digest = compute_l1_checkpoint_digest(l1, node.commitment, node.ledger.bridge, validators)
             sign_l1_checkpoint(node, epoch.l1_digest)
-        if (l1_certificate := collect_l1_votes(node, epoch.l1_digest)) is None:
+        l1_certificate = collect_l1_votes(node, epoch.l1_digest)
+        if l1_certificate is None:
             return
     store_changes(node, [EpochChange(node.commitment, certificate, validators, l1_certificate)])
 
 
 def sign_l1_checkpoint(node: Node, digest: Digest) -> None:
-    """Broadcast the closing certificate and the node's L1 vote (E5)."""
+    """Sign an epoch's L1 checkpoint, and broadcast the vote with the closing commitment's certificate (E5)."""
     if node.may_sign and node.index is not None:
-        signature = node.epoch.l1_votes[node.index] = sign_l1_digest(node.settings.l1_key, digest)
+        signature = sign_l1_digest(node.settings.l1_key, digest)
+        node.epoch.l1_votes[node.index] = signature
         node.broadcast(node.certificate)
         node.broadcast(L1Vote(node.epoch.number, signature))
 
@@ -46,18 +54,25 @@ def collect_l1_votes(node: Node, digest: Digest) -> L1Certificate | None:
     """Ban the senders of invalid L1 votes, and return the certificate if the others are a quorum (E5)."""
     votes = node.epoch.l1_votes
     for signer in sorted(votes):
-        with suppress(InvalidError):
-            if recover_l1_signer(digest, votes[signer]) == node.committee.validators[signer].l1_address:
-                continue
-        del votes[signer]
-        node.ban(node.committee.validators[signer].id)
+        validator = node.committee.validators[signer]
+        try:
+            is_valid = recover_l1_signer(digest, votes[signer]) == validator.l1_address
+        except InvalidError:
+            is_valid = False
+        if not is_valid:
+            del votes[signer]
+            node.ban(validator.id)
+
     if not node.committee.is_quorum(votes):
         return None
-    return L1Certificate(node.ledger.bridge, encode_signers(votes), tuple(votes[each] for each in sorted(votes)))
+    return L1Certificate(node.ledger.bridge, encode_signers(votes), tuple(votes[signer] for signer in sorted(votes)))
 
 
 def enter_next_epoch(node: Node) -> bool:
-    """Enter the next epoch if the node may, and return whether it did (E5, U1)."""
+    """Enter the next epoch once an epoch change has the node's own closing commitment (E5).
+
+    The node stays in the last epoch that its operator has set (U1). Return whether it has entered a new one.
+    """
     number = node.epoch.number
     is_proven = len(node.changes) > number and node.changes[number].commitment == node.commitment
     if not is_proven or node.has_alarm or number == node.settings.last_epoch:
@@ -69,28 +84,35 @@ def enter_next_epoch(node: Node) -> bool:
 
 def request_changes(node: Node) -> None:
     """Ask the peers in turn for the end of the oldest epoch whose end the node lacks and needs (E6, E13)."""
-    sync, first = node.epoch_sync, len(node.changes)
-    is_awaited = node.is_before_trust or (node.is_closed and first == node.epoch.number)
-    peers = [peer for peer in node.peers if is_awaited or node.claims.get(peer, 0) > first]
+    sync = node.epoch_sync
+    first_missing = len(node.changes)
+    is_awaited = node.is_before_trust or (node.is_closed and first_missing == node.epoch.number)
+    peers = [peer for peer in node.peers if is_awaited or node.newest_epochs.get(peer, 0) > first_missing]
     if peers and node.has_passed(sync.deadline_ms or 0):
         sync.advance(peers)
         sync.deadline_ms = node.now_ms + TIMEOUT_MS
         node.deadlines.add(sync.deadline_ms)
-        node.send(sync.last, GetEpochChanges(first))
+        node.send(sync.last, GetEpochChanges(first_missing))
 
 
 def store_changes(node: Node, changes: Iterable[EpochChange]) -> None:
-    """Verify and store in order the changes that continue the known ones (E6, E13)."""
-    trust = node.settings.trust
+    """Verify and store in order the epoch changes that continue the known ones (E6, E13)."""
     for change in changes:
-        if (epoch := change.commitment.epoch) == len(node.changes):
-            require(trust is None or epoch != trust[0] or change.commitment.digest == trust[1], "not the trusted one")
-            node.committees.append(change.verify(node.genesis.hash, node.genesis.l1, node.committees[-1]))
-            node.changes.append(change)
+        commitment = change.commitment
+        if commitment.epoch != len(node.changes):
+            continue
+
+        if node.settings.trust is not None:
+            trusted_epoch, trusted_digest = node.settings.trust
+            require(commitment.epoch != trusted_epoch or commitment.digest == trusted_digest, "not the trusted one")
+
+        next_committee = change.verify(node.genesis.hash, node.genesis.l1, node.committees[-1])
+        node.committees.append(next_committee)
+        node.changes.append(change)
 
 
 def on_changes(node: Node, peer: int, response: EpochChanges) -> None:
-    """Store the changes of a response, and allow the next request if there were new ones (E6)."""
+    """Store the fetched epoch changes, and allow the next request at once if there were new ones (E6)."""
     known = len(node.changes)
     store_changes(node, response.changes)
     if peer == node.epoch_sync.last and len(node.changes) > known:
@@ -98,7 +120,12 @@ def on_changes(node: Node, peer: int, response: EpochChanges) -> None:
 
 
 def list_connections(node: Node) -> list[int]:
-    """Return the ids of the members of the previous, current, next and newest verified committees (p2p.md)."""
-    epochs = range(max(node.epoch.number - 1, 0), node.epoch.number + 2)
-    committees = [*map(node.ledger.get_committee, epochs), node.committees[-1]]
-    return sorted({each.id for committee in committees for each in committee.validators})
+    """Return the ids of the validators to which a node stays connected (E6, and p2p.md, "Membership").
+
+    They are the members of the previous, the current, the next and the newest verified committee.
+    """
+    peers = {validator.id for validator in node.committees[-1].validators}
+    previous_epoch = max(node.epoch.number - 1, 0)
+    for epoch in (previous_epoch, node.epoch.number, node.epoch.number + 1):
+        peers.update(validator.id for validator in node.ledger.get_committee(epoch).validators)
+    return sorted(peers)

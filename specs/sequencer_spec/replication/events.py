@@ -32,21 +32,27 @@ from sequencer_spec.types.l1 import L1Vote
 from sequencer_spec.types.vote import Certificate, Vote, VoteKind
 
 MAX_DEFERRED_MESSAGES = 1_024
+RESENT_EVIDENCE = 32
+RESENT_COMMITMENT_VOTES = 8
 
 
 def connect(node: Node, peer: int) -> None:
-    """Open a new connection to a peer."""
+    """Send a newly connected peer a HELLO (F5) and the newest evidence ("Handling evidence")."""
     node.peers[peer] = None
     greet(node, peer)
-    node.send(peer, *map(messages.EvidenceMessage, node.evidence[-32:]))
+    for piece in node.evidence[-RESENT_EVIDENCE:]:
+        node.send(peer, messages.EvidenceMessage(piece))
 
 
 def restart(node: Node, loses_blocks: bool) -> None:
-    """Start again from the store, or from the vote log alone (R1, D1)."""
+    """Restart the node from its store, or from the vote log alone if it loses its blocks (R1, D1)."""
     assert node.decryption is None, "the model cannot undo the start of a block"
     if loses_blocks:
-        node.is_observer |= any(epoch == node.logged_epoch for epoch, _ in node.lane)
+        has_lost_own_batches = any(epoch == node.logged_epoch for epoch, _ in node.lane)
+        if has_lost_own_batches:
+            node.is_observer = True
         node.clear_store()
+
     node.clear_memory()
     for commitment in node.signed_commitments:
         if commitment.height > node.certified_height:
@@ -65,63 +71,98 @@ def add_keys(node: Node, settings: Settings) -> None:
 
 
 def greet_all(node: Node) -> None:
-    """Greet the peers in an epoch that has not ended (E6)."""
-    for peer in () if node.epoch.had_ended else node.peers:
-        greet(node, peer)
-
-
-def greet(node: Node, peer: int) -> None:
-    """Send HELLO, and then what a member may have missed (F5, E5, H7, B4). The HELLO has no votes and no batches."""
-    epoch, index, head = node.epoch, node.index, node.get_parent(node.newest_header)
-    certificates = tuple(
-        block.finalization for block in (*node.stored, *node.waiting) if block.header == head and block.finalization
-    )
-    consensus = (head.view + 1, head.height, head.view, head.digest, certificates, (), messages.Have((), (), ()))
-    node.send(peer, messages.Hello(node.genesis.hash, epoch.number, *consensus, len(node.changes)))
-    if node.find_member(peer) is None:
-        return
-    node.send(peer, *epoch.released[-shares.RESENT_BLOCKS :], *inbox.list_own_votes(node))
-    node.send(
-        peer, *(vote for vote in epoch.commitment_votes[-8:] if vote.height > node.certified_height and node.may_sign)
-    )
-    if node.certificate is not None:
-        node.send(peer, node.certificate)
-    if index in epoch.l1_votes:
-        node.send(peer, L1Vote(epoch.number, epoch.l1_votes[index]))
-
-
-def on_hello(node: Node, peer: int, hello: messages.Hello) -> None:
-    """Check a HELLO, and greet a member again when it arrives in the node's epoch (messages.md, D3, E6)."""
-    require(hello.genesis_hash == node.genesis.hash, "another network")
-    earlier = node.peers[peer]
-    node.peers[peer] = max(hello.epoch, earlier or 0)
-    node.claims[peer] = max(hello.newest_epoch, node.claims.get(peer, 0))
-    node.heights[peer] = max(hello.finalized_height, node.heights.get(peer, 0))
-    if hello.epoch == node.epoch.number and (index := node.find_member(peer)) is not None:
-        if all(owner != node.index for owner, _, _ in hello.have.entries):
-            node.epoch.confirmations.add(index)
-        if earlier is not None and earlier < hello.epoch:
+    """Send HELLO to all peers on entering an epoch that the node does not know to have ended (E6)."""
+    if not node.epoch.had_ended:
+        for peer in node.peers:
             greet(node, peer)
 
 
+def greet(node: Node, peer: int) -> None:
+    """Send a peer a HELLO and, if both nodes are members, the messages that it may have missed (F5)."""
+    node.send(peer, make_hello(node))
+    if node.find_member(peer) is not None:
+        resend_to_member(node, peer)
+
+
+def make_hello(node: Node) -> messages.Hello:
+    """Return a HELLO for the newest finalized block (F5). In this model it has no votes and announces no batches."""
+    head = node.get_parent(node.newest_header)
+    certificates = []
+    for block in (*node.stored, *node.waiting):
+        if block.header == head and block.finalization is not None:
+            certificates.append(block.finalization)
+
+    return messages.Hello(
+        genesis_hash=node.genesis.hash,
+        epoch=node.epoch.number,
+        view=head.view + 1,
+        finalized_height=head.height,
+        finalized_view=head.view,
+        finalized_digest=head.digest,
+        certificates=tuple(certificates),
+        votes=(),
+        have=messages.Have(entries=(), delivered=(), late=()),
+        newest_epoch=len(node.changes),
+    )
+
+
+def resend_to_member(node: Node, peer: int) -> None:
+    """Follow a HELLO with recent shares (H7), and votes on ranges (B4), commitments (E2) and the checkpoint (E5)."""
+    epoch = node.epoch
+    node.send(peer, *epoch.released[-shares.RESENT_BLOCKS :])
+    node.send(peer, *inbox.list_own_votes(node))
+
+    for vote in epoch.commitment_votes[-RESENT_COMMITMENT_VOTES:]:
+        if vote.height > node.certified_height and node.may_sign:
+            node.send(peer, vote)
+    if node.certificate is not None:
+        node.send(peer, node.certificate)
+
+    if node.index in epoch.l1_votes:
+        node.send(peer, L1Vote(epoch.number, epoch.l1_votes[node.index]))
+
+
+def on_hello(node: Node, peer: int, hello: messages.Hello) -> None:
+    """Learn a peer's progress from its HELLO, and greet a member again when it arrives in the node's epoch (E6).
+
+    A HELLO of another network raises `InvalidError`, which bans the peer.
+    """
+    require(hello.genesis_hash == node.genesis.hash, "another network")
+    previous_epoch = node.peers[peer]
+    node.peers[peer] = max(hello.epoch, previous_epoch or 0)
+    node.newest_epochs[peer] = max(hello.newest_epoch, node.newest_epochs.get(peer, 0))
+    node.heights[peer] = max(hello.finalized_height, node.heights.get(peer, 0))
+
+    index = node.find_member(peer)
+    if hello.epoch != node.epoch.number or index is None:
+        return
+
+    # A member that holds no batch of the node's lane confirms that the node has forgotten none (D3).
+    if all(owner != node.index for owner, _, _ in hello.have.entries):
+        node.epoch.confirmations.add(index)
+    if previous_epoch is not None and previous_epoch < hello.epoch:
+        greet(node, peer)
+
+
 def on_finalized(node: Node, blocks: Iterable[FinalizedBlock]) -> None:
-    """Queue consecutive final blocks, which may lack their batches."""
+    """Queue consecutive finalized blocks for delivery in order of height, even if they lack their batches (O1)."""
     for block in blocks:
         node.batches |= {batch.digest: batch for batch in block.batches}
         for batch in block.batches:
             lane.on_batch(node, batch)
         if block.header.height > node.newest_header.height and not block.header.is_suffix:
             node.waiting.append(block)
-            lane.check_finalized(node, block.header)
+            lane.detect_unlogged_batch(node, block.header)
         if block.finalization is not None:
             node.record_heights(decode_signers(block.finalization.signer_bitmap), block.header.height)
 
 
 def on_sync_response(node: Node, peer: int, response: messages.SyncResponse) -> None:
-    """Take the blocks of a response, and its shares, certificate and epoch change, which prove themselves (R2, H10)."""
+    """Take the blocks of a sync response, and the shares, certificate and proofs that come with them (R2, H10)."""
     blocks = block_sync.verify_response(node, peer, response)
     for block in response.blocks:
         shares.add_shares(node, peer, block.header.height, block.shares)
+
     if response.first_shares is not None:
         shares.add_shares(node, peer, response.first_shares.height, response.first_shares.shares)
     if response.commitment is not None and response.commitment.epoch == node.epoch.number:
@@ -132,37 +173,57 @@ def on_sync_response(node: Node, peer: int, response: messages.SyncResponse) -> 
         on_head_proof(node, peer, response.head)
     if blocks or response.newest <= node.head.height:
         node.is_lag_known = True
-    for batch in (batch for block in blocks for batch in block.batches):
-        fields = batch.header.epoch, batch.header.lane, batch.header.position, batch.digest, batch.signature
-        evidence.compare(node, SignedDigest(SignatureKind.BATCH_HEADER, *fields))
+
+    for block in blocks:
+        for batch in block.batches:
+            evidence.compare(node, _make_signed_digest(batch, signer=batch.header.lane))
     on_finalized(node, blocks)
 
 
+def _make_signed_digest(batch: Batch, signer: int) -> SignedDigest:
+    """Return a batch's signature in the form in which it is compared to detect a fork of the lane (X5)."""
+    return SignedDigest(
+        kind=SignatureKind.BATCH_HEADER,
+        epoch=batch.header.epoch,
+        signer=signer,
+        number=batch.header.position,
+        digest=batch.digest,
+        signature=batch.signature,
+    )
+
+
 def on_head_proof(node: Node, peer: int, proof: messages.HeadProof) -> None:
-    """Learn how far the chain has come. A block of an unknown epoch only shows whom to ask for epoch changes (R2)."""
+    """Learn from a head proof how far the chain has come (R2, and messages.md, "HeadProof").
+
+    A block of an unknown epoch only shows whom to ask for epoch changes.
+    """
     epochs.store_changes(node, proof.changes)
     is_higher = proof.header.height > node.proven_height and not proof.header.is_suffix
     if proof.header.epoch == len(node.changes) and is_higher:
         proof.finalization.verify(node.genesis.hash, node.committees[-1])
         node.proven_height = proof.header.height
-    node.claims[peer] = max(node.claims.get(peer, 0), proof.header.epoch)
+    node.newest_epochs[peer] = max(node.newest_epochs.get(peer, 0), proof.header.epoch)
 
 
 def receive(node: Node, peer: int, message: messages.Message) -> None:
-    """Handle a message. One of another epoch is dropped, and an invalid one bans its sender (E6, G5)."""
+    """Handle a message. One of another epoch is dropped, and an invalid one bans its sender (E6, R2, C2)."""
     if node.deferred is not None:
         node.deferred += 1
         if node.deferred > MAX_DEFERRED_MESSAGES:
             return
+
     try:
         _dispatch(node, peer, message)
-        if messages.get_epoch(message) == node.epoch.number and (index := node.find_member(peer)) is not None:
-            _dispatch_from_member(node, peer, index, message)
+        if messages.get_epoch(message) == node.epoch.number:
+            index = node.find_member(peer)
+            if index is not None:
+                _dispatch_from_member(node, peer, index, message)
     except InvalidError:
         node.ban(peer)
 
 
 def _dispatch(node: Node, peer: int, message: messages.Message) -> None:
+    """Handle the messages that count whether or not their sender is a member of the node's epoch (E6)."""
     match message:
         case messages.Hello():
             on_hello(node, peer, message)
@@ -187,7 +248,8 @@ def _dispatch(node: Node, peer: int, message: messages.Message) -> None:
         case messages.StateNodes():
             state_sync.on_nodes(node, peer, message)
         case messages.GetEpochChanges(first):
-            node.send(peer, messages.EpochChanges(tuple(node.changes[first:][:32])))
+            changes = node.changes[first : first + serving.MAX_EPOCH_CHANGES]
+            node.send(peer, messages.EpochChanges(tuple(changes)))
         case messages.EpochChanges():
             epochs.on_changes(node, peer, message)
         case (
@@ -216,6 +278,7 @@ def _dispatch(node: Node, peer: int, message: messages.Message) -> None:
 
 
 def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.Message) -> None:
+    """Handle the messages that count only between two members of the epoch that they name (E6)."""
     match message:
         case CommitmentVote():
             commitments.on_vote(node, index, message)
@@ -224,15 +287,16 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.M
             node.waiting_since_ms = node.waiting_since_ms or node.now_ms  # The block lacks its header.
         case SignedDigest():
             evidence.compare(node, message)
-        case Batch(header, signature):
-            node.batches[header.digest] = message
+        case Batch():
+            node.batches[message.digest] = message
             lane.on_batch(node, message)
-            fields = header.epoch, index, header.position, header.digest, signature
-            evidence.observe(node, SignedDigest(SignatureKind.BATCH_HEADER, *fields))
+            evidence.observe(node, _make_signed_digest(message, signer=index))
         case L1Vote():
             node.epoch.l1_votes.setdefault(index, message.signature)
-        case messages.DecryptionShares() if shares.reserve_room(node, index, message):
-            shares.add_shares(node, peer, message.height, [ValidatorShares(index, message.shares)])
+        case messages.DecryptionShares():
+            has_room = shares.reserve_room(node, index, message)
+            if has_room:
+                shares.add_shares(node, peer, message.height, [ValidatorShares(index, message.shares)])
         case RangeVote():
             inbox.on_vote(node, index, message)
         case (
@@ -245,7 +309,6 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.M
             | messages.BlockHeaders()
             | CommitmentCertificate()
             | messages.GetCertificates()
-            | messages.DecryptionShares()
             | messages.LinkReport()
             | messages.ForwardedProposal()
             | messages.GetBatches()
@@ -266,79 +329,122 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.M
 
 
 def find_batches(node: Node, header: BlockHeader) -> tuple[Batch, ...] | None:
-    """Return the batches of the next block, or None if one is missing (O2)."""
-    digests, batches = [tip.digest for tip in header.cut], []
-    for owner, _ in reversed(order_positions(node.committee.seed, header, node.get_parent(node.head))):
-        if digests[owner] not in node.batches:
+    """Return the next block's batches by following parent digests from its tips, or None if one is missing (O2)."""
+    next_digests = [tip.digest for tip in header.cut]
+    positions = order_positions(node.committee.seed, header, node.get_parent(node.head))
+
+    batches = []
+    for owner, _ in reversed(positions):
+        batch = node.batches.get(next_digests[owner])
+        if batch is None:
             return None
-        batches.append(node.batches[digests[owner]])
-        digests[owner] = batches[-1].header.parent
+        batches.append(batch)
+        next_digests[owner] = batch.header.parent
     return tuple(reversed(batches))
 
 
 def execute_next_block(node: Node) -> bool:
-    """Execute and store the next finalized block unless it lacks data, and return whether that happened (O1, H7)."""
+    """Deliver the next finalized block unless it lacks batches or shares, and return whether it ran (O1, H7)."""
     if not node.waiting:
         return False
+
     node.waiting_since_ms = node.waiting_since_ms or node.now_ms
-    if (batches := find_batches(node, node.waiting[0].header)) is None:
+    batches = find_batches(node, node.waiting[0].header)
+    if batches is None:
         return False
-    block, parent = replace(node.waiting[0], batches=batches), node.get_parent(node.head)
+    block = replace(node.waiting[0], batches=batches)
+
     if node.decryption is None:
-        node.decryption, node.waiting_since_ms = node.ledger.begin(block), node.now_ms
+        node.decryption = node.ledger.begin(block)
+        node.waiting_since_ms = node.now_ms
         shares.release_shares(node, node.decryption)
-    if (collected := shares.collect_shares(node, node.decryption)) is None:
+
+    collected = shares.collect_shares(node, node.decryption)
+    if collected is None:
         return False
-    node.head, node.commitment = block.header, node.ledger.finish(node.decryption, collected)
-    node.waiting, node.decryption, node.waiting_since_ms = node.waiting[1:], None, None
+
+    parent = node.get_parent(node.head)
+    node.commitment = node.ledger.finish(node.decryption, collected)
+    node.head = block.header
     node.stored.append(replace(block, shares=tuple(collected)))
-    state = node.ledger.state
-    node.submitted = [item for item in node.submitted if item not in dict(state.items)]
-    inbox.drop_executed(node)
-    commitments.compare_results(node)
-    if is_signed_height(node.head, parent, bool(state.decisions), state.parameters.commitment_interval_ms):
-        node.signed_commitments.append(node.commitment)
-        commitments.sign_commitment(node, node.commitment)
-    if node.attester is not None:
-        node.attester.on_executed(state, parent.time_ms)
+
+    node.waiting = node.waiting[1:]
+    node.decryption = None
+    node.waiting_since_ms = None
+    on_executed(node, parent)
     return True
 
 
+def on_executed(node: Node, parent: BlockHeader) -> None:
+    """Forget the items that the new head has ordered, and sign its commitment if it is at a signed height (E2).
+
+    The node also compares its result with the certified ones, and an executor notes which attestations are due (A13).
+    """
+    state = node.ledger.state
+    ordered = {item for item, _ in state.items}
+    node.submitted = [item for item in node.submitted if item not in ordered]
+    inbox.drop_executed(node)
+
+    commitments.compare_results(node)
+    has_outcomes = bool(state.decisions)
+    if is_signed_height(node.head, parent, has_outcomes, state.parameters.commitment_interval_ms):
+        node.signed_commitments.append(node.commitment)
+        commitments.sign_commitment(node, node.commitment)
+
+    if node.attester is not None:
+        node.attester.on_executed(state, parent.time_ms)
+
+
 def advance(node: Node) -> None:
-    """Do everything that the node's state now calls for."""
+    """Perform, in order, all effects that the rules require after an event (G5)."""
     while execute_next_block(node):
         pass
     commitments.compare_results(node)
+
     epochs.assemble_change(node)
-    if epochs.enter_next_epoch(node):
+    has_entered = epochs.enter_next_epoch(node)
+    if has_entered:
         greet_all(node)
-    node.is_paused &= not node.is_lane_confirmed
+    if node.is_lane_confirmed:
+        node.is_paused = False
+
     inbox.sign_ranges(node)
     inbox.verify_votes(node)
     node.pool.follow_log(node.ledger.state)
     lane.add_items(node)
-    if node.attester is not None and not node.has_alarm:
-        closed_height = node.changes[-1].commitment.height if node.changes else 0
-        lag = (
-            max(node.newest_header.height, node.certified_height, node.proven_height, closed_height) - node.head.height
-        )
-        if node.is_lag_known:
-            node.published += node.attester.sign_votes(node.ledger.state, node.pool, lag)
-        node.published += node.attester.watcher.publish(node.head.height, lag)
+
+    publish_as_executor(node)
     send_requests(node)
 
 
+def publish_as_executor(node: Node) -> None:
+    """Publish an executor's votes once it knows how far it lags (A13), and its uploads as a watcher (W13)."""
+    if node.attester is None or node.has_alarm:
+        return
+
+    closed_height = node.changes[-1].commitment.height if node.changes else 0
+    chain_height = max(node.newest_header.height, node.certified_height, node.proven_height, closed_height)
+    lag = chain_height - node.head.height
+
+    if node.is_lag_known:
+        node.published += node.attester.sign_votes(node.ledger.state, node.pool, lag)
+    node.published += node.attester.watcher.publish(node.head.height, lag)
+
+
 def wait(node: Node, duration_ms: int) -> None:
-    """Let time pass."""
+    """Advance the clock, and let the node act at each timer that expires on the way (G5)."""
     end_ms = node.now_ms + duration_ms
-    while due := [each for each in node.deadlines if node.now_ms < each <= end_ms]:
+    while True:
+        due = [deadline_ms for deadline_ms in node.deadlines if node.now_ms < deadline_ms <= end_ms]
+        if not due:
+            break
         node.now_ms = min(due)
         send_requests(node)
     node.now_ms = end_ms
 
 
 def send_requests(node: Node) -> None:
-    """Send the requests that are due. Nothing else depends on the time."""
+    """Send the due requests for epoch changes, snapshots and blocks (E6, R2). Nothing else depends on the time."""
     state_sync.verify_offers(node)
     epochs.request_changes(node)
     state_sync.request_offers(node)

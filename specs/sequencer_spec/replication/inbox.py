@@ -21,30 +21,40 @@ def read_entries(node: Node, first_index: int, previous_hash: Digest, entries: S
         return
     if previous_hash != inbox_hash:
         stop_bridge(node)
+
     for inbox_range in cut_ranges(entries):
         if not node.is_bridge_stopped and len(node.ranges) < MAX_RANGES:
-            node.ranges.append(InboxBody(0, count, inbox_hash, tuple(inbox_range), ()))
-            count, inbox_hash = _get_end(node.ranges[-1])
+            body = InboxBody(
+                epoch=0,
+                first_index=count,
+                previous_hash=inbox_hash,
+                entries=tuple(inbox_range),
+                signers=(),
+            )
+            node.ranges.append(body)
+            count, inbox_hash = _get_end(body)
 
 
 def drop_executed(node: Node) -> None:
-    """Forget the ranges that the log contains, or stop if it contains other entries (B7)."""
+    """Forget the executed inbox ranges, or stop the bridge if the log has other entries than the L1 (B7)."""
     count, inbox_hash = node.ledger.inbox
     while node.ranges and node.ranges[0].first_index < count:
-        end_index, own_hash = _get_end(node.ranges.pop(0))
-        if end_index >= count and own_hash != inbox_hash:
+        executed = node.ranges.pop(0)
+        if executed.end_index >= count and executed.inbox_hash != inbox_hash:
             stop_bridge(node)
 
 
 def stop_bridge(node: Node) -> None:
-    """Sign no range until the next restart (B7)."""
-    node.is_bridge_stopped, node.ranges = True, []
+    """Stop signing inbox ranges until the next restart, because the L1 has violated its finality (B7)."""
+    node.is_bridge_stopped = True
+    node.ranges = []
 
 
 def sign_ranges(node: Node) -> None:
     """Broadcast a vote on each range that the member has not signed in this epoch (B4)."""
     if not node.may_sign or node.index is None:
         return
+
     votes = node.epoch.range_votes.setdefault(node.index, {})
     for inbox_range in node.ranges:
         end_index, inbox_hash = _get_end(inbox_range)
@@ -55,13 +65,15 @@ def sign_ranges(node: Node) -> None:
 
 
 def list_own_votes(node: Node) -> list[RangeVote]:
-    """Return the member's votes on unexecuted ranges (B4)."""
-    votes = node.epoch.range_votes.get(node.index, {}) if node.index is not None else {}
-    return [votes[end] for end, _ in map(_get_end, node.ranges) if end in votes]
+    """Return the member's votes on unexecuted inbox ranges, which it sends to each peer that connects (B4)."""
+    if node.index is None:
+        return []
+    votes = node.epoch.range_votes.get(node.index, {})
+    return [votes[inbox_range.end_index] for inbox_range in node.ranges if inbox_range.end_index in votes]
 
 
 def on_vote(node: Node, peer: int, vote: RangeVote) -> None:
-    """Keep a peer's highest votes (B4)."""
+    """Store a peer's vote on an inbox range, and keep only that peer's highest votes (B4)."""
     votes = node.epoch.range_votes.setdefault(peer, {})
     votes.setdefault(vote.end_index, vote)
     if len(votes) > MAX_RANGES:
@@ -72,45 +84,70 @@ def verify_votes(node: Node) -> None:
     """Ban the peers whose votes on the ranges of the next item have the right hash and a wrong signature (B4)."""
     entries: list[bytes] = []
     for inbox_range in node.ranges:
-        if not is_range(entries := [*entries, *inbox_range.entries]):
+        entries.extend(inbox_range.entries)
+        if not is_range(entries):
             return
         end_index, inbox_hash = _get_end(inbox_range)
         message = _compute_signing_bytes(node, inbox_range)
         for peer, votes in node.epoch.range_votes.items():
-            vote, key = votes.get(end_index), node.committee.validators[peer].public_key
+            vote = votes.get(end_index)
+            key = node.committee.validators[peer].public_key
             if vote and vote.inbox_hash == inbox_hash and not verify(key, message, vote.signature):
                 del votes[end_index]
                 node.ban(node.committee.validators[peer].id)
 
 
-def make_item(node: Node) -> bytes:
-    """Return the longest INBOX item whose last range has the votes of a quorum, or no bytes (B4)."""
-    item, entries = b"", tuple[bytes, ...]()
+def make_item(node: Node) -> bytes | None:
+    """Return the longest INBOX item whose last range has the votes of a quorum, or None (B4)."""
+    item = None
+    entries: list[bytes] = []
     for inbox_range in node.ranges:
-        if not is_range(entries := entries + inbox_range.entries):
+        entries.extend(inbox_range.entries)
+        if not is_range(entries):
             break
-        end_index, inbox_hash = _get_end(inbox_range)
-        votes = {signer: each.get(end_index) for signer, each in sorted(node.epoch.range_votes.items())}
-        signatures = {
-            signer: vote.signature for signer, vote in votes.items() if vote and vote.inbox_hash == inbox_hash
-        }
+
+        signatures = _collect_signatures(node, inbox_range)
         if node.committee.is_quorum(signatures):
             keys = tuple(node.committee.validators[signer].public_key for signer in signatures)
-            item = encode(
-                InboxItem(InboxBody(node.epoch.number, *node.ledger.inbox, entries, keys), (*signatures.values(),))
+            executed_count, executed_hash = node.ledger.inbox
+            body = InboxBody(
+                epoch=node.epoch.number,
+                first_index=executed_count,
+                previous_hash=executed_hash,
+                entries=tuple(entries),
+                signers=keys,
             )
+            item = encode(InboxItem(body, tuple(signatures.values())))
     return item
 
 
+def _collect_signatures(node: Node, inbox_range: InboxBody) -> dict[int, bytes]:
+    """Return the signatures of the votes that name an inbox range's end and hash, in order of signer (B4)."""
+    end_index, inbox_hash = _get_end(inbox_range)
+    signatures = {}
+    for signer, votes in sorted(node.epoch.range_votes.items()):
+        vote = votes.get(end_index)
+        if vote is not None and vote.inbox_hash == inbox_hash:
+            signatures[signer] = vote.signature
+    return signatures
+
+
 def is_lagging(node: Node) -> bool:
-    """Return whether Ethereum transactions must yield to the inbox (B4)."""
-    entries = [entry for each in node.ranges for entry in each.entries]
-    return bool(make_item(node)) and (len(node.ranges) == MAX_RANGES or not is_range(entries))
+    """Return whether so many inbox ranges wait for execution that Ethereum transactions yield to them (B4)."""
+    if make_item(node) is None:
+        return False
+
+    entries: list[bytes] = []
+    for inbox_range in node.ranges:
+        entries.extend(inbox_range.entries)
+    return len(node.ranges) == MAX_RANGES or not is_range(entries)
 
 
 def _get_end(inbox_range: InboxBody) -> tuple[int, Digest]:
-    return inbox_range.first_index + len(inbox_range.entries), inbox_range.inbox_hash
+    """Return the entry count and the inbox hash after a range (B4)."""
+    return inbox_range.end_index, inbox_range.inbox_hash
 
 
 def _compute_signing_bytes(node: Node, inbox_range: InboxBody) -> bytes:
+    """Return the bytes that a vote on an inbox range signs in the node's current epoch (B4)."""
     return replace(inbox_range, epoch=node.epoch.number).compute_signing_bytes(node.genesis.hash)

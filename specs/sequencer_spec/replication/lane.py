@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import NamedTuple
 
 from sequencer_spec.attestation.lists import is_missing
@@ -22,14 +21,16 @@ from sequencer_spec.replication.node import Node
 from sequencer_spec.types.attestation import ExecutorCertificate
 from sequencer_spec.types.batch import Batch, decode_payload
 from sequencer_spec.types.block import BlockHeader
+from sequencer_spec.types.item import EvmBundle, read_item_kind
 from sequencer_spec.types.primitives import Address, Digest
 from sequencer_spec.types.staking import Accusation, ConsensusOffence
 
-ETHEREUM_KIND = 7
+ACCUSATION_HEIGHTS_PER_RANK = 1
+INBOX_HEIGHTS_PER_RANK = 4
 
 
 class Candidate(NamedTuple):
-    """An item that would take effect, and that validators add by rank."""
+    """An item that would take effect, and that validators add to their lanes by rank (A14, B4, K3)."""
 
     id: bytes
     subject: Digest
@@ -41,14 +42,15 @@ class Candidate(NamedTuple):
 
 
 def on_batch(node: Node, batch: Batch) -> None:
-    """Note the certificates in another validator's batch (A14)."""
+    """Note the executor certificates in another validator's batch, which postpone the node's own turn (A14)."""
     for item in set(decode_payload(batch.payload)):
-        if isinstance(checked := check_item(item, node.ledger.state.genesis), ExecutorCertificate):
+        checked = check_item(item, node.ledger.state.amended_genesis)
+        if isinstance(checked, ExecutorCertificate):
             node.epoch.seen_heights.setdefault(compute_subject(checked.attestation), node.head.height)
 
 
 def list_certificates(node: Node) -> Iterator[Candidate]:
-    """Yield the executor certificates (A14)."""
+    """Yield the executor certificates that the node can form and that the log still lacks (A14)."""
     state = node.ledger.state
     for certificate, since in node.pool.certify_lists(state):
         item = certificate.item_bytes
@@ -62,53 +64,116 @@ def list_certificates(node: Node) -> Iterator[Candidate]:
             is_urgent=deadline - state.tick < node.genesis.min_decide_within,
             since=since,
         )
+
     for certificate in node.pool.certify_reports(state):
         item = certificate.item_bytes
-        yield Candidate(item, compute_subject(certificate.attestation), item, HEIGHTS_PER_RANK)
+        subject = compute_subject(certificate.attestation)
+        yield Candidate(id=item, subject=subject, item=item, heights_per_rank=HEIGHTS_PER_RANK)
 
 
 def list_accusations(node: Node, accuser: Address) -> Iterator[Candidate]:
-    """Yield an accusation of each other account that one would slash, with the first evidence against it (K3)."""
+    """Yield an accusation for each held equivocation that would slash an account other than the accuser (K3)."""
     state = node.ledger.state
-    for each in (each for each in node.evidence if isinstance(each, Equivocation)):
-        offender = node.committees[each.epoch].validators[each.signer]
-        offence = ConsensusOffence(offender.public_key, each.rule, each.epoch, each.number, each.first, each.second)
+    for evidence in node.evidence:
+        if not isinstance(evidence, Equivocation):
+            continue
+
+        offender = node.committees[evidence.epoch].validators[evidence.signer]
+        offence = ConsensusOffence(
+            key=offender.public_key,
+            rule=evidence.rule,
+            epoch=evidence.epoch,
+            number=evidence.number,
+            first=evidence.first,
+            second=evidence.second,
+        )
         accusation = Accusation(accuser, offence)
-        with suppress(Revert):
+        try:
             state.staking.copy().slash(accusation, dict(state.fee_balances), state.block, state.system_state)
-            if offender.account != accuser:
-                yield Candidate(offender.account, offender.account, accusation.item_bytes, 1)
+        except Revert:
+            continue
+
+        if offender.account != accuser:
+            yield Candidate(
+                id=offender.account,
+                subject=offender.account,
+                item=accusation.item_bytes,
+                heights_per_rank=ACCUSATION_HEIGHTS_PER_RANK,
+            )
+
+
+def list_candidates(node: Node, index: int) -> list[Candidate]:
+    """Return the items that a validator adds by rank: certificates (A14), accusations (K3) and the inbox (B4)."""
+    accuser = node.committee.validators[index].account
+    candidates = [*list_certificates(node), *list_accusations(node, accuser)]
+
+    inbox_item = inbox.make_item(node)
+    if inbox_item is not None:
+        _, executed_hash = node.ledger.inbox
+        candidates.append(
+            Candidate(id=executed_hash, subject=executed_hash, item=inbox_item, heights_per_rank=INBOX_HEIGHTS_PER_RANK)
+        )
+    return candidates
 
 
 def add_items(node: Node) -> None:
     """Queue the items that are due, and put the queue in the lane once a quorum has confirmed its tip (D3)."""
-    epoch, index, height = node.epoch, node.index, node.head.height
-    if index is None or not node.may_sign:
+    if node.index is None or not node.may_sign:
         return
-    candidates = [*list_certificates(node), *list_accusations(node, node.committee.validators[index].account)]
-    if item := inbox.make_item(node):
-        candidates.append(Candidate(node.ledger.inbox[1], node.ledger.inbox[1], item, 4))
-    epoch.first_heights = {each.id: epoch.first_heights.get(each.id, height) for each in candidates}
-    for each in candidates:
-        rank = compute_rank(Includer(node.committee.size, index, epoch.number, 0), each.subject)
-        since = epoch.first_heights[each.id] if each.since is None else each.since
-        due = since + rank * each.heights_per_rank
-        if rank > 0 and each.subject in epoch.seen_heights:
-            due = max(due, epoch.seen_heights[each.subject] + SEEN_HEIGHTS)
-        is_new = each.id not in epoch.added and (each.subject, height) not in epoch.added.values()
-        if is_new and (each.is_urgent or height >= due):
-            epoch.added[each.id] = each.subject, height
-            epoch.queued.append(each.item)
-    for item in node.submitted:
-        is_new = item not in epoch.queued and (epoch.number, item) not in node.lane  # O5
-        if is_new and not (item[1] == ETHEREUM_KIND and inbox.is_lagging(node)):
-            epoch.queued.append(item)
+
+    queue_ranked_items(node, node.index)
+    queue_client_items(node)
+
     if node.is_lane_confirmed:
+        epoch = node.epoch
         node.lane += [(epoch.number, item) for item in epoch.queued[epoch.batched :]]
         epoch.batched = len(epoch.queued)
 
 
-def check_finalized(node: Node, header: BlockHeader) -> None:
+def queue_ranked_items(node: Node, index: int) -> None:
+    """Queue the items that are urgent or due at the validator's rank, at most one per subject and height (A14)."""
+    epoch = node.epoch
+    height = node.head.height
+    candidates = list_candidates(node, index)
+    epoch.first_heights = {candidate.id: epoch.first_heights.get(candidate.id, height) for candidate in candidates}
+
+    for candidate in candidates:
+        if candidate.id in epoch.added or (candidate.subject, height) in epoch.added.values():
+            continue
+        if candidate.is_urgent or height >= compute_due_height(node, index, candidate):
+            epoch.added[candidate.id] = (candidate.subject, height)
+            epoch.queued.append(candidate.item)
+
+
+def compute_due_height(node: Node, index: int, candidate: Candidate) -> int:
+    """Return the height at which a validator's rank lets it add an item, which is later if another has (A14)."""
+    epoch = node.epoch
+    includer = Includer(validators=node.committee.size, index=index, epoch=epoch.number, min_decide_within=0)
+    rank = compute_rank(includer, candidate.subject)
+
+    first_height = epoch.first_heights[candidate.id] if candidate.since is None else candidate.since
+    due_height = first_height + rank * candidate.heights_per_rank
+    if rank > 0 and candidate.subject in epoch.seen_heights:
+        return max(due_height, epoch.seen_heights[candidate.subject] + SEEN_HEIGHTS)
+    return due_height
+
+
+def queue_client_items(node: Node) -> None:
+    """Queue each client's item once per epoch (O5, E5). Ethereum transactions wait while the inbox lags (B4)."""
+    epoch = node.epoch
+    for item in node.submitted:
+        if item in epoch.queued or (epoch.number, item) in node.lane:
+            continue
+        if read_item_kind(item) == EvmBundle.KIND and inbox.is_lagging(node):
+            continue
+        epoch.queued.append(item)
+
+
+def detect_unlogged_batch(node: Node, header: BlockHeader) -> None:
     """Become an observer if a final block orders a batch of this validator, which has created none (D3)."""
-    if node.index is not None and node.may_sign and header.cut[node.index].position > 0:
-        node.is_observer |= all(epoch != header.epoch for epoch, _ in node.lane)
+    if node.index is None or not node.may_sign or header.cut[node.index].position == 0:
+        return
+
+    has_created_batch = any(epoch == header.epoch for epoch, _ in node.lane)
+    if not has_created_batch:
+        node.is_observer = True

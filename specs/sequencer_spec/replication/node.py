@@ -28,10 +28,17 @@ from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import InboxBody, RangeVote
 from sequencer_spec.types.primitives import Digest, Epoch, Height
 
+CONNECT_WAIT_MS = 1_000
+"""The first round of state sync waits this long for all validators to connect (R2)."""
+FIRST_PAUSE_MS = 1_000
+"""The pause after the first failed round of state sync (R2)."""
+MAX_RESUME_AGE_MS = 10_000
+"""A validator whose newest block is older at startup first waits to hear from a quorum (D3)."""
+
 
 @dataclass(frozen=True)
 class Settings:
-    """What the operator has provided."""
+    """The keys and settings that the operator has provided, such as a trusted epoch (E13) and a last one (U1)."""
 
     secret_key: bytes = b""
     l1_key: bytes = b""
@@ -47,15 +54,16 @@ class Settings:
 
 @dataclass
 class Rotation:
-    """Requests that go to one peer at a time."""
+    """The state of requests for blocks or epoch changes, which go to one peer at a time (R2, E6)."""
 
     last: int = -1
     deadline_ms: int | None = None
     """When the open request to `last` times out, if there is one."""
 
-    def advance(self, peers: Iterable[int]) -> None:
-        """Turn to the next of the peers."""
-        self.last = min(peers, key=lambda peer: (peer <= self.last, peer))
+    def advance(self, peers: Collection[int]) -> None:
+        """Direct the next request to the peer with the next higher id, or after the last to the first (R2, E6)."""
+        later = [peer for peer in peers if peer > self.last]
+        self.last = min(later or peers)
 
 
 @dataclass
@@ -77,7 +85,7 @@ class BlockSync(Rotation):
 
 @dataclass
 class Download:
-    """The requests for a snapshot or a large state, of which one is open at a time."""
+    """The requests for a snapshot or a large state, of which the model has one open at a time (R2)."""
 
     timeouts: dict[int, int]
     """The remaining providers in the order of their turns, each with its consecutive timeouts."""
@@ -112,8 +120,9 @@ class Backoff:
     next_ms: int
     """The earliest start of the next round. The first also starts once all validators are connected."""
     rounds: int = 0
-    pause_ms: int = 1_000
+    pause_ms: int = FIRST_PAUSE_MS
     factor: int = 1
+    """The multiplier of the waits for responses and of the deadlines."""
     slow_until_ms: dict[int, int] = field(default_factory=dict)
     excluded_until_ms: dict[int, int] = field(default_factory=dict)
     offences: Counter[int] = field(default_factory=Counter)
@@ -121,7 +130,7 @@ class Backoff:
 
 @dataclass
 class EpochState:
-    """What a node forgets when it enters an epoch."""
+    """The state that a node discards when it enters the next epoch (E5)."""
 
     number: Epoch = 0
     had_ended: bool = False
@@ -139,7 +148,7 @@ class EpochState:
     """By validator and end index."""
     signed: dict[tuple[int, int, int], SignedDigest] = field(default_factory=dict)
     """The first signature on a commitment or batch, by kind, signer and number."""
-    report_times: dict[int, list[int]] = field(default_factory=dict)
+    sharing_times_ms: dict[int, list[int]] = field(default_factory=dict)
     confirmations: set[int] = field(default_factory=set)
     """The members whose HELLOs have reported no unknown batch of the node's lane (D3)."""
     first_heights: dict[bytes, Height] = field(default_factory=dict)
@@ -153,25 +162,31 @@ class EpochState:
 
 
 class Node:
-    """A node that starts from the genesis."""
+    """The store, the memory and the sent messages of a node that starts from the genesis (R1)."""
 
     def __init__(self, genesis: Genesis, settings: Settings, start_ms: int) -> None:
-        self.genesis, self.settings, self.now_ms = genesis, settings, start_ms
+        """Start a node for the first time, with an empty store and vote log (D1)."""
+        self.genesis = genesis
+        self.settings = settings
+        self.now_ms = start_ms
         self.deadlines: set[int] = set()
         self.sent: list[tuple[int, Any]] = []
         self.published: list[ExecutorVote | Bundle] = []
         self.banned: set[int] = set()
         self.lane: list[tuple[Epoch, bytes]] = []
         """All items that the node has put in batches."""
-        self.has_alarm, self.is_observer, self.logged_epoch = False, settings.is_observer, 0
+        self.has_alarm = False
+        self.is_observer = settings.is_observer
+        self.logged_epoch = 0
         self.client_chain = Chain()
         self.clear_store()
         self.clear_memory()
 
     def clear_store(self) -> None:
-        """Forget what the block store holds."""
+        """Reset the block store to the genesis, as at the first start or after the loss of the store (D1)."""
         self.ledger = Ledger(self.genesis)
-        self.head, self.commitment = self.genesis.header, self.ledger.commitments[0]
+        self.head = self.genesis.header
+        self.commitment = self.ledger.commitments[0]
         self.stored: list[FinalizedBlock] = []
         self.signed_commitments: list[Commitment] = []
         """Those of the signed heights among the stored blocks."""
@@ -191,20 +206,25 @@ class Node:
         self.peers: dict[int, Epoch | None] = {}
         """The connected peers, with the epoch of their latest HELLO."""
         self.heights: dict[int, Height] = {}
-        self.claims: dict[int, Epoch] = {}
+        self.newest_epochs: dict[int, Epoch] = {}
         """The newest epoch that each peer has named."""
         self.proven_height: Height = 0
         """The height of the highest valid head proof."""
         self.is_lag_known = False
         """Whether a peer has reported on the chain since the node started or installed a snapshot (A13)."""
+
         self.waiting: list[FinalizedBlock] = []
         """The finalized blocks above the head."""
         self.decryption: Decryption | None = None
         """Set while the first waiting block lacks shares."""
         self.waiting_since_ms: int | None = None
         """Since when it has lacked its header, batches or shares."""
-        self.block_sync, self.state_sync, self.epoch_sync = BlockSync(), StateSync(), Rotation()
-        self.backoff = Backoff(self.now_ms + 1_000)
+
+        self.block_sync = BlockSync()
+        self.state_sync = StateSync()
+        self.epoch_sync = Rotation()
+        self.backoff = Backoff(next_ms=self.now_ms + CONNECT_WAIT_MS)
+
         self.ranges: list[InboxBody] = []
         """Those that the node has read from the L1 and not executed."""
         self.is_bridge_stopped = False
@@ -215,61 +235,77 @@ class Node:
         self.take_seat(self.head.epoch)
 
     def take_seat(self, epoch: Epoch) -> None:
-        """Enter an epoch at startup or with a new key. An old block may be that of a backup (D3)."""
-        self.is_paused = self.now_ms - self.head.time_ms > 10_000
+        """Enter an epoch at startup or with a new key, and pause if the newest block may be from a backup (D3)."""
+        self.is_paused = self.now_ms - self.head.time_ms > MAX_RESUME_AGE_MS
         self.enter(epoch)
 
     def enter(self, epoch: Epoch) -> None:
-        """Enter an epoch, and find the node's index in its committee."""
+        """Enter an epoch with fresh state, and note whether it is known to have ended already (E5, E6)."""
         self.epoch = EpochState(epoch, had_ended=epoch < max(len(self.changes), self.logged_epoch))
         self.logged_epoch = max(self.logged_epoch, epoch)
-        key = self.settings.secret_key and get_public_key(self.settings.secret_key)
-        self.index = next((i for i, each in enumerate(self.committee.validators) if each.public_key == key), None)
-        self.block_sync.deadline_ms, self.block_sync.late, self.block_sync.proven = None, set(), {}
+        self.index = self.find_own_index()
+
+        self.block_sync.deadline_ms = None
+        self.block_sync.late = set()
+        self.block_sync.proven = {}
+
+    def find_own_index(self) -> int | None:
+        """Return the index of the node's consensus key in the current committee, or None if it is no member (E1)."""
+        if not self.settings.secret_key:
+            return None
+
+        public_key = get_public_key(self.settings.secret_key)
+        for index, validator in enumerate(self.committee.validators):
+            if validator.public_key == public_key:
+                return index
+        return None
 
     def has_passed(self, deadline_ms: int) -> bool:
-        """Return whether the time has come. If not, the node acts again when it does."""
+        """Return whether the clock has reached a deadline, and set a timer for it if not (G5)."""
         if deadline_ms > self.now_ms:
             self.deadlines.add(deadline_ms)
         return deadline_ms <= self.now_ms
 
     def find_member(self, peer: int) -> int | None:
-        """Return a peer's index if both nodes are members (E6)."""
-        ids = [each.id for each in self.committee.validators]
+        """Return a peer's index if both nodes are members of the current epoch, and otherwise None (E6)."""
+        ids = [validator.id for validator in self.committee.validators]
         return ids.index(peer) if self.index is not None and peer in ids else None
 
     def get_power(self, peers: Collection[int]) -> int:
-        """Return the power of peers in the newest known committee."""
-        return sum(each.power for each in self.committees[-1].validators if each.id in peers)
+        """Return the power of peers in the newest known committee, by which state sync weighs them (R2)."""
+        return sum(validator.power for validator in self.committees[-1].validators if validator.id in peers)
 
     def is_weak_quorum(self, peers: Collection[int]) -> bool:
+        """Return whether peers have more power than may be faulty in the newest known committee (G1, R2)."""
         return self.get_power(peers) > self.committees[-1].fault_power
 
     def record_heights(self, signers: Iterable[int], height: Height) -> None:
-        """Note that the connected ones among these members have reached a height (R2)."""
+        """Learn from a certificate that its connected signers have reached a height, and may be ahead (R2)."""
         for peer in {self.committee.validators[signer].id for signer in signers} & self.peers.keys():
             self.heights[peer] = max(height, self.heights.get(peer, 0))
 
     def get_digest(self, height: Height) -> Digest | None:
-        """Return the digest of the node's own commitment, if it has executed that height."""
+        """Return the digest of the node's own commitment, if it has executed that height (E2)."""
         return self.ledger.commitments[height].digest if height < len(self.ledger.commitments) else None
 
     @property
     def certified_height(self) -> Height:
+        """The height of the newest commitment certificate, or 0 if there is none (E2)."""
         return self.certificate.height if self.certificate else 0
 
     @property
     def pruned(self) -> set[int]:
-        """The peers that have pruned the next block."""
+        """The peers that have reported the next block as pruned, which block sync skips (R2)."""
         return {peer for peer, oldest in self.block_sync.oldest.items() if oldest > self.head.height + 1}
 
     @property
     def is_following(self) -> bool:
-        """Whether the node syncs continuously (E6)."""
+        """Whether the node syncs blocks continuously, as it is no member or knows that its epoch has ended (E6)."""
         return self.index is None or len(self.changes) > self.epoch.number
 
     @property
     def is_lane_confirmed(self) -> bool:
+        """Whether a quorum has reported that it holds no batch that this validator has forgotten (D3)."""
         return self.index is not None and self.committee.is_quorum({self.index, *self.epoch.confirmations})
 
     def get_parent(self, header: BlockHeader) -> BlockHeader:
@@ -278,42 +314,50 @@ class Node:
 
     @property
     def committee(self) -> Committee:
+        """The committee of the node's current epoch (E1)."""
         return self.committees[self.epoch.number]
 
     @property
     def newest_header(self) -> BlockHeader:
+        """The header of the newest known finalized block, which may still wait for delivery (O1)."""
         return self.waiting[-1].header if self.waiting else self.head
 
     @property
     def is_closed(self) -> bool:
-        """Whether the node has executed the closing block of its epoch."""
+        """Whether the node has executed the closing block of its epoch (E3)."""
         return self.head.is_closing and self.head.epoch == self.epoch.number
 
     @property
     def is_before_trust(self) -> bool:
         """Whether the node has yet to accept the end of its trusted epoch (E13)."""
-        return self.settings.trust is not None and len(self.changes) <= self.settings.trust[0]
+        if self.settings.trust is None:
+            return False
+        trusted_epoch, _ = self.settings.trust
+        return len(self.changes) <= trusted_epoch
 
     @property
     def may_sign(self) -> bool:
-        """D1, E2 and E6."""
+        """Whether the node is a member that is no observer (D1), has no alarm (E2) and is in a live epoch (E6)."""
         is_barred = self.is_observer or self.has_alarm or self.epoch.had_ended
         return self.index is not None and not is_barred
 
     def send(self, peer: int, *messages: Any) -> None:
+        """Record the effect of sending messages to one peer, in order (G5)."""
         self.sent += [(peer, message) for message in messages]
 
     def broadcast(self, message: Any) -> None:
+        """Record the effect of sending a message to every connected peer (G5)."""
         self.sent += [(peer, message) for peer in self.peers]
 
     def ban(self, peer: int) -> None:
+        """Ban and disconnect a peer that has sent an invalid message (R2, C2, and p2p.md, "Transport")."""
         self.banned.add(peer)
         self.disconnect(peer)
 
     def disconnect(self, peer: int) -> None:
-        """Forget a peer, and abandon the requests to it."""
+        """Forget a disconnected peer, and abandon the requests for blocks, snapshots and epoch changes (R2, E6)."""
         self.peers.pop(peer, None)
-        self.claims.pop(peer, None)
+        self.newest_epochs.pop(peer, None)
         self.heights.pop(peer, None)
         self.block_sync.oldest.pop(peer, None)
         self.block_sync.late.discard(peer)
@@ -323,5 +367,7 @@ class Node:
             self.state_sync.download.timeouts.pop(peer, None)
         if self.epoch_sync.last == peer:
             self.epoch_sync.deadline_ms = None
+
         if self.block_sync.last == peer:
-            self.block_sync.deadline_ms, self.block_sync.switch_ms = None, 0
+            self.block_sync.deadline_ms = None
+            self.block_sync.switch_ms = 0

@@ -21,93 +21,140 @@ from sequencer_spec.peer_messages import (
     StateNodes,
 )
 from sequencer_spec.replication.inbox import drop_executed
-from sequencer_spec.replication.lane import check_finalized
+from sequencer_spec.replication.lane import detect_unlogged_batch
 from sequencer_spec.replication.ledger import Ledger
-from sequencer_spec.replication.node import Download, Node, StateSync
+from sequencer_spec.replication.node import FIRST_PAUSE_MS, Download, Node, StateSync
 from sequencer_spec.snapshots import Snapshot, verify_snapshot
-from sequencer_spec.types.genesis import GETH_VM, Security
-from sequencer_spec.types.primitives import Digest, Epoch, Height, StateKey, StateValue, StoredValue
+from sequencer_spec.state_tree import BRANCH_CHILDREN
+from sequencer_spec.types.genesis import VMS_WITH_CLIENTS, Security
+from sequencer_spec.types.primitives import (
+    DIGEST_BYTES,
+    SYSTEM_NAMESPACE,
+    Digest,
+    Epoch,
+    Height,
+    StateKey,
+    StateValue,
+    StoredValue,
+)
 
 OFFER_TIMEOUT_MS = 2_000
-REQUEST_TIMEOUT_MS, MAX_TIMEOUTS = 2_000, 3
-DOWNLOAD_MS, MS_PER_CHUNK = 10_000, 500
+REQUEST_TIMEOUT_MS = 2_000
+MAX_TIMEOUTS = 3
+DOWNLOAD_MS = 10_000
+MS_PER_CHUNK = 500
 BLOCK_SYNC_PAUSE_MS = 2_000
 MAX_OPEN_REQUESTS = 8
 PENALTY_MS = 60_000
+MAX_EXCLUSION_MS = 3_600_000
+MAX_PAUSE_MS = 4_000
+MAX_WAIT_FACTOR = 8
+MAX_REQUESTED_NODES = 1_024
 
 
 def list_trusted_epochs(node: Node) -> list[Epoch]:
     """Return those of the node's own epoch and the one after its trusted epoch that are still trusted (E9, E13)."""
-    epochs, parameters = [node.epoch.number], node.genesis.parameters
+    epochs = [node.epoch.number]
+    parameters = node.genesis.parameters
     if node.settings.trust is not None and not node.is_before_trust:
-        epochs.append(node.settings.trust[0] + 1)
+        trusted_epoch, _ = node.settings.trust
+        epochs.append(trusted_epoch + 1)
+
     if node.genesis.founding_time_ms <= DEVELOPMENT_TIME_MS:
         return epochs
-    starts = [node.genesis.time_ms, *(change.commitment.time_ms for change in node.changes)]
-    period_ms = parameters.epoch_ms + parameters.unbonding_ms * 2 // 3
-    return [epoch for epoch in epochs if node.now_ms < starts[epoch] + period_ms]
+    start_times_ms = [node.genesis.time_ms, *(change.commitment.time_ms for change in node.changes)]
+    period_ms = parameters.epoch_ms + parameters.trusting_period_ms
+    return [epoch for epoch in epochs if node.now_ms < start_times_ms[epoch] + period_ms]
 
 
 def is_pruned(node: Node) -> bool:
     """Return whether a weak quorum has pruned the next block, or all peers that may have had it (R2, H10)."""
+    pruned = node.pruned
+    if not pruned:
+        return False
+
     sources = {peer for peer in node.peers if node.is_following or node.heights.get(peer, 0) > node.head.height}
+    if sources.issubset(pruned):
+        return True
+
     # A watcher tries all its peers. How long it waits for a slow one is its own choice, which no case tests (W13).
     optimistic = [rollup.id for rollup in node.genesis.rollups if rollup.security is Security.OPTIMISTIC]
     is_watcher = node.attester is not None and node.attester.seat.rollup in optimistic
-    return bool(node.pruned) and (sources <= node.pruned or (node.is_weak_quorum(node.pruned) and not is_watcher))
+    return node.is_weak_quorum(pruned) and not is_watcher
 
 
 def is_needed(node: Node) -> bool:
-    """Return whether the node looks for a snapshot."""
-    limit = node.head.height + node.genesis.parameters.retain_heights
-    is_behind = node.is_weak_quorum([peer for peer, height in node.heights.items() if height >= limit])
-    is_new = node.index is None and not node.backoff.rounds
-    is_allowed = not (node.is_before_trust or node.has_alarm) and bool(list_trusted_epochs(node))
-    return is_allowed and (is_pruned(node) or (node.attester is None and (is_behind or is_new)))
+    """Return whether the node needs state sync, as its next block is pruned, it is far behind or it is new (R2)."""
+    if node.is_before_trust or node.has_alarm or not list_trusted_epochs(node):
+        return False
+    if is_pruned(node):
+        return True
+    if node.attester is not None:  # An executor takes a snapshot only if blocks are pruned (A49).
+        return False
+
+    far_height = node.head.height + node.genesis.parameters.retain_heights
+    far_ahead = [peer for peer, height in node.heights.items() if height >= far_height]
+    is_new_follower = node.index is None and node.backoff.rounds == 0
+    return node.is_weak_quorum(far_ahead) or is_new_follower
 
 
 def pauses_block_sync(node: Node) -> bool:
-    """Return whether the first round is about to start, or one is running that the node can rely on."""
+    """Return whether block sync waits for a running round of state sync, or for the first one to start (R2).
+
+    Block sync resumes in parallel after a while if no weak quorum offers the chosen manifest.
+    """
     sync = node.state_sync
     if sync.deadline_ms is None:
-        return not node.backoff.rounds and is_needed(node) and not is_pruned(node)
-    is_doubtful = sync.download and not is_pruned(node) and not node.is_weak_quorum(sync.providers)
-    return not (is_doubtful and node.has_passed(sync.chosen_ms + BLOCK_SYNC_PAUSE_MS))
+        return node.backoff.rounds == 0 and is_needed(node) and not is_pruned(node)
+    if sync.download is None or is_pruned(node) or node.is_weak_quorum(sync.providers):
+        return True
+    return not node.has_passed(sync.chosen_ms + BLOCK_SYNC_PAUSE_MS)
 
 
 def request_offers(node: Node) -> None:
-    """Start a round with the peers that are not excluded."""
-    sync, backoff = node.state_sync, node.backoff
-    has_all_peers = len(node.peers) >= node.committee.size - (node.index is not None)
-    if (
-        sync.deadline_ms is None
-        and is_needed(node)
-        and ((has_all_peers and not backoff.rounds) or node.has_passed(backoff.next_ms))
-    ):
-        sync.awaited = {peer for peer in node.peers if node.has_passed(backoff.excluded_until_ms.get(peer, 0))}
-        for peer in sync.awaited:
-            node.send(peer, GetSnapshot(node.head.height))
-        if sync.awaited:
-            sync.deadline_ms = node.now_ms + OFFER_TIMEOUT_MS * backoff.factor
-            backoff.rounds += 1
+    """Start a round of state sync when one is due, by requesting a snapshot from all peers not excluded (R2)."""
+    sync = node.state_sync
+    backoff = node.backoff
+    if sync.deadline_ms is not None or not is_needed(node):
+        return
+
+    other_validators = node.committee.size if node.index is None else node.committee.size - 1
+    may_start_early = backoff.rounds == 0 and len(node.peers) >= other_validators
+    if not may_start_early and not node.has_passed(backoff.next_ms):
+        return
+
+    sync.awaited = {peer for peer in node.peers if node.has_passed(backoff.excluded_until_ms.get(peer, 0))}
+    for peer in sync.awaited:
+        node.send(peer, GetSnapshot(node.head.height))
+    if sync.awaited:
+        sync.deadline_ms = node.now_ms + OFFER_TIMEOUT_MS * backoff.factor
+        backoff.rounds += 1
 
 
 def on_offer(node: Node, peer: int, offer: SnapshotOffer) -> None:
-    """Keep a requested offer unless its epoch is too old to be trusted (E13)."""
-    sync, manifest = node.state_sync, offer.manifest
+    """Keep a requested snapshot offer unless its epoch is too old to be trusted (E13)."""
+    sync = node.state_sync
+    manifest = offer.manifest
     if manifest is not None:
-        node.claims[peer] = max(manifest.header.epoch, node.claims.get(peer, 0))
+        node.newest_epochs[peer] = max(manifest.header.epoch, node.newest_epochs.get(peer, 0))
         if peer in sync.awaited and any(epoch <= manifest.header.epoch for epoch in list_trusted_epochs(node)):
             sync.unverified[peer] = manifest
     sync.awaited.discard(peer)
 
 
 def verify_offers(node: Node) -> None:
-    """Verify the offers whose committees are known by now (E6)."""
+    """Verify the snapshot offers whose committees are known by now, and postpone the others (E6).
+
+    The sender of an invalid offer is banned and excluded from state sync (R2).
+    """
     sync = node.state_sync
-    for peer in [peer for peer, manifest in sync.unverified.items() if manifest.header.epoch < len(node.committees)]:
+    for peer, manifest in list(sync.unverified.items()):
+        if manifest.header.epoch >= len(node.committees):
+            continue
+
+        del sync.unverified[peer]
         try:
-            verify_manifest(node, manifest := sync.unverified.pop(peer))
+            verify_manifest(node, manifest)
             sync.offers[peer] = manifest
         except InvalidError:
             _exclude(node, peer)
@@ -115,7 +162,8 @@ def verify_offers(node: Node) -> None:
 
 def verify_manifest(node: Node, manifest: SnapshotManifest) -> None:
     """Check that the committee of the snapshot's epoch has certified the commitment of its header (R2, E6)."""
-    header, committee = manifest.header, node.committees[manifest.header.epoch]
+    header = manifest.header
+    committee = node.committees[manifest.header.epoch]
     first = manifest.chain.verify(node.genesis)
     require((first.height, first.block_digest) == (header.height, header.digest), "wrong header")
     require(all(parent.epoch == child.epoch for parent, child in pairwise(manifest.chain.commitments)), "wrong epoch")
@@ -124,27 +172,36 @@ def verify_manifest(node: Node, manifest: SnapshotManifest) -> None:
 
 
 def choose_offer(node: Node) -> None:
-    """Once all peers have responded or the time is up, choose the snapshot that the most power offers."""
-    sync, backoff = node.state_sync, node.backoff
-    late = sync.awaited | sync.unverified.keys()
-    if sync.deadline_ms is None or sync.chosen or (late and not node.has_passed(sync.deadline_ms)):
+    """Choose the snapshot that the most power offers, once all peers have responded or the time is up (R2)."""
+    sync = node.state_sync
+    if sync.deadline_ms is None or sync.chosen is not None:
         return
-    if late and not node.is_weak_quorum(node.peers.keys() - late):
-        backoff.factor = min(2 * backoff.factor, 8)
-    lowest = node.head.height + (1 if is_pruned(node) else node.genesis.parameters.retain_heights)
 
-    def rank(manifest: SnapshotManifest) -> tuple[int, int]:
-        peers = [peer for peer, each in sync.offers.items() if each == manifest]
-        return node.get_power(
-            [peer for peer in peers if node.now_ms >= backoff.slow_until_ms.get(peer, 0)]
-        ), manifest.header.height
+    outstanding = sync.awaited | sync.unverified.keys()
+    if outstanding:
+        if not node.has_passed(sync.deadline_ms):
+            return
+        if not node.is_weak_quorum(node.peers.keys() - outstanding):
+            _double_waits(node)
 
-    if useful := [manifest for manifest in sync.offers.values() if manifest.header.height >= lowest]:
-        sync.chosen, sync.chosen_ms = max(useful, key=rank), node.now_ms
-        sync.providers = sorted(peer for peer, manifest in sync.offers.items() if manifest == sync.chosen)
-        _start_download(node, GetSnapshotChunk(sync.chosen.header.height, 0))
-    else:
+    min_distance = 1 if is_pruned(node) else node.genesis.parameters.retain_heights
+    min_height = node.head.height + min_distance
+    useful = [manifest for manifest in sync.offers.values() if manifest.header.height >= min_height]
+    if not useful:
         end_round(node)
+        return
+
+    sync.chosen = max(useful, key=lambda manifest: rank_manifest(node, manifest))
+    sync.chosen_ms = node.now_ms
+    sync.providers = sorted(peer for peer, manifest in sync.offers.items() if manifest == sync.chosen)
+    _start_download(node, GetSnapshotChunk(sync.chosen.header.height, index=0))
+
+
+def rank_manifest(node: Node, manifest: SnapshotManifest) -> tuple[int, Height]:
+    """Return what makes a snapshot preferable: the power of its providers, except slow ones, then its height (R2)."""
+    providers = [peer for peer, offered in node.state_sync.offers.items() if offered == manifest]
+    counted = [peer for peer in providers if node.now_ms >= node.backoff.slow_until_ms.get(peer, 0)]
+    return node.get_power(counted), manifest.header.height
 
 
 def count_first_requests(node: Node) -> int:
@@ -154,17 +211,22 @@ def count_first_requests(node: Node) -> int:
 
 
 def continue_download(node: Node) -> None:
-    """Send the request to the next provider unless it is open, or give up if the providers are too slow."""
-    download, backoff = node.state_sync.download, node.backoff
+    """Request a snapshot's next part from the next provider, or end the round if the providers are too slow (R2)."""
+    download = node.state_sync.download
+    backoff = node.backoff
     if download is None:
         return
+
     if download.asked in download.timeouts and node.has_passed(download.timeout_ms):
-        if (count := download.timeouts.pop(download.asked) + 1) < MAX_TIMEOUTS:
-            download.timeouts[download.asked] = count
+        timeout_count = download.timeouts.pop(download.asked) + 1
+        if timeout_count < MAX_TIMEOUTS:  # The provider gets another turn after all others.
+            download.timeouts[download.asked] = timeout_count
         download.asked = None
+
     if not download.timeouts or node.has_passed(download.deadline_ms):
-        backoff.slow_until_ms |= dict.fromkeys(node.state_sync.providers, node.now_ms + PENALTY_MS)
-        backoff.factor = min(2 * backoff.factor, 8)
+        for peer in node.state_sync.providers:
+            backoff.slow_until_ms[peer] = node.now_ms + PENALTY_MS
+        _double_waits(node)
         end_round(node)
     elif download.asked not in download.timeouts:
         download.asked = next(iter(download.timeouts))
@@ -174,70 +236,110 @@ def continue_download(node: Node) -> None:
 
 
 def on_chunk(node: Node, peer: int, chunk: SnapshotChunk) -> None:
-    """Check a requested chunk against the manifest, and then request the next one or check the snapshot."""
-    sync, manifest, download = node.state_sync, node.state_sync.chosen, node.state_sync.download
-    if (
-        not manifest
-        or not download
-        or (download.asked, download.request) != (peer, GetSnapshotChunk(chunk.height, chunk.index))
-    ):
+    """Check a requested chunk against the manifest, and then request the next one or check the snapshot (R2)."""
+    sync = node.state_sync
+    manifest = sync.chosen
+    download = sync.download
+    if manifest is None or download is None:
         return
+    if peer != download.asked or download.request != GetSnapshotChunk(chunk.height, chunk.index):
+        return
+
     is_valid = hash_tagged(Tag.SNAPSHOT_CHUNK, chunk.data) == manifest.chunks[chunk.index]
-    if _close_request(node, download, peer, bool(chunk.data), is_valid):
-        sync.chunks.append(chunk.data)
-        download.request = GetSnapshotChunk(chunk.height, chunk.index + 1)
-        download.deadline_ms += MS_PER_CHUNK * node.backoff.factor
-        if len(sync.chunks) == len(manifest.chunks):
-            check_download(node, manifest, download)
+    is_useful = _close_request(node, download, peer, has_data=bool(chunk.data), is_valid=is_valid)
+    if not is_useful:
+        return
+
+    sync.chunks.append(chunk.data)
+    download.request = GetSnapshotChunk(chunk.height, chunk.index + 1)
+    download.deadline_ms += MS_PER_CHUNK * node.backoff.factor
+    if len(sync.chunks) == len(manifest.chunks):
+        check_download(node, manifest, download)
 
 
 def on_nodes(node: Node, peer: int, response: StateNodes) -> None:
-    """Check requested nodes against the digests in their parents, and continue the download (R2)."""
-    manifest, download = node.state_sync.chosen, node.state_sync.download
-    if not manifest or not download or not isinstance(request := download.request, GetStateNodes):
+    """Check the tree nodes of a large state against the digests in their parents, and continue the download (R2)."""
+    manifest = node.state_sync.chosen
+    download = node.state_sync.download
+    if manifest is None or download is None or not isinstance(download.request, GetStateNodes):
         return
-    if (peer, response.request) == (download.asked, sha256(encode(request)).digest()):
-        digests = [sha256(each).digest() for each in response.preimages]
-        is_valid = digests == [digest for _, digest in request.nodes[: len(digests)]]
-        if _close_request(node, download, peer, bool(digests), is_valid):
-            node.preimages.update(zip(digests, response.preimages, strict=True))
-            check_download(node, manifest, download)
+    if peer != download.asked or response.request != sha256(encode(download.request)).digest():
+        return
+
+    digests = [sha256(preimage).digest() for preimage in response.preimages]
+    requested = [digest for _, digest in download.request.nodes]
+    is_valid = digests == requested[: len(digests)]
+    is_useful = _close_request(node, download, peer, has_data=bool(digests), is_valid=is_valid)
+    if is_useful:
+        node.preimages.update(zip(digests, response.preimages, strict=True))
+        check_download(node, manifest, download)
 
 
 def read_tree(
     preimages: Mapping[Digest, bytes], path: bytes, digest: Digest, state: dict[str, StateValue]
 ) -> list[tuple[bytes, Digest]]:
-    """Add a subtree's downloaded entries to `state`, and return its missing nodes."""
-    if digest not in preimages:
-        return [] if digest == ZERO_DIGEST else [(path, digest)]
-    if (preimage := preimages[digest]).startswith(Tag.STATE_BUCKET.value):
-        state.update(decode(preimage.removeprefix(Tag.STATE_BUCKET.value), tuple[tuple[StateKey, StoredValue], ...]))
+    """Add the downloaded entries of a large state's subtree to `state`, and return its missing tree nodes (R2)."""
+    if digest == ZERO_DIGEST:
         return []
-    body = preimage.removeprefix(Tag.STATE_NODE.value)
-    return [each for i in range(16) for each in read_tree(preimages, path + bytes([i]), body[32 * i :][:32], state)]
+    if digest not in preimages:
+        return [(path, digest)]
+
+    preimage = preimages[digest]
+    if preimage.startswith(Tag.STATE_BUCKET.value):
+        entries = preimage.removeprefix(Tag.STATE_BUCKET.value)
+        state.update(decode(entries, tuple[tuple[StateKey, StoredValue], ...]))
+        return []
+
+    children = preimage.removeprefix(Tag.STATE_NODE.value)
+    missing = []
+    for digit in range(BRANCH_CHILDREN):
+        child = children[DIGEST_BYTES * digit : DIGEST_BYTES * (digit + 1)]
+        missing += read_tree(preimages, path + bytes([digit]), child, state)
+    return missing
 
 
 def find_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
-    """Return the next request for a large state, if any. The system state is first, and has the sizes of all (A28)."""
-    system = snapshot.states.get(0, {})
-    for each in snapshot.namespaces:
-        limit = node.settings.max_inline_bytes
-        if isinstance(each.state, bytes) and (each.namespace == 0 or get_stored_size(system, each.namespace) > limit):
-            missing = read_tree(node.preimages, b"", each.state, {} if each.namespace else system)
+    """Return the next request for the tree nodes of a snapshot's large states, or None if all are complete (R2).
+
+    The system state is first, because it has the sizes of all states (A28). The baseline is last.
+    """
+    system = snapshot.states.get(SYSTEM_NAMESPACE, {})
+    max_inline_bytes = node.settings.max_inline_bytes
+
+    for element in snapshot.namespaces:
+        is_system = element.namespace == SYSTEM_NAMESPACE
+        is_large = get_stored_size(system, element.namespace) > max_inline_bytes
+        if isinstance(element.state, bytes) and (is_system or is_large):
+            missing = read_tree(node.preimages, path=b"", digest=element.state, state=system if is_system else {})
             if missing:
-                return GetStateNodes(snapshot.decided[-1][0].height, each.namespace, tuple(missing[:1_024]))
-        if size := get_stored_size(system, each.namespace):
-            require(isinstance(each.state, bytes) == (size > limit), "the snapshot is not canonical")
+                return GetStateNodes(snapshot.height, element.namespace, tuple(missing[:MAX_REQUESTED_NODES]))
+
+        size = get_stored_size(system, element.namespace)  # That of a large system state is known only now.
+        if size > 0:
+            has_only_root = isinstance(element.state, bytes)
+            require(has_only_root == (size > max_inline_bytes), "the snapshot is not canonical")
+
     require(system.get("baseline") == snapshot.baseline.root, "wrong baseline")
+    return find_baseline_request(node, snapshot)
+
+
+def find_baseline_request(node: Node, snapshot: Snapshot) -> GetStateNodes | None:
+    """Return the next request for the tree nodes of a large state in a snapshot's baseline, if any (R2, S12)."""
     for namespace, size, state in snapshot.baseline.states:
-        require(isinstance(state, bytes) == (size > node.settings.max_inline_bytes), "the snapshot is not canonical")
-        if isinstance(state, bytes) and (missing := read_tree(node.preimages, b"", state, {})):
-            return GetStateNodes(snapshot.decided[-1][0].height, namespace, tuple(missing[:1_024]))
+        is_large = size > node.settings.max_inline_bytes
+        require(isinstance(state, bytes) == is_large, "the snapshot is not canonical")
+        if isinstance(state, bytes):
+            missing = read_tree(node.preimages, path=b"", digest=state, state={})
+            if missing:
+                return GetStateNodes(snapshot.height, namespace, tuple(missing[:MAX_REQUESTED_NODES]))
     return None
 
 
 def check_download(node: Node, manifest: SnapshotManifest, download: Download) -> None:
-    """Request what the snapshot lacks, or ban all of its providers if it does not match the roots (R2)."""
+    """Request what the snapshot lacks, or ban all of its providers if it does not match the roots (R2).
+
+    A complete snapshot is installed, unless an executor still needs the state of its rollup (A49).
+    """
     sync = node.state_sync
     try:
         snapshot = verify_snapshot(b"".join(sync.chunks), manifest.chain.commitments[0])
@@ -247,8 +349,10 @@ def check_download(node: Node, manifest: SnapshotManifest, download: Download) -
         for peer in sync.providers:
             _exclude(node, peer)
         return
+
     if request is None:
-        sync.download, sync.needed_state = None, find_needed_state(node, snapshot)
+        sync.download = None
+        sync.needed_state = find_needed_state(node, snapshot)
         if sync.needed_state is None:
             install(node)
     elif isinstance(download.request, GetStateNodes) and download.request.namespace == request.namespace:
@@ -258,61 +362,105 @@ def check_download(node: Node, manifest: SnapshotManifest, download: Download) -
 
 
 def find_needed_state(node: Node, snapshot: Snapshot) -> tuple[Height, Digest | None] | None:
-    """Return which state an executor must download, or None if it keeps its own (A49)."""
-    state, rollup, height = node.ledger.state, node.client.rollup, node.head.height
+    """Return which state of its rollup an executor must download after state sync, or None to keep its own (A49).
+
+    The result is the lowest acceptable height, and the certified root if that covers the rollup's latest change.
+    """
+    state = node.ledger.state
+    rollup = node.client.rollup
+    height = node.head.height
     if node.attester is None or rollup in state.frozen:
         return None
-    changed, certified = (int(snapshot.states[0].get(f"{name}/{rollup}", 0)) for name in ("changed", "certified"))
-    if state.rollups.vms.get(rollup) == GETH_VM and (height < changed or not node.client.is_at_rest(state)):
-        changed = snapshot.decided[-1][0].height
-    roots = {each.namespace: each.entry.state_root for each in snapshot.namespaces}
-    return None if height >= changed else (changed, roots[rollup] if certified >= changed else None)
+
+    system = snapshot.states[SYSTEM_NAMESPACE]
+    changed_height = int(system.get(f"changed/{rollup}", 0))
+    certified_height = int(system.get(f"certified/{rollup}", 0))
+
+    has_client = state.rollups.vms.get(rollup) in VMS_WITH_CLIENTS
+    if has_client and (height < changed_height or not node.client.is_at_rest(state)):
+        changed_height = snapshot.height
+
+    if height >= changed_height:
+        return None
+    if certified_height < changed_height:
+        return changed_height, None
+    roots = {element.namespace: element.entry.state_root for element in snapshot.namespaces}
+    return changed_height, roots[rollup]
 
 
 def install(node: Node) -> None:
-    """Continue from the verified snapshot, unless the node has overtaken it or raised the alarm (R2)."""
+    """Continue from the verified snapshot, unless the node has overtaken it or raised the alarm (R2).
+
+    The peers that have offered other chunks for the same block are banned.
+    """
     node.deferred = 0
-    sync, manifest = node.state_sync, node.state_sync.chosen
+    sync = node.state_sync
+    manifest = node.state_sync.chosen
     assert manifest is not None
     end_round(node)
     if manifest.header.height <= node.head.height or node.has_alarm:
         return
+
     for peer, other in sync.offers.items():
         if other.header == manifest.header and other.chunks != manifest.chunks:
             _exclude(node, peer)
-    node.backoff = replace(node.backoff, next_ms=node.now_ms, pause_ms=1_000, factor=1)
-    node.head, node.commitment, node.certificate = (
-        manifest.header,
-        manifest.chain.commitments[0],
-        manifest.chain.certificate,
-    )
-    node.stored, node.waiting, node.decryption, node.waiting_since_ms = [], [], None, None
+    node.backoff = replace(node.backoff, next_ms=node.now_ms, pause_ms=FIRST_PAUSE_MS, factor=1)
+    _continue_from(node, manifest)
+
+
+def _continue_from(node: Node, manifest: SnapshotManifest) -> None:
+    """Replace the node's chain with the block of an installed snapshot, and continue as after a restart (R2)."""
+    node.head = manifest.header
+    node.commitment = manifest.chain.commitments[0]
+    node.certificate = manifest.chain.certificate
+    node.stored = []
+    node.waiting = []
+    node.decryption = None
+    node.waiting_since_ms = None
     node.is_lag_known = False
-    node.ledger, before = Ledger(node.genesis), node.epoch
+
+    # The model cannot restore a state from a snapshot, so it executes the skipped blocks instead.
+    node.ledger = Ledger(node.genesis)
     for block in node.settings.history[: node.head.height]:
-        node.ledger.finish(node.ledger.begin(block), block.shares)
+        decryption = node.ledger.begin(block)
+        node.ledger.finish(decryption, block.shares)
+
+    previous = node.epoch
     node.enter(node.head.epoch)
-    if before.number == node.head.epoch:
-        node.epoch.confirmations, node.epoch.range_votes = before.confirmations, before.range_votes
-    check_finalized(node, node.head)
+    if previous.number == node.head.epoch:
+        node.epoch.confirmations = previous.confirmations
+        node.epoch.range_votes = previous.range_votes
+
+    detect_unlogged_batch(node, node.head)
     drop_executed(node)
 
 
 def end_round(node: Node) -> None:
-    """Pause before the next round, and double the next pause."""
-    node.state_sync, backoff = StateSync(), node.backoff
-    backoff.next_ms, backoff.pause_ms = node.now_ms + backoff.pause_ms, min(2 * backoff.pause_ms, 4_000)
+    """End a round of state sync, pause before the next one, and double the following pause (R2)."""
+    node.state_sync = StateSync()
+    backoff = node.backoff
+    backoff.next_ms = node.now_ms + backoff.pause_ms
+    backoff.pause_ms = min(2 * backoff.pause_ms, MAX_PAUSE_MS)
     node.deadlines.add(backoff.next_ms)
 
 
+def _double_waits(node: Node) -> None:
+    """Double the waits and deadlines of state sync after a round in which the peers were too slow (R2)."""
+    node.backoff.factor = min(2 * node.backoff.factor, MAX_WAIT_FACTOR)
+
+
 def _start_download(node: Node, request: GetSnapshotChunk | GetStateNodes) -> None:
+    """Start to download a snapshot or a large state from the connected providers, with a new deadline (R2)."""
     sync = node.state_sync
     timeouts = {peer: 0 for peer in sync.providers if peer in sync.offers}
     sync.download = Download(timeouts, node.now_ms + DOWNLOAD_MS * node.backoff.factor, request)
 
 
 def _close_request(node: Node, download: Download, peer: int, has_data: bool, is_valid: bool) -> bool:
-    """Return whether a response is of use. Only then does its sender get another turn."""
+    """Close a request for a snapshot's chunk or tree nodes, and return whether the response has valid data (R2).
+
+    Only then does the provider get another turn. One that has sent invalid data is also excluded.
+    """
     del download.timeouts[peer]
     download.asked = None
     if has_data and is_valid:
@@ -323,6 +471,8 @@ def _close_request(node: Node, download: Download, peer: int, has_data: bool, is
 
 
 def _exclude(node: Node, peer: int) -> None:
-    node.backoff.excluded_until_ms[peer] = node.now_ms + min(PENALTY_MS << node.backoff.offences[peer], 3_600_000)
+    """Ban a peer that has sent invalid data, and exclude it from state sync for twice as long as last time (R2)."""
+    exclusion_ms = min(PENALTY_MS * 2 ** node.backoff.offences[peer], MAX_EXCLUSION_MS)
+    node.backoff.excluded_until_ms[peer] = node.now_ms + exclusion_ms
     node.backoff.offences[peer] += 1
     node.ban(peer)

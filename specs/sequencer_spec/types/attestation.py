@@ -16,6 +16,7 @@ from sequencer_spec.types.steps import MAX_SEGMENT_STEPS, Applied, StepResult
 MAX_LISTED_VERDICTS = 128
 
 LegOutput: TypeAlias = tuple[LegIndex, Identifier, U64]
+"""The index of a leg in its bundle, and the name and the amount of one of its outputs."""
 AncestorOutcome: TypeAlias = tuple[Digest, Status, Digest]
 """The id, status and assumption of an item on which a verdict directly depends."""
 ExecutorBitmap: TypeAlias = Annotated[bytes, Range(0, MAX_EXECUTORS // 8)]
@@ -31,15 +32,18 @@ class Verdict(enum.IntEnum):
 
 @dataclass(frozen=True)
 class _Attestation:
+    """The fields that every attestation starts with ("Attestations")."""
+
     rollup: RollupId
     height: Height
 
     @property
     def digest(self) -> Digest:
+        """The digest that executors sign ("Attestations")."""
         return hash_tagged(Tag.ATTESTATION, encode(self))
 
     def to_fields(self) -> tuple[object, ...]:
-        """Return the array without its kind, as in an item."""
+        """Return the attestation's array without its kind, as the item of an executor certificate holds it ("Item")."""
         return to_array(self)[1:]
 
 
@@ -56,10 +60,12 @@ class BundleVerdict:
 
     @property
     def digest(self) -> Digest:
+        """The digest that stands for this verdict in the digest of a list ("VerdictList")."""
         return hash_tagged(Tag.ATTESTATION, encode((VerdictList.KIND, *to_array(self))))
 
     def validate(self) -> None:
-        require(is_ascending(output[:2] for output in self.outputs), "outputs must be strictly ascending")
+        """Check that the outputs ascend, that only a NO has a reason, and only a YES outputs ("BundleVerdict")."""
+        require(is_ascending((leg, name) for leg, name, _ in self.outputs), "outputs must be strictly ascending")
         if self.verdict == Verdict.YES:
             require(not self.reason, "a YES has no reason")
         else:
@@ -78,21 +84,23 @@ class VerdictList(_Attestation):
 
     @property
     def digest(self) -> Digest:
-        return self.compute_digest(self.revision, ())
+        """The digest that the executor signs, which does not depend on the order of the verdicts ("VerdictList")."""
+        return self.compute_digest(self.revision, omitted=())
 
     def compute_digest(self, revision: int, omitted: Iterable[Digest]) -> Digest:
-        """Return the digest of a revision that has these verdicts and those with the `omitted` digests."""
+        """Return the digest of a revision of the list that also has the `omitted` verdicts ("VerdictList")."""
         digests = sorted([*(verdict.digest for verdict in self.verdicts), *omitted])
         return hash_tagged(Tag.ATTESTATION, encode((self.KIND, self.rollup, self.height, self.part, revision, digests)))
 
     def validate(self) -> None:
+        """Check that all verdicts are of the list's rollup and on different bundles ("VerdictList")."""
         require(all(verdict.rollup == self.rollup for verdict in self.verdicts), "a list is of one rollup")
         bundle_ids = {verdict.bundle_id for verdict in self.verdicts}
         require(len(bundle_ids) == len(self.verdicts), "a list has one verdict per bundle")
 
 
 class ListDifference(NamedTuple):
-    """The revision that one executor has signed, and the digests of its verdicts that a certificate leaves out."""
+    """The revision that an executor signed, and the digests of verdicts that a certificate omits ("VerdictList")."""
 
     revision: U32
     omitted: Annotated[tuple[Digest, ...], Range(0, MAX_LISTED_VERDICTS)]
@@ -118,6 +126,7 @@ class RootAttestation(_Attestation):
     receipt_root: Digest
 
     def validate(self) -> None:
+        """Check that the resolved height is not above the attested one ("RootAttestation")."""
         require(self.resolved_height <= self.height, "resolved_height must be at most height")
 
 
@@ -131,8 +140,12 @@ class Assertion(_Attestation):
     results: Annotated[tuple[StepResult, ...], Range(1, MAX_SEGMENT_STEPS)]
 
     def get_root(self, count: int) -> Digest:
-        """Return the asserted state root after the first `count` steps."""
-        return [self.start_root, *(each.root for each in self.results[:count] if isinstance(each, Applied))][-1]
+        """Return the asserted state root after the first `count` steps, of which void ones change nothing (W10)."""
+        root = self.start_root
+        for result in self.results[:count]:
+            if isinstance(result, Applied):
+                root = result.root
+        return root
 
 
 Attestation: TypeAlias = VerdictList | HeartbeatAttestation | RootAttestation | Assertion
@@ -140,17 +153,23 @@ Attestation: TypeAlias = VerdictList | HeartbeatAttestation | RootAttestation | 
 
 def compute_attestation_signing_bytes(genesis_hash: Digest, attestation: Attestation) -> bytes:
     """Return the bytes that an executor signs (G2)."""
-    return compute_signing_bytes(genesis_hash, 0, SignatureKind.EXECUTOR, attestation.height, attestation.digest)
+    return compute_signing_bytes(
+        genesis_hash=genesis_hash,
+        epoch=0,
+        kind=SignatureKind.EXECUTOR,
+        number=attestation.height,
+        digest=attestation.digest,
+    )
 
 
 def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[LegOutput]) -> Digest:
-    """Return the hash of a verdict's premises (A9)."""
+    """Return the hash of the ancestors' outcomes and the inputs that a verdict assumes (A9)."""
     return hash_tagged(Tag.ASSUMPTION, encode((sorted(ancestors), sorted(inputs))))
 
 
 @dataclass(frozen=True)
 class ExecutorVote:
-    """One executor's signed attestation."""
+    """One executor's signed attestation ("ExecutorVote")."""
 
     attestation: Attestation
     executor: Annotated[int, Range(0, MAX_EXECUTORS - 1)]
@@ -159,7 +178,7 @@ class ExecutorVote:
 
 @dataclass(frozen=True)
 class ExecutorCertificate:
-    """An attestation with the signatures of several executors. It is encoded as an item or as a proof file."""
+    """An attestation with the signatures of several executors, which is encoded as an item or a proof file (A9)."""
 
     attestation: Attestation
     signers: tuple[int, ...]
@@ -169,15 +188,17 @@ class ExecutorCertificate:
 
     @property
     def item_bytes(self) -> bytes:
+        """The encoding of the certificate as an entry of the log ("Item")."""
         body = (self.attestation.to_fields(), encode_signers(self.signers), self.differences)
         return encode((self.attestation.KIND, body, self.signatures))
 
     @property
     def verdicts(self) -> tuple[BundleVerdict, ...]:
+        """The certified verdicts, of which only a list has any (A14)."""
         return self.attestation.verdicts if isinstance(self.attestation, VerdictList) else ()
 
     def check_differences(self) -> None:
-        """Raise `DecodeError` unless the differences fit the attestation and the signers."""
+        """Raise `DecodeError` unless the differences fit the attestation and the signers ("VerdictList")."""
         if not self.differences:
             return
         is_first_list = isinstance(self.attestation, VerdictList) and self.attestation.revision == 0
@@ -187,23 +208,31 @@ class ExecutorCertificate:
             require(len(self.verdicts) + len(omitted) <= MAX_LISTED_VERDICTS, "a signed list is too long", DecodeError)
 
     def list_signing_bytes(self, genesis_hash: Digest) -> list[bytes]:
-        """Return the message that each signer must have signed."""
+        """Return the message that each signer must have signed, given its difference from the list ("VerdictList")."""
         attestation = self.attestation
         if not self.differences or not isinstance(attestation, VerdictList):
             return [compute_attestation_signing_bytes(genesis_hash, attestation)] * len(self.signers)
+
         digests = [attestation.compute_digest(revision, omitted) for revision, omitted in self.differences]
         return [
-            compute_signing_bytes(genesis_hash, 0, SignatureKind.EXECUTOR, attestation.height, digest)
+            compute_signing_bytes(
+                genesis_hash=genesis_hash,
+                epoch=0,
+                kind=SignatureKind.EXECUTOR,
+                number=attestation.height,
+                digest=digest,
+            )
             for digest in digests
         ]
 
     def select(self, bundle_ids: Collection[Digest]) -> Self:
-        """Return a certificate with the same signatures that shows only the verdicts on these bundles."""
+        """Return a certificate with the same signatures that omits the verdicts on other bundles ("VerdictList")."""
         assert isinstance(self.attestation, VerdictList)
         kept = tuple(verdict for verdict in self.verdicts if verdict.bundle_id in bundle_ids)
         dropped = [verdict.digest for verdict in self.verdicts if verdict not in kept]
         if not dropped:
             return self
+
         previous = self.differences or [ListDifference(self.attestation.revision, ())] * len(self.signers)
         differences = [ListDifference(revision, tuple(sorted([*omitted, *dropped]))) for revision, omitted in previous]
         attestation = replace(self.attestation, revision=0, verdicts=kept)
@@ -217,10 +246,14 @@ def combine_votes(votes: Iterable[ExecutorVote]) -> ExecutorCertificate:
     signatures = tuple(vote.signature for vote in ordered)
     if len({vote.attestation.digest for vote in ordered}) == 1:
         return ExecutorCertificate(ordered[0].attestation, signers, signatures)
+
     lists = [vote.attestation for vote in ordered if isinstance(vote.attestation, VerdictList)]
-    common = tuple(verdict for verdict in lists[0].verdicts if all(verdict in signed.verdicts for signed in lists))
+    common = lists[0].verdicts
+    for verdict_list in lists[1:]:
+        common = tuple(verdict for verdict in common if verdict in verdict_list.verdicts)
+
     differences = []
-    for signed in lists:
-        omitted = sorted(verdict.digest for verdict in signed.verdicts if verdict not in common)
-        differences.append(ListDifference(signed.revision, tuple(omitted)))
+    for verdict_list in lists:
+        omitted = sorted(verdict.digest for verdict in verdict_list.verdicts if verdict not in common)
+        differences.append(ListDifference(verdict_list.revision, tuple(omitted)))
     return ExecutorCertificate(replace(lists[0], revision=0, verdicts=common), signers, signatures, tuple(differences))

@@ -18,7 +18,7 @@ FLAG_LAGGING = 8
 
 
 class Tip(NamedTuple):
-    """The newest batch of a lane that a block includes."""
+    """The newest batch of a lane that a block includes ("BlockHeader")."""
 
     position: Position
     digest: Digest
@@ -29,7 +29,7 @@ Cut: TypeAlias = tuple[Tip, ...]
 
 @dataclass(frozen=True)
 class BlockHeader:
-    """The value on which consensus agrees."""
+    """The value on which consensus agrees ("BlockHeader")."""
 
     epoch: Epoch
     view: View
@@ -42,6 +42,7 @@ class BlockHeader:
 
     @cached_property
     def digest(self) -> Digest:
+        """The block digest, which proposals and votes sign ("Hashes")."""
         return hash_tagged(Tag.BLOCK, encode(self))
 
     @property
@@ -63,7 +64,16 @@ class BlockHeader:
 def make_base_header(closing: BlockHeader, lanes: int) -> BlockHeader:
     """Return the header from which the epoch after this closing block starts (E5)."""
     cut = (Tip(0, ZERO_DIGEST),) * lanes
-    return BlockHeader(closing.epoch + 1, 0, closing.height, 0, closing.digest, closing.time_ms, 0, cut)
+    return BlockHeader(
+        epoch=closing.epoch + 1,
+        view=0,
+        height=closing.height,
+        parent_view=0,
+        parent_digest=closing.digest,
+        time_ms=closing.time_ms,
+        flags=0,
+        cut=cut,
+    )
 
 
 def compute_flags(parent: BlockHeader, time_ms: int, closing_time_ms: int) -> int:
@@ -75,7 +85,7 @@ def compute_flags(parent: BlockHeader, time_ms: int, closing_time_ms: int) -> in
 
 @dataclass(frozen=True)
 class Proposal:
-    """A header that the leader of its view has signed."""
+    """A header that the leader of its view has signed (V2)."""
 
     header: BlockHeader
     justification: Annotated[tuple[Certificate, ...], Range(0, 64)]

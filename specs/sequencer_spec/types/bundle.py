@@ -37,7 +37,7 @@ Deps: TypeAlias = Annotated[tuple[Digest, ...], Range(0, 16)]
 
 @dataclass(frozen=True)
 class Equals:
-    """The key holds exactly `value`, or is absent if `value` is None."""
+    """The key holds exactly `value`, or is absent if `value` is None ("Condition")."""
 
     KIND: ClassVar = 1
     key: StateKey
@@ -46,7 +46,7 @@ class Equals:
 
 @dataclass(frozen=True)
 class AtLeast:
-    """The key holds an amount of at least `low`."""
+    """The key holds an amount of at least `low` ("Condition")."""
 
     KIND: ClassVar = 2
     key: StateKey
@@ -55,7 +55,7 @@ class AtLeast:
 
 @dataclass(frozen=True)
 class InRange:
-    """The key holds an amount in `low`..`high`."""
+    """The key holds an amount in `low`..`high` ("Condition")."""
 
     KIND: ClassVar = 3
     key: StateKey
@@ -65,7 +65,7 @@ class InRange:
 
 @dataclass(frozen=True)
 class NonceIs:
-    """The account's nonce on this rollup equals `nonce`."""
+    """The account's nonce on this rollup equals `nonce` ("Condition")."""
 
     KIND: ClassVar = 4
     account: Address
@@ -74,7 +74,7 @@ class NonceIs:
 
 @dataclass(frozen=True)
 class HeightWindow:
-    """The height of the including block is in `low`..`high`."""
+    """The height of the including block is in `low`..`high` ("Condition")."""
 
     KIND: ClassVar = 5
     low: Height
@@ -83,7 +83,7 @@ class HeightWindow:
 
 @dataclass(frozen=True)
 class TimeWindow:
-    """The timestamp of the including block is in `low_ms`..`high_ms`."""
+    """The timestamp of the including block is in `low_ms`..`high_ms` ("Condition")."""
 
     KIND: ClassVar = 6
     low_ms: U64
@@ -108,7 +108,7 @@ Argument: TypeAlias = (
 
 @dataclass(frozen=True)
 class Operation:
-    """A call to a rollup's VM."""
+    """A call to a rollup's VM ("Operation")."""
 
     name: Identifier
     arguments: Annotated[tuple[Argument, ...], Range(0, 8)]
@@ -123,7 +123,7 @@ class AccessMode(enum.IntEnum):
 
 @dataclass(frozen=True)
 class Leg:
-    """The part of a bundle that runs on one rollup."""
+    """The part of a bundle that runs on one rollup ("Leg")."""
 
     rollup: RollupId
     signer: Address
@@ -133,25 +133,49 @@ class Leg:
     entries: Annotated[tuple[Annotated[bytes, Range(1, U64_MAX)], ...], Range(0, 1_024)] = ()
 
     def validate(self) -> None:
+        """Check the order of the access set and the number of output references ("Leg")."""
         require(is_ascending(key for key, _ in self.access or ()), "access keys must be strictly ascending")
         require(len(self.references) <= MAX_REFERENCES_PER_LEG, "too many output references")
 
     @property
     def gas(self) -> int:
         """The declared gas of an Ethereum leg, and 0 for any other leg (A36)."""
-        match self.entries, [(each.name, *each.arguments) for each in self.operations]:
-            case [_, *_], [("transact", int(gas))]:
-                return gas
-            case _:
-                return 0
+        return self._read_gas("transact")
+
+    @property
+    def client_gas(self) -> int:
+        """The declared gas of a client leg, and 0 for any other leg (A58)."""
+        return self._read_gas("execute")
+
+    @property
+    def declared_gas(self) -> int:
+        """The declared gas of an Ethereum leg or a client leg (A36, A58)."""
+        return self.gas + self.client_gas
+
+    def _read_gas(self, operation_name: str) -> int:
+        """Return the declared gas if the leg has entries and only this operation, and otherwise 0 (A36, A58)."""
+        if not self.entries or len(self.operations) != 1:
+            return 0
+
+        operation = self.operations[0]
+        if operation.name != operation_name or len(operation.arguments) != 1:
+            return 0
+        gas = operation.arguments[0]
+        return gas if isinstance(gas, int) else 0
 
     @property
     def references(self) -> list[OutputReference]:
-        """The output references among the arguments, in order."""
-        return [value for each in self.operations for value in each.arguments if isinstance(value, OutputReference)]
+        """The arguments that refer to outputs of other legs, in order (A15)."""
+        references = []
+        for operation in self.operations:
+            for argument in operation.arguments:
+                if isinstance(argument, OutputReference):
+                    references.append(argument)
+        return references
 
     @property
     def digest(self) -> Digest:
+        """The leg digest, through which the bundle id covers this leg (A1)."""
         return hash_tagged(Tag.LEG, encode(self))
 
 
@@ -173,22 +197,24 @@ class Bundle:
 
     @cached_property
     def id(self) -> Digest:
+        """The bundle id, which covers the network, the terms and the digests of all legs (A1)."""
         terms = (self.payer, self.nonce_key, self.sequence, self.valid_from, self.valid_until, self.decide_within)
         legs = [leg.digest for leg in self.legs]
         return hash_tagged(Tag.BUNDLE, self.network_id, encode((*terms, self.deps, legs, self.no_wait, self.max_price)))
 
     @property
     def signing_bytes(self) -> bytes:
+        """The bytes that the payer and the signer of each leg sign (A1)."""
         return compute_client_signing_bytes(self.id)
 
     @property
     def signers(self) -> tuple[Address, ...]:
-        """The distinct accounts that must sign: the payer, then the legs' signers in order of first appearance."""
+        """The distinct accounts that must sign: the payer, then the legs' signers in order ("Item")."""
         return tuple(dict.fromkeys([self.payer, *(leg.signer for leg in self.legs)]))
 
     @property
     def rollups(self) -> tuple[RollupId, ...]:
-        """The distinct rollups of the legs in ascending order."""
+        """The distinct rollups of the legs in ascending order ("Bundle")."""
         return tuple(sorted({leg.rollup for leg in self.legs}))
 
     @property
@@ -199,17 +225,21 @@ class Bundle:
     @property
     def is_encrypted(self) -> bool:
         """Whether this is an encrypted bundle (H4)."""
-        leg = self.legs[0]
-        return leg.rollup == SYSTEM_NAMESPACE and any(each.name == "decrypt" for each in leg.operations[:1])
+        return self._starts_with_system_operation("decrypt")
 
     @property
     def is_control(self) -> bool:
         """Whether this is a test control (A44)."""
-        leg = self.legs[0]
-        return leg.rollup == SYSTEM_NAMESPACE and any(each.name == "control" for each in leg.operations[:1])
+        return self._starts_with_system_operation("control")
 
     @property
     def is_upload(self) -> bool:
         """Whether this is a part of an upload (W8)."""
+        return self._starts_with_system_operation("upload")
+
+    def _starts_with_system_operation(self, name: str) -> bool:
+        """Return whether the first leg is on namespace 0 and has this name as its first operation (A27)."""
         leg = self.legs[0]
-        return leg.rollup == SYSTEM_NAMESPACE and any(each.name == "upload" for each in leg.operations[:1])
+        if leg.rollup != SYSTEM_NAMESPACE or not leg.operations:
+            return False
+        return leg.operations[0].name == name

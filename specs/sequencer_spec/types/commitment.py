@@ -14,7 +14,7 @@ from sequencer_spec.types.primitives import Digest, Epoch, Height, LegIndex, Rol
 
 @dataclass(frozen=True)
 class Commitment:
-    """The result of executing the chain up to `height`."""
+    """The result of executing the chain up to `height` (E2)."""
 
     genesis_hash: Digest
     epoch: Epoch
@@ -32,17 +32,18 @@ class Commitment:
 
     @property
     def is_closing(self) -> bool:
-        """Whether the block closes its epoch (E5)."""
+        """Whether the block closes its epoch, which a non-zero claims root shows (E1)."""
         return self.claims_root != ZERO_DIGEST
 
     @property
     def digest(self) -> Digest:
+        """The commitment digest, which validators sign and the next commitment names as its parent (E2)."""
         return hash_tagged(Tag.COMMITMENT, encode(self))
 
 
 @dataclass(frozen=True)
 class CommitmentVote:
-    """The sending peer's signature on a commitment."""
+    """The sending peer's signature on a commitment (E2)."""
 
     epoch: Epoch
     height: Height
@@ -52,7 +53,7 @@ class CommitmentVote:
 
 @dataclass(frozen=True)
 class CommitmentCertificate:
-    """A quorum's signatures on a commitment."""
+    """A quorum's signatures on a commitment (E2)."""
 
     epoch: Epoch
     height: Height
@@ -61,20 +62,28 @@ class CommitmentCertificate:
     signatures: tuple[Signature, ...]
 
     def validate(self) -> None:
+        """Check that there is one signature per signer ("CommitmentCertificate")."""
         require(len(self.signatures) == len(self.signers), "there must be one signature per signer")
 
     @property
     def signers(self) -> tuple[int, ...]:
+        """The indices of the signing validators in ascending order ("Signer bitmaps")."""
         return decode_signers(self.signer_bitmap)
 
     def verify(self, genesis_hash: Digest, committee: Committee) -> None:
-        """Raise `InvalidError` unless a quorum of the committee signed the commitment."""
-        message = compute_signing_bytes(genesis_hash, self.epoch, SignatureKind.COMMITMENT, self.height, self.digest)
+        """Raise `InvalidError` unless a quorum of the committee signed the commitment (E2)."""
+        message = compute_signing_bytes(
+            genesis_hash=genesis_hash,
+            epoch=self.epoch,
+            kind=SignatureKind.COMMITMENT,
+            number=self.height,
+            digest=self.digest,
+        )
         committee.verify_quorum(self.epoch, self.signers, self.signatures, message)
 
 
 class EnvelopeLeaf(NamedTuple):
-    """An item's leaf in namespace 0."""
+    """An item's leaf in namespace 0 ("Batch root")."""
 
     kind: U64
     item_id: Digest
@@ -90,7 +99,7 @@ class LegLeaf(NamedTuple):
 
 
 class NamespaceEntry(NamedTuple):
-    """An element under the batch root."""
+    """The number and the root of one namespace's leaves in a block ("Batch root")."""
 
     namespace: RollupId
     length: U64
@@ -98,7 +107,7 @@ class NamespaceEntry(NamedTuple):
 
 
 class ExecutionEntry(NamedTuple):
-    """An element under the exec root."""
+    """The state and the receipts of one namespace after a block ("Exec root")."""
 
     namespace: RollupId
     resolved_height: Height
@@ -107,10 +116,14 @@ class ExecutionEntry(NamedTuple):
 
 
 def list_namespace_entries(leaves: Mapping[RollupId, Sequence[bytes]]) -> list[NamespaceEntry]:
-    """Return the elements under the batch root, given the encoded leaves of each namespace."""
-    return [NamespaceEntry(key, len(leaves[key]), compute_root(leaves[key])) for key in sorted(leaves) if leaves[key]]
+    """Return the elements under the batch root, given the encoded leaves of each namespace ("Batch root")."""
+    entries = []
+    for namespace in sorted(leaves):
+        if leaves[namespace]:
+            entries.append(NamespaceEntry(namespace, len(leaves[namespace]), compute_root(leaves[namespace])))
+    return entries
 
 
 def compute_batch_root(leaves: Mapping[RollupId, Sequence[bytes]]) -> Digest:
-    """Return the batch root, given the encoded leaves of each namespace."""
+    """Return the batch root, given the encoded leaves of each namespace ("Batch root")."""
     return compute_root([encode(entry) for entry in list_namespace_entries(leaves)])

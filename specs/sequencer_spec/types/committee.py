@@ -23,10 +23,12 @@ from sequencer_spec.types.primitives import (
     View,
 )
 
+SLOTS_PER_VALIDATOR = 16
+
 
 @dataclass(frozen=True)
 class Validator:
-    """A member of the committee."""
+    """A member of the committee ("Validator")."""
 
     name: Annotated[str, Range(0, 32)]
     public_key: PublicKey
@@ -46,7 +48,7 @@ Validators: TypeAlias = Annotated[tuple[Validator, ...], Range(1, MAX_COMMITTEE_
 
 @dataclass(frozen=True)
 class Committee:
-    """The validators of one epoch in index order."""
+    """The validators of one epoch in index order (E1)."""
 
     epoch: Epoch
     validators: tuple[Validator, ...]
@@ -54,36 +56,40 @@ class Committee:
 
     @property
     def size(self) -> int:
+        """The number n of validators, which is also that of the lanes ("Validator")."""
         return len(self.validators)
 
     @property
     def digest(self) -> Digest:
-        """The validators hash of a commitment."""
+        """The validators hash, by which a commitment names this committee (E1)."""
         return hash_tagged(Tag.VALIDATORS, encode((self.epoch, self.validators)))
 
     @cached_property
     def total_power(self) -> int:
-        """W (G1)."""
+        """The total voting power W (G1)."""
         return self.get_power(range(self.size))
 
     @property
     def fault_power(self) -> int:
-        """F, the largest power below one third of W (G1)."""
+        """The largest tolerated Byzantine power F, which is below one third of W (G1)."""
         return (self.total_power - 1) // 3
 
     def get_power(self, signers: Iterable[ValidatorIndex]) -> int:
+        """Return the voting power of these validators, counting each once (G1)."""
         return sum(self.validators[signer].power for signer in set(signers))
 
     def is_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
+        """Return whether these validators have a power of at least W − F (G1)."""
         return self.get_power(signers) >= self.total_power - self.fault_power
 
     def is_weak_quorum(self, signers: Iterable[ValidatorIndex]) -> bool:
+        """Return whether these validators have a power of at least F + 1, and so include a correct one (G1)."""
         return self.get_power(signers) > self.fault_power
 
     def verify_quorum(
         self, epoch: Epoch, signers: Sequence[ValidatorIndex], signatures: Sequence[Signature], message: bytes
     ) -> None:
-        """Raise `InvalidError` unless a quorum of this committee signed the message."""
+        """Raise `InvalidError` unless a certificate's signers are a quorum and all their signatures are valid (C2)."""
         require(epoch == self.epoch, "the certificate must have the committee's epoch")
         require(all(signer < self.size for signer in signers), "every signer must be in the committee")
         require(self.is_quorum(signers), "the signers must be a quorum")
@@ -94,16 +100,19 @@ class Committee:
     def schedule(self) -> tuple[ValidatorIndex, ...]:
         """One cycle of leaders, chosen by weighted round robin (E7)."""
         order = sorted(range(self.size), key=lambda index: hash_tagged(Tag.SCHEDULE, self.seed, index))
-        priority = dict.fromkeys(order, 0)
+        credit = dict.fromkeys(order, 0)
+
         leaders = []
-        for _ in range(16 * self.size):
+        for _ in range(SLOTS_PER_VALIDATOR * self.size):
             for index in order:
-                priority[index] += self.validators[index].power
-            leaders.append(max(order, key=priority.__getitem__))
-            priority[leaders[-1]] -= self.total_power
+                credit[index] += self.validators[index].power
+            leader = max(order, key=lambda index: credit[index])
+            credit[leader] -= self.total_power
+            leaders.append(leader)
         return tuple(leaders)
 
     def get_leader(self, view: View) -> ValidatorIndex:
+        """Return the validator whose slot in the schedule makes it the leader of a view (E7)."""
         return self.schedule[view % len(self.schedule)]
 
     @cached_property
@@ -117,5 +126,5 @@ class Committee:
 
 
 def make_committee(genesis_hash: Digest, epoch: Epoch, validators: Sequence[Validator]) -> Committee:
-    """Return the committee of an epoch, with the seed that the network id and the epoch determine (E5)."""
+    """Return the committee of an epoch, with the seed that the genesis hash and the epoch determine (E5)."""
     return Committee(epoch, tuple(validators), hash_tagged(Tag.EPOCH_SEED, genesis_hash, epoch))

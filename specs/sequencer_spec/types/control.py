@@ -29,7 +29,7 @@ class ChainSettings(NamedTuple):
 
 @dataclass(frozen=True)
 class TakeSnapshot:
-    """Record the states of all EVM rollups and the clock."""
+    """Record the states of all EVM rollups and the clock (A44)."""
 
     KIND: ClassVar = 1
     id: U64
@@ -37,7 +37,7 @@ class TakeSnapshot:
 
 @dataclass(frozen=True)
 class RestoreSnapshot:
-    """Return to a snapshot, and discard it and all later ones."""
+    """Return to a snapshot, and discard it and all later ones (A44)."""
 
     KIND: ClassVar = 2
     id: U64
@@ -45,7 +45,7 @@ class RestoreSnapshot:
 
 @dataclass(frozen=True)
 class AccountEdit:
-    """The new values of an account. None keeps a field."""
+    """The new values of an account, where None keeps a field (A44)."""
 
     address: EvmAddress
     balance: Annotated[bytes, Range(30, 30)] | None = None
@@ -56,7 +56,7 @@ class AccountEdit:
 
 @dataclass(frozen=True)
 class EditAccounts:
-    """Change accounts in the state of a rollup's latest block."""
+    """Change accounts in the state of a rollup's latest block (A44)."""
 
     KIND: ClassVar = 3
     rollup: U32
@@ -65,7 +65,7 @@ class EditAccounts:
 
 @dataclass(frozen=True)
 class IncreaseTime:
-    """Move the clock forward."""
+    """Move the clock forward (A44)."""
 
     KIND: ClassVar = 4
     duration: Seconds
@@ -73,7 +73,7 @@ class IncreaseTime:
 
 @dataclass(frozen=True)
 class SetTime:
-    """Set the clock. If `is_exact`, it stops until a rollup seals a block."""
+    """Set the clock (A44). If `is_exact`, it stops until a rollup seals a block."""
 
     KIND: ClassVar = 5
     timestamp: Seconds
@@ -82,7 +82,7 @@ class SetTime:
 
 @dataclass(frozen=True)
 class Mine:
-    """Seal empty blocks on every EVM rollup."""
+    """Seal empty blocks on every EVM rollup (A44)."""
 
     KIND: ClassVar = 6
     count: Annotated[int, Range(1, 256)]
@@ -91,7 +91,7 @@ class Mine:
 
 @dataclass(frozen=True)
 class SetMining:
-    """Set the mining mode. An interval of 0 is none."""
+    """Set the mining mode (A44). An interval of 0 turns mining at intervals off."""
 
     KIND: ClassVar = 7
     is_automatic: bool
@@ -99,7 +99,7 @@ class SetMining:
 
 
 class Trigger(IntEnum):
-    """The reason for mining, which determines the rollups that seal a block."""
+    """The reason for mining, which determines the rollups that seal a block (A44)."""
 
     AUTOMATIC = 0
     MANUAL = 1
@@ -108,7 +108,7 @@ class Trigger(IntEnum):
 
 @dataclass(frozen=True)
 class MineItems:
-    """Run items of kind 7 as the last items of the block."""
+    """Run items of kind 7 as the last items of the block (A44)."""
 
     KIND: ClassVar = 8
     items: Annotated[tuple[Annotated[bytes, Range(0, 2**20)], ...], Range(0, 16_384)]
@@ -117,7 +117,7 @@ class MineItems:
 
 @dataclass(frozen=True)
 class SetStep:
-    """Make the clock advance by a step for each block. None lets it run again."""
+    """Make the clock advance by a step for each block (A44). None lets it run again."""
 
     KIND: ClassVar = 9
     step: Seconds | None
@@ -125,7 +125,7 @@ class SetStep:
 
 @dataclass(frozen=True)
 class EditChain:
-    """Change a rollup's chain settings. None keeps a field."""
+    """Change a rollup's chain settings (A44). None keeps a field."""
 
     KIND: ClassVar = 10
     rollup: U32
@@ -136,14 +136,14 @@ class EditChain:
 
 @dataclass(frozen=True)
 class Reset:
-    """Return every EVM rollup to block 0."""
+    """Return every EVM rollup to block 0 (A44)."""
 
     KIND: ClassVar = 11
 
 
 @dataclass(frozen=True)
 class Part:
-    """A piece of a control's encoding."""
+    """A piece of a control's encoding (A44)."""
 
     KIND: ClassVar = 12
     id: U64
@@ -168,7 +168,7 @@ Control: TypeAlias = (
 
 
 def read_control(bundle: Bundle) -> Control | Part:
-    """Return the control of a bundle for which `is_control` holds, or raise `DecodeError`."""
+    """Return the control of a bundle for which `is_control` holds, or raise `DecodeError` (A44)."""
     require(not bundle.legs[0].operations[0].arguments, "a control has no arguments", DecodeError)
     (entry,) = convert(bundle.legs[0].entries, tuple[bytes])
     control: Control | Part = decode(entry, Control | Part)

@@ -17,6 +17,8 @@ from sequencer_spec.types.committee import Committee
 from sequencer_spec.types.primitives import MAX_COMMITTEE_SIZE, Digest, ValidatorIndex
 
 MAX_SHARES = 298
+MIN_PADDED_BYTES = 512
+PADDING_START = b"\x80"
 
 
 @dataclass(frozen=True)
@@ -29,41 +31,50 @@ class ValidatorShares:
 
 @dataclass(frozen=True)
 class ShareAllocation:
-    """The recipients of a committee, and the validator that holds each share."""
+    """The recipients of a committee, and the validator that holds each share (H3)."""
 
     recipients: Recipients
     holders: tuple[ValidatorIndex, ...]
 
     def list_indices(self, validator: ValidatorIndex) -> list[int]:
+        """Return the numbers of the shares that are allocated to a validator (H3)."""
         return [index for index, holder in enumerate(self.holders) if holder == validator]
 
 
 def allocate_shares(committee: Committee) -> ShareAllocation | None:
-    """Return the allocation, or None if a validator lacks a valid encryption key (H3)."""
+    """Allocate decryption shares by voting power, or return None if a validator lacks an encryption key (H3)."""
     validators = committee.validators
-    if not all(is_point(each.encryption_key) for each in validators):
+    if not all(is_point(validator.encryption_key) for validator in validators):
         return None
-    powers = [each.power for each in validators]
+
+    powers = [validator.power for validator in validators]
     for scale in count(committee.size):
         counts = [floor(Fraction(scale * power, committee.total_power) + Fraction(1, 3)) for power in powers]
-        faulty = _bound_faulty_shares(powers, counts, committee.fault_power)
-        if 2 * faulty < sum(counts):
+        faulty_shares = _bound_faulty_shares(powers, counts, committee.fault_power)
+        if 2 * faulty_shares < sum(counts):
             break
-    holders = tuple(validator for validator, shares in enumerate(counts) for _ in range(shares))
+
+    holders = []
+    for index, share_count in enumerate(counts):
+        holders += [index] * share_count
     keys = tuple(validators[holder].encryption_key for holder in holders)
-    return ShareAllocation(Recipients(keys, len(holders) - faulty), holders)
+    return ShareAllocation(Recipients(keys, threshold=len(holders) - faulty_shares), tuple(holders))
 
 
 def _bound_faulty_shares(powers: Sequence[int], counts: Sequence[int], budget: int) -> int:
-    """Spend the budget on power in descending order of shares per unit, and round the shares bought down."""
-    bought = Fraction(0)
-    for rate, power in sorted(zip(map(Fraction, counts, powers), powers, strict=True), reverse=True):
-        bought, budget = bought + rate * min(power, budget), max(0, budget - power)
-    return floor(bought)
+    """Return a bound on the shares that validators with a total power of `budget` can hold (H3, step 2)."""
+    rates = [Fraction(share_count, power) for share_count, power in zip(counts, powers, strict=True)]
+
+    shares = Fraction(0)
+    for shares_per_unit, power in sorted(zip(rates, powers, strict=True), reverse=True):
+        taken = min(power, budget)
+        shares += shares_per_unit * taken
+        budget -= taken
+    return floor(shares)
 
 
 def get_declared_gas(encrypted: Bundle) -> int:
-    """Return the argument of `decrypt`."""
+    """Return the declared gas of an encrypted bundle, which is the argument of `decrypt` (H4)."""
     (gas,) = encrypted.legs[0].operations[0].arguments
     assert isinstance(gas, int)
     return gas
@@ -71,30 +82,32 @@ def get_declared_gas(encrypted: Bundle) -> int:
 
 def compute_label(encrypted: Bundle) -> Digest:
     """Return the label of the bundle's ciphertexts (H4)."""
-    slot, window = (
-        (encrypted.payer, encrypted.nonce_key, encrypted.sequence),
-        (encrypted.valid_from, encrypted.valid_until),
+    public_fields = (
+        encrypted.payer,
+        encrypted.nonce_key,
+        encrypted.sequence,
+        encrypted.valid_from,
+        encrypted.valid_until,
+        get_declared_gas(encrypted),
     )
-    return hash_tagged(
-        Tag.ENCRYPTION_LABEL, encrypted.network_id, encode((*slot, *window, get_declared_gas(encrypted)))
-    )
+    return hash_tagged(Tag.ENCRYPTION_LABEL, encrypted.network_id, encode(public_fields))
 
 
 def compute_payer_marker(encrypted: Bundle) -> Digest:
     """Return the storage key that binds an Ethereum transaction to the encrypted bundle (H5)."""
-    slot = (encrypted.payer, encrypted.nonce_key, encrypted.sequence)
-    return hash_tagged(Tag.PAYER_MARKER, encrypted.network_id, encode(slot))
+    payer_fields = (encrypted.payer, encrypted.nonce_key, encrypted.sequence)
+    return hash_tagged(Tag.PAYER_MARKER, encrypted.network_id, encode(payer_fields))
 
 
 def pad(item: bytes) -> bytes:
-    """Return the message for an item, whose length is a power of two and at least 512 (H5)."""
-    size = 512
+    """Pad a plaintext to a message whose length is a power of two and at least 512 (H5)."""
+    size = MIN_PADDED_BYTES
     while size <= len(item):
         size *= 2
-    return item + b"\x80" + bytes(size - len(item) - 1)
+    return (item + PADDING_START).ljust(size, b"\0")
 
 
 def unpad(message: bytes) -> bytes | None:
-    """Return the item in a message, or None if the padding is invalid (H5)."""
-    item, separator, zeros = message.rpartition(b"\x80")
+    """Return the plaintext in a decrypted message, or None if the padding is invalid (H5)."""
+    item, separator, zeros = message.rpartition(PADDING_START)
     return item if separator and not any(zeros) else None

@@ -2,13 +2,14 @@
 
 import enum
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Annotated, NamedTuple, TypeAlias
 
 from sequencer_spec.encoding import U32, U32_MAX, U64, Pattern, Range, decode, encode, is_ascending, require
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SCHEME, is_valid_public_key
+from sequencer_spec.types.batch import BATCH_OVERHEAD_BYTES, LANE_MEMORY_BYTES
 from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.bundle import MAX_DECIDE_WITHIN
 from sequencer_spec.types.commitment import Commitment
@@ -16,9 +17,11 @@ from sequencer_spec.types.committee import Committee, Validator, make_committee
 from sequencer_spec.types.l1 import L1Config
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import (
+    L1_ADDRESS_BYTES,
     MAX_COMMITTEE_SIZE,
     MAX_EXECUTORS,
     SYSTEM_NAME,
+    SYSTEM_NAMESPACE,
     Address,
     Digest,
     EncryptionKey,
@@ -33,9 +36,15 @@ from sequencer_spec.types.primitives import (
 
 PROTOCOL_VERSION = 19
 MAX_GENESIS_ENTRIES = 120_000
+MIN_GAS_PER_SECOND = 4_000_000
+MAX_GETH_GAS_PER_SECOND = 35_000_000
+MAX_CATCH_UP_TICKS = 7
 DATA_VM = "data"
 EVM_VM = "evm"
 GETH_VM = "geth"
+CLIENT_VM = "client"
+VMS_WITH_CLIENTS = (GETH_VM, CLIENT_VM)
+"""The VMs whose executors drive an execution client (A37)."""
 
 Members: TypeAlias = Annotated[tuple[Validator, ...], Range(1, MAX_COMMITTEE_SIZE)]
 Name: TypeAlias = Annotated[str, Pattern(r"[a-z][a-z0-9-]{0,31}")]
@@ -43,7 +52,7 @@ Name: TypeAlias = Annotated[str, Pattern(r"[a-z][a-z0-9-]{0,31}")]
 
 @dataclass(frozen=True)
 class GenesisValidator:
-    """A validator and the peer ids of its three hosts."""
+    """A validator and the peer ids of its three hosts ("Genesis")."""
 
     name: Name
     public_key: PublicKey
@@ -56,14 +65,24 @@ class GenesisValidator:
     encryption_key: EncryptionKey = b""
 
     def to_validator(self, index: int) -> Validator:
-        """Return the member of the first two committees (E1)."""
-        keys = (self.account or self.public_key, self.l1_address, self.encryption_key)
-        return Validator(self.name, self.public_key, self.power, index, *keys, self.votes, self.data, self.open)
+        """Return this validator as a member of the first two committees, with `index` as its id (E1)."""
+        return Validator(
+            name=self.name,
+            public_key=self.public_key,
+            power=self.power,
+            id=index,
+            account=self.account or self.public_key,
+            l1_address=self.l1_address,
+            encryption_key=self.encryption_key,
+            votes=self.votes,
+            data=self.data,
+            open=self.open,
+        )
 
 
 @dataclass(frozen=True)
 class GenesisExecutor:
-    """An executor of an external rollup."""
+    """An executor of an external rollup ("Genesis")."""
 
     name: Name
     public_key: PublicKey
@@ -71,7 +90,7 @@ class GenesisExecutor:
 
 
 class RollupKind(enum.StrEnum):
-    """Whether every node executes a rollup, or only its executors."""
+    """Whether every node executes a rollup, or only its executors ("Genesis")."""
 
     EMBEDDED = "embedded"
     EXTERNAL = "external"
@@ -95,7 +114,7 @@ class Plugin:
 
 @dataclass(frozen=True)
 class Rollup:
-    """A rollup and its initial state."""
+    """A rollup and its initial state ("Genesis")."""
 
     id: Annotated[int, Range(1, U32_MAX)]
     name: Name
@@ -112,34 +131,66 @@ class Rollup:
     security: Security = Security.ATTESTED
 
     def validate(self) -> None:
+        """Check that the rollup's lists ascend, and that its kind, VM and settings fit together ("Genesis")."""
         is_external = self.kind == RollupKind.EXTERNAL
         require(self.name != SYSTEM_NAME, "the name of namespace 0 is reserved")
         require(is_ascending(key for key, _ in self.state), "state entries must be strictly ascending")
         require(is_ascending(executor.name for executor in self.executors), "executors must be strictly ascending")
         require(bool(self.executors) == is_external, "exactly the external rollups have executors")
-        require(self.vm != (DATA_VM if is_external else GETH_VM), "the VM requires the other kind")
-        require(bool(self.chain_id) == (self.vm in (EVM_VM, GETH_VM)), "exactly the Ethereum rollups have a chain id")
-        require(not self.call_group or (self.vm == EVM_VM and not is_external), "only embedded EVMs have a call group")
-        has_rate = self.is_secured or (self.chain_id and is_external)
-        is_rated = self.gas_per_second >= 4_000_000 if has_rate else self.gas_per_second == 0
-        require(is_rated, "exactly the external Ethereum rollups and the secured rollups have a gas rate")
-        require(not self.is_secured or (is_external and self.vm != GETH_VM), "validators can run a secured rollup")
-        is_payment = self.vm == "transfer" and self.plugin is None
-        require(self.security != Security.VALIDITY or is_payment, "a validity rollup has the VM transfer")
+
+        has_client = self.vm in VMS_WITH_CLIENTS
+        if is_external:
+            require(self.vm != DATA_VM, "the VM requires the other kind")
+        else:
+            require(not has_client, "the VM requires the other kind")
+
+        if self.vm == CLIENT_VM:
+            require(not self.state, "a client has its own genesis")
+
+        is_ethereum = self.vm in (EVM_VM, GETH_VM)
+        require(bool(self.chain_id) == is_ethereum, "exactly the Ethereum rollups have a chain id")
+        if self.call_group != 0:
+            require(self.is_embedded_evm, "only embedded EVMs have a call group")
+        check_gas_rate(self.gas_per_second, self.vm, is_external=is_external, is_secured=self.is_secured)
+
+        if self.is_secured:
+            require(is_external and not has_client, "validators can run a secured rollup")
+        if self.security == Security.VALIDITY:
+            require(self.vm == "transfer" and self.plugin is None, "a validity rollup has the VM transfer")
+
+    @property
+    def is_embedded_evm(self) -> bool:
+        """Whether this is an EVM that every node executes, which takes Ethereum transactions as items (A29)."""
+        return self.vm == EVM_VM and not self.executors
 
     @property
     def is_secured(self) -> bool:
+        """Whether this is an optimistic or a validity rollup (W1)."""
         return self.security != Security.ATTESTED
 
     @property
     def seat_accounts(self) -> list[Address]:
         """The account that owns each executor's seat (A52)."""
-        return [each.account or each.public_key for each in self.executors]
+        return [executor.account or executor.public_key for executor in self.executors]
 
     @property
     def executor_threshold(self) -> int:
-        """f + 1, the fewest signatures in an executor certificate (A9)."""
-        return (len(self.executors) - 1) // 2 + 1
+        """The fewest signatures in an executor certificate, which is f + 1 (A9)."""
+        max_faulty = (len(self.executors) - 1) // 2
+        return max_faulty + 1
+
+
+def check_gas_rate(gas_per_second: int, vm: str, is_external: bool, is_secured: bool) -> None:
+    """Check that a rollup of the genesis or of a registration has the gas rate that its kind needs ("Genesis", A51)."""
+    is_external_ethereum = is_external and vm in (EVM_VM, GETH_VM)
+    if is_external_ethereum or vm == CLIENT_VM or is_secured:
+        is_valid = gas_per_second >= MIN_GAS_PER_SECOND
+    else:
+        is_valid = gas_per_second == 0
+    require(is_valid, "exactly the external Ethereum, the client and the secured rollups have a gas rate")
+
+    if vm == GETH_VM:
+        require(gas_per_second <= MAX_GETH_GAS_PER_SECOND, "a block of geth must fit in 8 MiB")
 
 
 @dataclass(frozen=True)
@@ -153,6 +204,7 @@ class RegistrationRules:
     places: U32 = 256
 
     def validate(self) -> None:
+        """Check that the allowed registrants and the open call groups ascend ("Genesis")."""
         require(is_ascending(self.accounts or ()), "allowed registrants must be strictly ascending")
         require(is_ascending(self.call_groups), "open call groups must be strictly ascending")
 
@@ -185,12 +237,13 @@ class Predecessor:
     is_recovery: bool
 
     def validate(self) -> None:
+        """Check that a continuation follows a closing block, unless it is a recovery (U3)."""
         require(self.is_recovery or self.commitment.is_closing, "an upgrade follows a closing block")
 
 
 @dataclass(frozen=True)
 class Genesis:
-    """A network's configuration and its state at height 0."""
+    """A network's configuration and its state at height 0 ("Genesis")."""
 
     protocol_version: Annotated[int, Range(PROTOCOL_VERSION, PROTOCOL_VERSION)]
     name: Annotated[str, Range(0, 64)]
@@ -208,59 +261,90 @@ class Genesis:
     registration: RegistrationRules = RegistrationRules()
 
     def validate(self) -> None:
-        keys = [validator.public_key for validator in self.validators]
-        keys += [executor.public_key for rollup in self.rollups for executor in rollup.executors]
+        """Check the requirements that span several fields of the genesis ("Genesis")."""
         require(self.scheme == SCHEME, "the signature scheme is unknown")
+        self._validate_lists()
+        self._validate_identities()
+        self._validate_batch_size()
+
+        if self.predecessor is not None:
+            require(self.time_ms >= self.predecessor.commitment.time_ms, "a continuation follows its predecessor")
+        if self.l1 is not None:
+            addresses = [validator.l1_address for validator in self.validators]
+            require(
+                all(len(address) == L1_ADDRESS_BYTES for address in addresses), "every validator needs an L1 address"
+            )
+            require(_are_distinct(addresses), "L1 addresses must be distinct")
+
+        if self.pins:
+            require(self.l1 is None and self.predecessor is None, "a fork has no L1 or predecessor")
+
+    def _validate_lists(self) -> None:
+        """Check that the lists of the genesis ascend, and that its Ethereum state has an EVM's entries ("Genesis")."""
         require(is_ascending(rollup.id for rollup in self.rollups), "rollups must be strictly ascending")
         require(is_ascending(account for account, _ in self.fee_balances), "fee balances must be strictly ascending")
         require(is_ascending(self.allowed_validators or ()), "allowed validators must be strictly ascending")
         require(is_ascending(key for key, _ in self.ethereum_state), "the standard state must be strictly ascending")
         for key, value in self.ethereum_state:
-            require(key[:2] in ("a/", "c/", "s/") and isinstance(value, bytes), "the standard state is an EVM's")
+            is_evm_entry = key.startswith(("a/", "c/", "s/")) and isinstance(value, bytes)
+            require(is_evm_entry, "the standard state is an EVM's")
+
+    def _validate_identities(self) -> None:
+        """Check that the keys are valid, and that no key, name, chain id or stake account is shared ("Genesis")."""
+        keys = [validator.public_key for validator in self.validators]
+        for rollup in self.rollups:
+            keys += [executor.public_key for executor in rollup.executors]
         require(_are_distinct(keys), "public keys must be distinct")
         require(all(map(is_valid_public_key, keys)), "public keys must have prime order")
+
         require(_are_distinct([validator.name for validator in self.validators]), "validator names must be distinct")
         require(_are_distinct([rollup.name for rollup in self.rollups]), "rollup names must be distinct")
-        require(_are_distinct([each.chain_id for each in self.rollups if each.chain_id]), "chain ids must be distinct")
+        chain_ids = [rollup.chain_id for rollup in self.rollups if rollup.chain_id]
+        require(_are_distinct(chain_ids), "chain ids must be distinct")
+
         accounts = [validator.account or validator.public_key for validator in self.validators]
         require(_are_distinct(accounts), "the validators' stake accounts must be distinct")
         require(self.bonded_accounts.isdisjoint(accounts), "no validator's account owns a seat of a secured rollup")
-        kept = self.predecessor.committees if self.predecessor and self.is_upgrade else ()
-        lane_share = (64 << 20) // max(map(len, (self.validators, *kept)))
-        require(self.parameters.max_batch_bytes + 1_024 <= lane_share, "a batch must fit in its lane's memory (L3)")
-        if self.predecessor is not None:
-            require(self.time_ms >= self.predecessor.commitment.time_ms, "a continuation follows its predecessor")
-        if self.l1 is not None:
-            addresses = [validator.l1_address for validator in self.validators]
-            require(all(len(address) == 20 for address in addresses), "every validator needs an L1 address")
-            require(_are_distinct(addresses), "L1 addresses must be distinct")
-        require(not self.pins or (self.l1 is None and self.predecessor is None), "a fork has no L1 or predecessor")
+
+    def _validate_batch_size(self) -> None:
+        """Check that the largest batch fits a lane's share of memory in every committee of the genesis (L3)."""
+        sizes = [len(self.validators)]
+        if self.predecessor is not None and self.is_upgrade:
+            sizes += [len(members) for members in self.predecessor.committees]
+
+        share_bytes = LANE_MEMORY_BYTES // max(sizes)
+        batch_bytes = self.parameters.max_batch_bytes + BATCH_OVERHEAD_BYTES
+        require(batch_bytes <= share_bytes, "a batch must fit in its lane's memory (L3)")
 
     @property
     def pins(self) -> dict[RollupId, Pin]:
         """The pin of each forked rollup (A56)."""
-        evms = [each for each in self.rollups if self.is_development and each.vm == EVM_VM and not each.executors]
-        values = {each.id: dict(each.state).get("pin") for each in evms}
-        return {rollup: decode(value, Pin) for rollup, value in values.items() if isinstance(value, bytes)}
+        pins = {}
+        for rollup in self.rollups:
+            if self.is_development and rollup.is_embedded_evm:
+                value = dict(rollup.state).get("pin")
+                if isinstance(value, bytes):
+                    pins[rollup.id] = decode(value, Pin)
+        return pins
 
     @cached_property
     def hash(self) -> Digest:
-        """The genesis hash, which the signatures of validators and executors cover."""
+        """The genesis hash, which the signatures of validators and executors cover (G2)."""
         return hash_tagged(Tag.GENESIS, encode(self))
 
     @property
     def network_id(self) -> Digest:
-        """The hash of the network's first genesis, which the signatures of clients cover."""
+        """The hash of the network's first genesis, which the signatures of clients cover (U3)."""
         return self.hash if self.predecessor is None else self.predecessor.network_id
 
     @property
     def first_time_ms(self) -> int:
-        """The time of the network's first genesis."""
+        """The time of the network's first genesis, which a continuation carries over (U3)."""
         return self.time_ms if self.predecessor is None else self.predecessor.first_time_ms
 
     @property
     def first_parameters(self) -> Parameters:
-        """The parameters of the network's first genesis."""
+        """The parameters of the network's first genesis, which a continuation carries over (U3)."""
         return self.parameters if self.predecessor is None else self.predecessor.first_parameters
 
     @property
@@ -278,47 +362,60 @@ class Genesis:
 
     @cached_property
     def founders(self) -> Committee:
-        """The validators that started the network or its latest recovery."""
+        """The validators that started the network or its latest recovery (U3)."""
         first_id = 0 if self.predecessor is None else self.predecessor.first_founder_id
-        validators = [each.to_validator(i) for i, each in enumerate(self.validators, first_id)]
+        validators = [founder.to_validator(index) for index, founder in enumerate(self.validators, first_id)]
         return make_committee(self.hash, self.first_epoch, validators)
 
     @property
     def founding_time_ms(self) -> int:
-        """The time that tells whether the keys derive from a seed (E9)."""
+        """The time that tells whether the keys derive from a seed, so that the trusting period is infinite (E9)."""
         has_first_founders = self.is_upgrade and self.founders.validators[0].id == 0
         return self.first_time_ms if has_first_founders else self.time_ms
 
     @cached_property
     def committee(self) -> Committee:
-        """The validators of the first epoch."""
+        """The validators of the first epoch (E1)."""
         return self.committees[self.first_epoch] if self.is_upgrade else self.founders
 
     @property
     def committees(self) -> dict[Epoch, Committee]:
         """The committees of the first two epochs (E1)."""
-        both = (self.founders.validators, self.founders.validators)
+        member_lists = (self.founders.validators, self.founders.validators)
         if self.predecessor is not None and self.is_upgrade:
-            both = self.predecessor.committees
-        numbered = enumerate(both, self.first_epoch)
+            member_lists = self.predecessor.committees
+        numbered = enumerate(member_lists, self.first_epoch)
         return {epoch: make_committee(self.hash, epoch, members) for epoch, members in numbered}
 
     @cached_property
     def secured_rollups(self) -> frozenset[RollupId]:
+        """The ids of the optimistic and the validity rollups (W1)."""
         return frozenset(rollup.id for rollup in self.rollups if rollup.is_secured)
 
     @property
     def bonded_accounts(self) -> set[Address]:
         """The accounts that start with the executor bond (W5)."""
-        return {account for rollup in self.rollups if rollup.is_secured for account in rollup.seat_accounts}
+        accounts = set()
+        for rollup in self.rollups:
+            if rollup.is_secured:
+                accounts.update(rollup.seat_accounts)
+        return accounts
 
     @property
     def header(self) -> BlockHeader:
-        """The genesis block."""
+        """The header of the genesis block, which is the base header of the first epoch ("BlockHeader")."""
         cut = (Tip(0, ZERO_DIGEST),) * self.committee.size
-        header = BlockHeader(0, 0, 0, 0, hash_tagged(Tag.GENESIS_BLOCK, self.hash), self.time_ms, 0, cut)
         height = 0 if self.predecessor is None else self.predecessor.commitment.height
-        return replace(header, epoch=self.first_epoch, height=height)
+        return BlockHeader(
+            epoch=self.first_epoch,
+            view=0,
+            height=height,
+            parent_view=0,
+            parent_digest=hash_tagged(Tag.GENESIS_BLOCK, self.hash),
+            time_ms=self.time_ms,
+            flags=0,
+            cut=cut,
+        )
 
     @property
     def min_decide_within(self) -> int:
@@ -328,17 +425,17 @@ class Genesis:
     @property
     def catch_up_ticks(self) -> int:
         """The most uncounted time that the deadline clock remembers (A55)."""
-        return min(2 * self.founders.max_faulty_leader_run + 1, 7)
+        return min(2 * self.founders.max_faulty_leader_run + 1, MAX_CATCH_UP_TICKS)
 
     @property
     def state_quotas(self) -> dict[RollupId, int]:
         """The quota of the system state and of each embedded rollup (A28)."""
-        rollups = {each.id: each.state_quota for each in self.rollups if not each.executors}
-        return {0: self.parameters.system_state_quota, **rollups}
+        rollups = {rollup.id: rollup.state_quota for rollup in self.rollups if not rollup.executors}
+        return {SYSTEM_NAMESPACE: self.parameters.system_state_quota, **rollups}
 
     @property
     def blocking_ticks(self) -> int:
-        """The number of heights for which a pending bundle may delay another item (A25)."""
+        """The number of ticks for which a pending bundle may delay another item (A25)."""
         return max(self.parameters.max_blocking_ticks, self.min_decide_within)
 
     def may_validate(self, account: Address) -> bool:
@@ -347,9 +444,10 @@ class Genesis:
         return self.allowed_validators is None or account in (*founders, *self.allowed_validators)
 
     def get_rollup(self, rollup: RollupId) -> Rollup:
-        """Return the rollup with this id, or raise `KeyError`."""
-        return {each.id: each for each in self.rollups}[rollup]
+        """Return the rollup with this id, or raise `KeyError` if the genesis lists none ("Genesis")."""
+        return {listed.id: listed for listed in self.rollups}[rollup]
 
 
 def _are_distinct(values: Sequence[object]) -> bool:
+    """Return whether no value occurs twice, as the genesis requires of keys, names and addresses ("Genesis")."""
     return len(set(values)) == len(values)

@@ -17,11 +17,14 @@ from sequencer_spec.types.transfer import DELIVER_KIND, Transfer
 
 INVALID_ITEM_KIND = 0
 SYSTEM_ITEM_KIND = 6
+ARRAY_OF_THREE = 0x93
+"""The MessagePack byte with which every item starts."""
+MAX_ONE_BYTE_INTEGER = 0x7F
 
 
 @dataclass(frozen=True)
 class SignedBundle:
-    """A bundle with one signature for each of its signers."""
+    """A bundle with one signature for each of its signers ("Item")."""
 
     KIND: ClassVar = 1
     bundle: Bundle
@@ -29,6 +32,7 @@ class SignedBundle:
 
     @property
     def item_bytes(self) -> bytes:
+        """The encoding of the bundle and its signatures as an entry of the log ("Item")."""
         return encode(self)
 
 
@@ -43,6 +47,7 @@ class EvmBundle:
 
     @property
     def is_plain(self) -> bool:
+        """Whether this is a single Ethereum transaction outside a bundle (A29)."""
         return self.terms.valid_until == 0
 
 
@@ -61,8 +66,18 @@ CheckedItem: TypeAlias = CheckedEntry | ExecutorCertificate | Transfer | Accusat
 """The result of the stateless checks."""
 
 
+def read_item_kind(item: bytes) -> int | None:
+    """Return the kind that an item's first two bytes state, or None if they start no item ("Stateless checks")."""
+    if len(item) < 2:
+        return None
+    array_byte, kind = item[:2]
+    if array_byte != ARRAY_OF_THREE or kind > MAX_ONE_BYTE_INTEGER:
+        return None
+    return kind
+
+
 def get_item_kind(checked: CheckedItem) -> int:
-    """Return the kind in the item's envelope leaf."""
+    """Return the kind in the item's envelope leaf ("Batch root")."""
     match checked:
         case SignedBundle(bundle):
             return SYSTEM_ITEM_KIND if bundle.is_system else SignedBundle.KIND
@@ -83,7 +98,7 @@ def get_item_kind(checked: CheckedItem) -> int:
 
 
 def compute_item_id(item: bytes, checked: CheckedItem) -> Digest:
-    """Return the item id."""
+    """Return the id of an item, which is the hash of its bytes unless its kind defines another ("Item")."""
     match checked:
         case SignedBundle(bundle):
             return bundle.id
@@ -103,7 +118,7 @@ def list_legs(checked: CheckedItem) -> list[tuple[RollupId, Digest]]:
         case SignedBundle(bundle) if not bundle.is_system:
             return [(leg.rollup, leg.digest) for leg in bundle.legs]
         case EvmBundle(_, transactions, rollups):
-            return [(rollup, each.hash) for rollup, each in zip(rollups, transactions, strict=True)]
+            return [(rollup, transaction.hash) for rollup, transaction in zip(rollups, transactions, strict=True)]
         case Transfer():
             return [(checked.destination, checked.id)]
         case ListedEntry(has_leg=True):
@@ -113,11 +128,15 @@ def list_legs(checked: CheckedItem) -> list[tuple[RollupId, Digest]]:
 
 
 def list_leaves(items: list[tuple[bytes, CheckedItem]]) -> dict[RollupId, list[bytes]]:
-    """Return the encoded leaves of each non-empty namespace of a block, given its items and their checks."""
+    """Return the encoded envelope and leg leaves of a block's checked items, by namespace ("Batch root")."""
     leaves: dict[RollupId, list[bytes]] = {}
     for item, checked in items:
-        item_id, legs = compute_item_id(item, checked), list_legs(checked)
-        leaves.setdefault(SYSTEM_NAMESPACE, []).append(encode(EnvelopeLeaf(get_item_kind(checked), item_id)))
+        item_id = compute_item_id(item, checked)
+        legs = list_legs(checked)
+        envelope = EnvelopeLeaf(get_item_kind(checked), item_id)
+        leaves.setdefault(SYSTEM_NAMESPACE, []).append(encode(envelope))
+
         for index, (rollup, digest) in enumerate(legs):
-            leaves.setdefault(rollup, []).append(encode(LegLeaf(item_id, index, len(legs), digest)))
+            leaf = LegLeaf(item_id, leg_index=index, leg_count=len(legs), leg_digest=digest)
+            leaves.setdefault(rollup, []).append(encode(leaf))
     return leaves

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import eth_abi.abi
 from eth_hash.auto import keccak
 from eth_keys.constants import SECPK1_N
-from eth_keys.datatypes import PrivateKey, Signature
+from eth_keys.datatypes import PrivateKey, PublicKey, Signature
 from eth_keys.exceptions import BadSignature
 
 from sequencer_spec.encoding import U64, InvalidError, require
@@ -14,10 +14,13 @@ from sequencer_spec.types.commitment import Commitment
 from sequencer_spec.types.committee import Validator
 from sequencer_spec.types.primitives import Digest, Epoch, L1Address, L1Signature
 
+V_OFFSET = 27
+"""The last byte of an L1 signature is this plus the y parity."""
+
 
 @dataclass(frozen=True)
 class L1Config:
-    """The settlement contract of a network."""
+    """The settlement contract of a network (B1)."""
 
     chain_id: U64
     contract: L1Address
@@ -25,7 +28,7 @@ class L1Config:
 
 @dataclass(frozen=True)
 class BridgeState:
-    """What the contract learns about the state after a closing block."""
+    """What the contract learns about the state after a closing block (B1)."""
 
     ether_root: Digest
     ether_total: U64
@@ -35,21 +38,21 @@ class BridgeState:
 
 @dataclass(frozen=True)
 class L1Vote:
-    """The sending peer's signature on the L1 checkpoint of an epoch."""
+    """The sending peer's signature on the L1 checkpoint of an epoch (E5)."""
 
     epoch: Epoch
     signature: L1Signature
 
 
 def compute_l1_committee_hash(validators: Sequence[Validator]) -> Digest:
-    """Return the hash by which the contract knows a committee."""
-    return keccak(b"".join(each.l1_address + each.power.to_bytes(12) for each in validators))
+    """Return the hash by which the contract knows a committee ("L1 checkpoint")."""
+    return keccak(b"".join(validator.l1_address + validator.power.to_bytes(12) for validator in validators))
 
 
 def compute_l1_checkpoint_digest(
     l1: L1Config, commitment: Commitment, bridge: BridgeState, next_validators: Sequence[Validator]
 ) -> Digest:
-    """Return the hash that validators sign with their L1 keys."""
+    """Return the hash of an epoch's checkpoint, which validators sign with their L1 keys (B1)."""
     fields = [
         ("uint256", l1.chain_id),
         ("address", l1.contract),
@@ -66,17 +69,26 @@ def compute_l1_checkpoint_digest(
 
 
 def sign_l1_digest(private_key: bytes, digest: Digest) -> L1Signature:
-    """Return r ‖ s ‖ v, where v is 27 or 28."""
+    """Return the L1 signature r ‖ s ‖ v of a digest, where v is 27 or 28 ("L1 checkpoint")."""
     signature = PrivateKey(private_key).sign_msg_hash(digest)
-    return bytes(signature.r.to_bytes(32) + signature.s.to_bytes(32) + (signature.v + 27).to_bytes(1))
+    return bytes(signature.r.to_bytes(32) + signature.s.to_bytes(32) + (signature.v + V_OFFSET).to_bytes(1))
 
 
 def recover_l1_signer(digest: Digest, signature: L1Signature) -> L1Address:
-    """Return the address that signed the digest, or raise `InvalidError`."""
-    r, s, v = int.from_bytes(signature[:32]), int.from_bytes(signature[32:64]), signature[64]
-    require(v in (27, 28), "v must be 27 or 28")
-    require(0 < r < SECPK1_N and 0 < s <= SECPK1_N // 2, "r must be a scalar, and s one in the lower half")
+    """Return the address that made an L1 signature, or raise `InvalidError` ("L1 checkpoint")."""
+    return recover_public_key(digest, signature).to_canonical_address()
+
+
+def recover_public_key(digest: Digest, signature: L1Signature) -> PublicKey:
+    """Return the secp256k1 key that made a well-formed L1 signature, or raise `InvalidError` ("L1 checkpoint")."""
+    signature_r = int.from_bytes(signature[:32])
+    signature_s = int.from_bytes(signature[32:64])
+    y_parity = signature[64] - V_OFFSET
+    require(y_parity in (0, 1), "v must be 27 or 28")
+    require(0 < signature_r < SECPK1_N, "r must be a scalar")
+    require(0 < signature_s <= SECPK1_N // 2, "s must be a scalar in the lower half")
+
     try:
-        return Signature(vrs=(v - 27, r, s)).recover_public_key_from_msg_hash(digest).to_canonical_address()
+        return Signature(vrs=(y_parity, signature_r, signature_s)).recover_public_key_from_msg_hash(digest)
     except BadSignature as error:
         raise InvalidError("no public key matches the signature") from error

@@ -2,10 +2,15 @@
 
 import enum
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, TypeAlias
 
 from sequencer_spec.encoding import U32, U64, Range, require
 from sequencer_spec.types.primitives import Digest
+
+FailureReason: TypeAlias = str
+"""Why an item is inadmissible or aborts, or why a leg fails (A3, A41). On success it is `NO_FAILURE`."""
+NO_FAILURE: FailureReason = ""
+"""The empty reason, which a commit and a YES have (A8). It is the only reason that is false in a condition."""
 
 
 class Reason(enum.StrEnum):
@@ -50,7 +55,7 @@ class Rejection:
 
 
 class Status(enum.IntEnum):
-    """The status of an ordered item."""
+    """The status of an ordered item (A4)."""
 
     COMMIT = 1
     ABORT = 2
@@ -60,7 +65,7 @@ class Status(enum.IntEnum):
 
 @dataclass(frozen=True)
 class ItemResult:
-    """The status of an item in the block that ordered it."""
+    """The status of an item in the block that ordered it (A4)."""
 
     index: U32
     item_id: Digest
@@ -71,7 +76,7 @@ class ItemResult:
 
 @dataclass(frozen=True, order=True)
 class OutcomeLeaf:
-    """An element under the outcome root."""
+    """The decision on one item, as an element under the outcome root ("OutcomeLeaf")."""
 
     bundle_id: Digest
     status: Status
@@ -79,5 +84,6 @@ class OutcomeLeaf:
     fee: U64
 
     def validate(self) -> None:
+        """Check that the outcome is a COMMIT without a reason, or an ABORT ("OutcomeLeaf")."""
         require(self.status in (Status.COMMIT, Status.ABORT), "an outcome must be COMMIT or ABORT")
         require(self.status == Status.ABORT or not self.reason, "a COMMIT has no reason")

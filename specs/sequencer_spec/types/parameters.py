@@ -10,7 +10,7 @@ from sequencer_spec.types.primitives import MAX_ITEM_BYTES
 
 @dataclass(frozen=True)
 class Parameters:
-    """The values of the parameter table, in table order."""
+    """The values of the parameter table, in table order ("Parameters")."""
 
     view_timeout_base_ms: Annotated[int, Range(1, 60_000)] = 300
     max_view_timeout_ms: Annotated[int, Range(1, 3_600_000)] = 2_000
@@ -55,5 +55,11 @@ class Parameters:
     upload_deposit: Annotated[int, Range(1, 10**15)] = 50_000_000
 
     def validate(self) -> None:
+        """Check the ranges that depend on the base view timeout ("Parameters")."""
         require(self.pace_ms <= 2 * self.view_timeout_base_ms, "T_PACE must be at most twice T_BASE")
         require(self.max_view_timeout_ms >= self.view_timeout_base_ms, "T_MAX must be at least T_BASE")
+
+    @property
+    def trusting_period_ms(self) -> int:
+        """The time for which a client trusts a committee after its epoch: two thirds of the unbonding period (E9)."""
+        return self.unbonding_ms * 2 // 3

@@ -4,6 +4,9 @@ from typing import Annotated, TypeAlias
 
 from sequencer_spec.encoding import U16, U32, U64, U64_MAX, Pattern, Range
 
+DIGEST_BYTES = 32
+ADDRESS_BYTES = 32
+L1_ADDRESS_BYTES = 20
 MAX_ITEM_BYTES = 65_536
 MAX_LEGS = 16
 MAX_COMMITTEE_SIZE = 128

@@ -4,39 +4,39 @@ from dataclasses import dataclass
 from typing import Annotated, ClassVar, TypeAlias
 
 from eth_hash.auto import keccak
-from eth_keys.datatypes import PublicKey as Secp256k1PublicKey
-from eth_keys.datatypes import Signature as Secp256k1Signature
 
 from sequencer_spec.encoding import U64, Pattern, Range, encode, require
-from sequencer_spec.hashing import ZERO_DIGEST
-from sequencer_spec.signatures import EQUIVOCATIONS, compute_signing_bytes, verify
+from sequencer_spec.signatures import EQUIVOCATIONS, check_digest_order, compute_signing_bytes, verify
 from sequencer_spec.types.genesis import Name
-from sequencer_spec.types.l1 import L1Config, recover_l1_signer
+from sequencer_spec.types.l1 import L1Config, recover_l1_signer, recover_public_key
 from sequencer_spec.types.primitives import Address, Digest, Epoch, L1Address, L1Signature, PublicKey, Signature
 
 ACCUSATION_KIND = 9
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
+PEER_ID_PREFIX = bytes.fromhex("2408011220")
+"""The length of libp2p's identity multihash, and the Protobuf header of an Ed25519 key."""
 
 Checkpoint: TypeAlias = Annotated[bytes, Range(320, 320)]
 
 
 def compute_peer_id(public_key: PublicKey) -> str:
-    """Return the libp2p peer id of an Ed25519 key. The leading 1 stands for the multihash's zero byte."""
-    number, digits = int.from_bytes(bytes.fromhex("2408011220") + public_key), ""
-    while number:
-        number, digit = divmod(number, 58)
+    """Return the libp2p peer id of a host key that a validator registers (K2)."""
+    number = int.from_bytes(PEER_ID_PREFIX + public_key)
+    digits = ""
+    while number > 0:
+        number, digit = divmod(number, len(BASE58))
         digits = BASE58[digit] + digits
-    return "1" + digits
+    return "1" + digits  # The leading 1 stands for the multihash's zero byte.
 
 
 def list_possession_bytes(network_id: Digest, account: Address, keys: tuple[bytes, ...]) -> list[bytes]:
-    """Return the message of each key's proof of possession. The keys have the order of `Registration`."""
+    """Return the message of each key's proof of possession (K2). The keys have the order of `Registration`."""
     return [b"SSQK" + network_id + account + role.to_bytes(1) + key for role, key in enumerate(keys, 1)]
 
 
 @dataclass(frozen=True)
 class Registration:
-    """The argument of `set_keys`."""
+    """A validator's keys with their proofs of possession, which is the argument of `set_keys` (K2)."""
 
     name: Name
     public_key: PublicKey
@@ -50,18 +50,23 @@ class Registration:
     host_proofs: tuple[Signature, Signature, Signature]
 
     def validate(self) -> None:
-        require(len(set(self.hosts)) == 3, "the host keys must be distinct")
+        """Check that the validator's three hosts have different keys (K2)."""
+        require(len(set(self.hosts)) == len(self.hosts), "the host keys must be distinct")
 
     def verify(self, network_id: Digest, account: Address) -> None:
+        """Check the proof of possession of every key that a validator's account registers (K2)."""
         keys = (self.public_key, self.l1_address, self.encryption_key, *self.hosts)
-        consensus, l1, encryption, *hosts = list_possession_bytes(network_id, account, keys)
-        require(verify(self.public_key, consensus, self.consensus_proof), "invalid proof of the consensus key")
-        require(recover_l1_signer(keccak(l1), self.l1_proof) == self.l1_address, "invalid proof of the L1 key")
-        recover_l1_signer(keccak(encryption), self.encryption_proof)  # This checks the form of the signature.
-        signature = Secp256k1Signature(self.encryption_proof[:64] + bytes([self.encryption_proof[64] - 27]))
-        key: Secp256k1PublicKey = signature.recover_public_key_from_msg_hash(keccak(encryption))
-        require(key.to_compressed_bytes() == self.encryption_key, "invalid proof of the encryption key")
-        require(all(map(verify, self.hosts, hosts, self.host_proofs)), "invalid proof of a host key")
+        consensus_message, l1_message, encryption_message, *host_messages = list_possession_bytes(
+            network_id, account, keys
+        )
+        require(verify(self.public_key, consensus_message, self.consensus_proof), "invalid proof of the consensus key")
+        require(recover_l1_signer(keccak(l1_message), self.l1_proof) == self.l1_address, "invalid proof of the L1 key")
+
+        recovered = recover_public_key(keccak(encryption_message), self.encryption_proof)
+        require(recovered.to_compressed_bytes() == self.encryption_key, "invalid proof of the encryption key")
+
+        for host, message, proof in zip(self.hosts, host_messages, self.host_proofs, strict=True):
+            require(verify(host, message, proof), "invalid proof of a host key")
 
 
 @dataclass(frozen=True)
@@ -77,14 +82,19 @@ class ConsensusOffence:
     second: tuple[Digest, Signature]
 
     def validate(self) -> None:
-        if self.rule == 3:
-            require(self.first[0] == ZERO_DIGEST, "a nullify vote has the zero digest")
-        else:
-            require(self.first[0] < self.second[0], "the first digest must be less than the second")
+        """Check that the offence orders its digests as evidence does (K3)."""
+        check_digest_order(self.rule, self.first, self.second)
 
     def verify(self, genesis_hash: Digest) -> None:
+        """Check that the accused consensus key made both signatures (K3)."""
         for kind, (digest, signature) in zip(EQUIVOCATIONS[self.rule], (self.first, self.second), strict=True):
-            message = compute_signing_bytes(genesis_hash, self.epoch, kind, self.number, digest)
+            message = compute_signing_bytes(
+                genesis_hash=genesis_hash,
+                epoch=self.epoch,
+                kind=kind,
+                number=self.number,
+                digest=digest,
+            )
             require(verify(self.key, message, signature), "invalid signature")
 
 
@@ -99,15 +109,20 @@ class L1Offence:
     second: tuple[Checkpoint, L1Signature]
 
     def validate(self) -> None:
-        require(self.first[0] < self.second[0], "the first checkpoint must be less than the second")
+        """Check that the offence has two different checkpoints in ascending order (K3)."""
+        first_checkpoint, _ = self.first
+        second_checkpoint, _ = self.second
+        require(first_checkpoint < second_checkpoint, "the first checkpoint must be less than the second")
 
     def is_for(self, l1: L1Config | None) -> bool:
-        """Return whether both checkpoints begin with the words for this contract and `epoch`."""
-        words = None if l1 is None else [l1.chain_id, int.from_bytes(l1.contract), self.epoch]
-        checkpoints = (self.first[0], self.second[0])
-        return all([int.from_bytes(each[at : at + 32]) for at in (0, 32, 64)] == words for each in checkpoints)
+        """Return whether both checkpoints begin with this L1's chain id and contract, and the offence's epoch (K3)."""
+        if l1 is None:
+            return False
+        prefix = l1.chain_id.to_bytes(32) + l1.contract.rjust(32, b"\0") + self.epoch.to_bytes(32)
+        return all(checkpoint.startswith(prefix) for checkpoint, _ in (self.first, self.second))
 
     def verify(self, genesis_hash: Digest) -> None:
+        """Check that the accused L1 key signed both checkpoints (K3)."""
         for checkpoint, signature in (self.first, self.second):
             require(recover_l1_signer(keccak(checkpoint), signature) == self.key, "invalid signature")
 
@@ -117,11 +132,12 @@ Offence: TypeAlias = ConsensusOffence | L1Offence
 
 @dataclass(frozen=True)
 class Accusation:
-    """The body of an unsigned item that has the effect of `accuse`."""
+    """The body of an unsigned item that has the effect of `accuse` (K3)."""
 
     accuser: Address
     offence: Offence
 
     @property
     def item_bytes(self) -> bytes:
+        """The encoding of the accusation as an item without signatures (K3)."""
         return encode((ACCUSATION_KIND, self, ()))

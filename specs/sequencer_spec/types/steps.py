@@ -23,16 +23,19 @@ class Step:
     inputs: Annotated[tuple[tuple[LegIndex, Identifier, U64], ...], Range(0, MAX_LEGS * MAX_REFERENCES_PER_LEG)] = ()
 
     def validate(self) -> None:
+        """Check that the step has a bundle or a transfer, but not both ("Step")."""
         require((self.bundle is None) != (self.transfer is None), "a step has either a bundle or a transfer")
 
     @property
     def item_id(self) -> Digest:
+        """The id of the step's bundle or transfer ("Step")."""
         item = self.bundle or self.transfer
         assert item is not None
         return item.id
 
     @property
     def digest(self) -> Digest:
+        """The step digest, which covers the item's id, its block and its inputs ("Step")."""
         return hash_tagged(Tag.STEP, encode((self.item_id, self.height, self.time_ms, self.inputs)))
 
 

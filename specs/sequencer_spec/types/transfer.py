@@ -26,12 +26,15 @@ class Transfer:
     operation: Annotated[int, Range(0, MAX_OPERATIONS_PER_LEG - 1)]
 
     def validate(self) -> None:
+        """Check that the transfer goes to another rollup than its source ("Transfer")."""
         require(self.source != self.destination, "the destination must differ from the source")
 
     @property
     def id(self) -> Digest:
+        """The transfer id, which covers all fields ("Transfer")."""
         return hash_tagged(Tag.TRANSFER, encode(self))
 
     @property
     def item_bytes(self) -> bytes:
+        """The encoding of the delivery that a block appends for this transfer (A19)."""
         return encode((DELIVER_KIND, self, ()))

@@ -35,7 +35,7 @@ class AccountAssertion:
 
 @dataclass(frozen=True)
 class ProvenSegments:
-    """What a validity proof says about one rollup."""
+    """What a validity proof says about one rollup (Z6)."""
 
     rollup: RollupId
     first_segment: U64
@@ -45,6 +45,7 @@ class ProvenSegments:
     void_steps: Annotated[tuple[U64, ...], Range(0, 1_024)]
 
     def validate(self) -> None:
+        """Check that the root consists of field elements, and that the void steps ascend ("ProvenSegments")."""
         require(max(from_bytes(self.root)) < ORDER, "a root is four reduced elements")
         require(all(left < right for left, right in pairwise(self.void_steps)), "void steps are ascending")
 
@@ -58,6 +59,7 @@ class ValidityProof:
     proof: bytes
 
     def validate(self) -> None:
+        """Check that the proof lists its rollups in ascending order ("ValidityProof")."""
         require(all(left.rollup < right.rollup for left, right in pairwise(self.rollups)), "rollups are ascending")
 
 

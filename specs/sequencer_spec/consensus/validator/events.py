@@ -35,13 +35,15 @@ from sequencer_spec.types.vote import Certificate, Vote
 
 
 def start(host: Host, execute_block: Callable[[FinalizedBlock], ExecutionResult]) -> ValidatorState:
-    """Resume from the stored blocks, certificates and votes (R1)."""
+    """Start or restart a validator from its stored blocks, certificates and votes (R1)."""
     state = ValidatorState(host, execute_block)
     for block in host.disk.blocks:
         execute(state, block)
-    enter_view(state, max(state.finalized_view + 1, state.highest_stored_view), None)
+
+    enter_view(state, max(state.finalized_view + 1, state.highest_stored_view), entry_certificate=None)
     if (NULLIFY, state.view.number) in state.signed:
         state.view.resend_ms = host.now_ms + timeouts.RETRY_TIMEOUTS * state.view.timeout_ms
+
     for certificate in list(host.disk.certificates.values()):
         if certificate.view > state.finalized_view:
             apply_certificate(state, certificate)
@@ -51,9 +53,13 @@ def start(host: Host, execute_block: Callable[[FinalizedBlock], ExecutionResult]
 
 
 def on_message(state: ValidatorState, peer: int, message: messages.Message) -> None:
-    """Process a message, and ban its sender if it is invalid. Its earlier valid parts stay in effect (G5)."""
-    if messages.get_epoch(message) not in (EPOCH, None):  # E6
+    """Process a message, and ban its sender if it is invalid (L3, V2, C1, C2, F7).
+
+    The earlier valid parts of such a message stay in effect (G5).
+    """
+    if messages.get_epoch(message) not in (EPOCH, None):  # Messages of other epochs are dropped (E6).
         return
+
     try:
         match message:
             case messages.Hello():
@@ -111,10 +117,11 @@ def on_message(state: ValidatorState, peer: int, message: messages.Message) -> N
 
 
 def on_hello(state: ValidatorState, peer: int, hello: messages.Hello) -> None:
-    """Process each part as if it had arrived separately (F5)."""
+    """Process the certificates, votes and HAVE of a HELLO as if they had arrived separately (F5)."""
     require(hello.genesis_hash == state.host.genesis.hash, "a peer belongs to this network")
-    if hello.epoch != EPOCH:  # E6
+    if hello.epoch != EPOCH:  # Its parts count only between members of the same epoch (E6).
         return
+
     for certificate in hello.certificates:
         on_certificate(state, certificate)
     for vote in hello.votes:
@@ -123,18 +130,30 @@ def on_hello(state: ValidatorState, peer: int, hello: messages.Hello) -> None:
 
 
 def act(state: ValidatorState) -> None:
-    """Do everything that the rules require now, until nothing changes any more."""
-    before = None
-    while before != (before := (state.view.number, len(state.certificates), len(state.host.disk.log))):
+    """Perform all effects that the rules require after an event, until none enables a further one (G5)."""
+    while True:
+        progress = measure_progress(state)
+
         extend_chain(state)
         stop_if_closed(state)
         deliver(state)
         state.lanes.act()
+
         propose(state)
-        start_timers(state, choose_parent(state)[1])
+        _, parent = choose_parent(state)
+        start_timers(state, parent)
         notarize(state)
         nullify(state)
         forward_entry_certificate(state)
+
+        if measure_progress(state) == progress:
+            break
+
     state.lanes.act()
     report_links(state)
     forward_new(state)
+
+
+def measure_progress(state: ValidatorState) -> tuple[int, int, int]:
+    """Return a value that changes with each new view, certificate or signature, which can cause more effects (G5)."""
+    return state.view.number, len(state.certificates), len(state.host.disk.log)

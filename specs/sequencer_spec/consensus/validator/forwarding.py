@@ -6,7 +6,7 @@ from sequencer_spec import peer_messages as messages
 from sequencer_spec.consensus import voting
 from sequencer_spec.consensus.host import EPOCH
 from sequencer_spec.consensus.validator.state import ValidatorState
-from sequencer_spec.consensus.validator.timers import is_within_rate
+from sequencer_spec.consensus.validator.timers import try_reserve_message
 from sequencer_spec.consensus.voting import NOTARIZE, NULLIFY
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.block import BlockHeader
@@ -17,7 +17,7 @@ MAX_LISTED = 64
 
 
 def forward_entry_certificate(state: ValidatorState) -> None:
-    """Send the leader the certificate that opened the view, unless it is known to be there (F1)."""
+    """Forward the entry certificate to the leader when due, unless the leader is known to be in the view (F1)."""
     view = state.view
     if view.forward_ms is not None and state.host.has_passed(view.forward_ms):
         view.forward_ms = None
@@ -26,43 +26,53 @@ def forward_entry_certificate(state: ValidatorState) -> None:
 
 
 def respond_if_stale(state: ValidatorState, peer: int, vote: Vote) -> None:
-    """Send the certificate that ends the view of a stale vote (F4)."""
-    if voting.is_stale(vote.kind, vote.view, vote.is_resend, state.view.number):
-        held = state.certificates.get((NOTARIZE, vote.view)) or state.certificates.get((NULLIFY, vote.view))
-        response = state.finalization if vote.view <= state.finalized_view else held
-        if response is not None and is_within_rate(state, peer, response.view):
-            state.host.send(peer, response)
+    """Respond to a stale vote with the certificate that ends its view (F4)."""
+    if not voting.is_stale(vote.kind, vote.view, vote.is_resend, state.view.number):
+        return
+
+    if vote.view <= state.finalized_view:
+        response = state.finalization
+    else:
+        response = state.certificates.get((NOTARIZE, vote.view)) or state.certificates.get((NULLIFY, vote.view))
+
+    if response is not None and try_reserve_message(state, peer, response.view):
+        state.host.send(peer, response)
 
 
 def list_hello_certificates(state: ValidatorState) -> tuple[Certificate, ...]:
-    """Return the newest finalization and the newest certificates above it (F5)."""
-    newest = state.list_certificates(0, state.view.number)[1 - MAX_LISTED :]
-    return (state.finalization, *newest) if state.finalization else tuple(newest)
+    """Return the certificates of a HELLO: the newest finalization and the newest certificates above it (F5)."""
+    max_unfinalized = MAX_LISTED - 1
+    newest = state.list_certificates(0, state.view.number)[-max_unfinalized:]
+    if state.finalization is None:
+        return tuple(newest)
+    return (state.finalization, *newest)
 
 
 def on_disconnected(state: ValidatorState, peer: int) -> None:
-    """Stop pushing and forwarding to a peer (L2b, F8)."""
+    """Stop pushing batches to a disconnected peer (L2b), and forget its link report (F8)."""
     state.lanes.on_disconnected(peer)
     state.link_reports.pop(peer, None)
 
 
 def on_connected(state: ValidatorState, peer: int) -> None:
-    """Forget the previous connection to a peer, and send what it may have missed (F5, E2)."""
+    """Forget the previous connection to a peer, and send it a HELLO and what else it may have missed (F5, E2)."""
     state.peer_views.pop(peer, None)
-    state.last_sent_ms = {key: sent_ms for key, sent_ms in state.last_sent_ms.items() if key[0] != peer}
+    state.last_sent_ms.pop(peer, None)
     on_disconnected(state, peer)
+
     hello = messages.Hello(
-        state.host.genesis.hash,
-        EPOCH,
-        state.view.number,
-        state.chain[-1].height,
-        state.finalized_view,
-        state.get_digest(state.finalized_view) or ZERO_DIGEST,
-        list_hello_certificates(state),
-        tuple(state.list_logged_votes()[-MAX_LISTED:]),
-        state.lanes.make_have(),
+        genesis_hash=state.host.genesis.hash,
+        epoch=EPOCH,
+        view=state.view.number,
+        finalized_height=state.chain[-1].height,
+        finalized_view=state.finalized_view,
+        finalized_digest=state.get_digest(state.finalized_view) or ZERO_DIGEST,
+        certificates=list_hello_certificates(state),
+        votes=tuple(state.list_logged_votes()[-MAX_LISTED:]),
+        have=state.lanes.make_have(),
     )
     state.host.send(peer, hello)
+
     if state.view.leader == state.host.index and state.view.number in state.proposals:
         state.host.send(peer, state.proposals[state.view.number])
     if state.host.disk.commitment_certificate is not None:
@@ -71,31 +81,37 @@ def on_connected(state: ValidatorState, peer: int) -> None:
 
 def request_certificates(state: ValidatorState, peer: int, low: int, high: int) -> None:
     """Send GetCertificates, at most once per peer and retry interval (P1, P3, C1)."""
-    if is_within_rate(state, peer, "request"):
+    if try_reserve_message(state, peer, "request"):
         state.host.send(peer, messages.GetCertificates(low, high))
 
 
 def on_get_certificates(state: ValidatorState, peer: int, request: messages.GetCertificates) -> None:
-    """Send the newest finalization and the requested certificates above it (P3)."""
-    if is_within_rate(state, peer, "response"):
-        if state.finalization is not None and state.finalized_view >= request.low:
-            state.host.send(peer, state.finalization)
-        for certificate in state.list_certificates(request.low, min(request.high, state.view.number))[:MAX_LISTED]:
-            state.host.send(peer, certificate)
+    """Answer GetCertificates with the newest finalization and the requested certificates above it (P3)."""
+    if not try_reserve_message(state, peer, "response"):
+        return
+
+    if state.finalization is not None and state.finalized_view >= request.low:
+        state.host.send(peer, state.finalization)
+    requested = state.list_certificates(request.low, min(request.high, state.view.number))
+    for certificate in requested[:MAX_LISTED]:
+        state.host.send(peer, certificate)
 
 
 def list_missing_headers(state: ValidatorState) -> set[bytes]:
-    """Return the digests that the validator is fetching: those of notarized blocks and of a final one (C2, C4)."""
+    """Return the digests of the headers to fetch: those of notarized blocks and of the finalized chain (C2, C4)."""
     digest = state.get_digest(state.finalized_view) or ZERO_DIGEST
     while digest in state.headers and state.headers[digest].height > state.chain[-1].height:
         digest = state.headers[digest].parent_digest
-    notarized = (each.digest for each in state.list_certificates(0, state.view.number) if each.kind == NOTARIZE)
+
+    certificates = state.list_certificates(0, state.view.number)
+    notarized = [certificate.digest for certificate in certificates if certificate.kind == NOTARIZE]
     return {digest, *notarized} - state.headers.keys()
 
 
 def on_get_headers(state: ValidatorState, peer: int, request: messages.GetBlockHeaders) -> None:
-    """Send a header and its ancestors, as far as the validator holds them (C4, E4)."""
-    digest, headers = request.digest, list[BlockHeader]()
+    """Answer a peer that fetches a missing header with that header and its ancestors, as far as held (C4, E4)."""
+    digest = request.digest
+    headers: list[BlockHeader] = []
     while digest in state.headers and len(headers) < request.count:
         headers.append(state.headers[digest])
         digest = headers[-1].parent_digest

@@ -19,26 +19,40 @@ REPORT_INTERVAL_MS = 1_000
 
 
 def find_unreachable(state: ValidatorState) -> set[int]:
-    """Return the other members from which the validator has no HELLO on a current connection (F7)."""
+    """Return the unreachable members, from which the validator has no HELLO on a current connection (F7)."""
     return set(range(state.committee.size)) - {state.host.index, *state.lanes.receivers}
 
 
 def needs_reports(state: ValidatorState) -> bool:
-    """Return whether the validator still has to hear from a quorum (D3)."""
+    """Return whether a quorum has yet to report that it holds no batch that this validator has forgotten (D3)."""
     return state.host.can_sign and not state.committee.is_quorum(state.lanes.confirmations)
 
 
 def report_links(state: ValidatorState) -> None:
-    """Broadcast a report each second while a member is unreachable, and one more afterwards (F7)."""
+    """Broadcast a link report each second while a member is unreachable, and one more afterwards (F7)."""
     host = state.host
     unreachable = find_unreachable(state)
     if not unreachable and not state.has_reported:
         state.report_ms = None
         return
+
     if state.report_ms is None:
         state.report_ms = host.now_ms + REPORT_INTERVAL_MS
     if not host.has_passed(state.report_ms):
         return
+
+    host.broadcast(make_link_report(state, unreachable))
+    state.has_reported = bool(unreachable)
+    if unreachable:
+        state.report_ms = host.now_ms + REPORT_INTERVAL_MS
+        host.wake_at(state.report_ms)
+    else:
+        state.report_ms = None
+
+
+def make_link_report(state: ValidatorState, unreachable: set[int]) -> LinkReport:
+    """Return a report of the validator's missing links, which is signed unless it has stopped signing (F7)."""
+    host = state.host
     report = LinkReport(
         epoch=EPOCH,
         author=host.index,
@@ -50,53 +64,83 @@ def report_links(state: ValidatorState) -> None:
     )
     if host.can_sign:  # Reports cannot conflict, so this signature is not logged.
         kind = SignatureKind.LINK_REPORT
-        message = signatures.compute_signing_bytes(host.genesis.hash, EPOCH, kind, report.view, report.digest)
+        message = signatures.compute_signing_bytes(
+            genesis_hash=host.genesis.hash,
+            epoch=EPOCH,
+            kind=kind,
+            number=report.view,
+            digest=report.digest,
+        )
         report = replace(report, signature=signatures.sign(host.secret_key, message))
-    host.send(None, report)
-    state.has_reported = bool(unreachable)
-    state.report_ms = None
-    report_links(state)
+    return report
 
 
 def is_signed(state: ValidatorState, report: LinkReport) -> bool:
-    """Return whether a report has its author's valid signature."""
+    """Return whether a link report has its author's valid signature, without which it is not forwarded (F8)."""
     if report.signature is None:
         return False
-    return state.host.verify(report.author, SignatureKind.LINK_REPORT, report.view, report.digest, report.signature)
+    return state.host.verify(
+        signer=report.author,
+        kind=SignatureKind.LINK_REPORT,
+        number=report.view,
+        digest=report.digest,
+        signature=report.signature,
+    )
 
 
 def on_link_report(state: ValidatorState, peer: int, report: LinkReport) -> None:
-    """Serve a peer's own report, or let a forwarded one stand in for its author's HELLO (F8, D3)."""
+    """Serve a peer's own link report, or count a forwarded one as its author's HELLO (F7, F8, D3).
+
+    Like a HELLO, a forwarded report adds to the quorum of D3 only if its author holds no newer batch of this
+    validator's lane. Raise `InvalidError`, which bans the peer, if the report is malformed, or if it is forwarded
+    without a valid signature while that quorum is incomplete.
+    """
     require(max([report.author, *report.unreachable]) < state.committee.size, "a report names only members")
     require(len(report.positions) == state.committee.size, "a report has one position per lane")
     if report.author == peer:
         serve_report(state, report)
     elif needs_reports(state):
         require(is_signed(state, report), "a forwarded report is signed by its author")
-        is_new = state.host.wall_ms - report.time_ms <= state.host.now_ms - state.started_ms
-        is_lane_known = report.positions[state.host.index] <= state.lanes.signed_position
-        if is_new and is_lane_known and report.view <= state.view.number:
+        report_age_ms = state.host.wall_ms - report.time_ms
+        uptime_ms = state.host.now_ms - state.started_ms
+        counts_as_hello = report_age_ms <= uptime_ms and report.view <= state.view.number
+        holds_newer_batch = report.positions[state.host.index] > state.lanes.signed_position
+        if counts_as_hello and not holds_newer_batch:
             state.lanes.confirmations.add(report.author)
 
 
 def serve_report(state: ValidatorState, report: LinkReport) -> None:
-    """Store a report, and send its author what it has missed so far (F8)."""
+    """Store a link report, and forward to its author what the missing links have kept from it so far (F8).
+
+    A report that names no unreachable member only removes the previous one.
+    """
     previous = state.link_reports.pop(report.author, None)
     if not report.unreachable:
         return
     state.link_reports[report.author] = report
-    if previous is None or not report.unreachable <= previous.unreachable:
+
+    names_new_member = previous is None or not report.unreachable.issubset(previous.unreachable)
+    if names_new_member:
         proposal = state.proposals.get(state.view.number)
         for message in (*list_hello_certificates(state), proposal, state.host.disk.commitment_certificate):
             forward(state, message, report)
+
     if report.needs_reports:
-        for author in sorted(report.unreachable & state.link_reports.keys()):
-            wanted = state.link_reports[author]
-            if is_signed(state, wanted):
-                state.host.send(report.author, wanted)
-            elif wanted.signature is not None:
-                del state.link_reports[author]
-                state.host.ban(author)
+        forward_reports(state, report)
+
+
+def forward_reports(state: ValidatorState, report: LinkReport) -> None:
+    """Forward to a link report's author the validly signed reports of the members that it cannot reach (F8).
+
+    A stored report with an invalid signature is dropped, and its author is banned.
+    """
+    for member in sorted(report.unreachable & state.link_reports.keys()):
+        wanted = state.link_reports[member]
+        if is_signed(state, wanted):
+            state.host.send(report.author, wanted)
+        elif wanted.signature is not None:
+            del state.link_reports[member]
+            state.host.ban(member)
 
 
 def forward_new(state: ValidatorState) -> None:
@@ -114,8 +158,11 @@ def forward(
     """Send a message to a report's author if its missing links may keep the message from it (F8)."""
     if message is None or (isinstance(message, Certificate) and message.view < state.finalized_view):
         return
+
     if isinstance(message, Proposal):
         if state.committee.get_leader(message.header.view) in report.unreachable:
             state.host.send(report.author, ForwardedProposal(message.header, message.signature))
-    elif report.unreachable & {*state.lanes.receivers, *signatures.decode_signers(message.signer_bitmap)}:
-        state.host.send(report.author, message)
+    else:
+        reachable = state.lanes.receivers.keys()
+        if report.unreachable & {*reachable, *message.signers}:
+            state.host.send(report.author, message)

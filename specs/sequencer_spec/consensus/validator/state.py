@@ -9,7 +9,7 @@ from typing import NamedTuple
 from sequencer_spec.consensus import spam, timeouts, voting
 from sequencer_spec.consensus.certifier import Certifier
 from sequencer_spec.consensus.host import EPOCH, Host
-from sequencer_spec.consensus.lanes import Lanes
+from sequencer_spec.consensus.lanes import Lanes, SupportedTip
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.peer_messages import LinkReport
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal
@@ -28,7 +28,7 @@ class ExecutionResult(NamedTuple):
 
 @dataclass
 class CurrentView:
-    """The state that a validator discards when it leaves a view. Times are monotonic milliseconds."""
+    """The state that a validator discards when it leaves a view (C3). Times are monotonic milliseconds."""
 
     number: int
     leader: int
@@ -36,25 +36,33 @@ class CurrentView:
     entered_ms: int
     timeout_ms: int
     forward_ms: int | None = None
+    """When the entry certificate is forwarded to the leader (F1)."""
     is_leader_inactive: bool = False
     started_ms: int | None = None
     """When the validator first knew of a proposal or of batches to order (T2, T3)."""
     resend_ms: int | None = None
+    """When the validator resends its vote, once it has given up the view (V11)."""
     missing_since_ms: int | None = None
+    """Since when missing batches have delayed the notarize vote (L8)."""
     late_lanes: frozenset[int] = frozenset()
     has_withheld_vote: bool = False
+    """Whether the proposal has omitted an overdue lane (V8)."""
 
 
 class ValidatorState:
-    """The state of a validator between two restarts."""
+    """The state of a validator between two restarts (R1)."""
 
     view: CurrentView
     """`events.start` sets the first one."""
 
     def __init__(self, host: Host, execute_block: Callable[[FinalizedBlock], ExecutionResult]) -> None:
-        """Read the disk. `execute_block` is called for each block from height 1 on."""
-        genesis, disk = host.genesis, host.disk
-        self.host, self.committee, self.parameters = host, genesis.committee, genesis.parameters
+        """Restore the state from the disk (R1). `execute_block` is called for each block from height 1 on."""
+        genesis = host.genesis
+        disk = host.disk
+        self.host = host
+        self.committee = genesis.committee
+        self.parameters = genesis.parameters
+
         self.chain = [genesis.header, *(block.header for block in disk.blocks)]
         """The finalized blocks by height, as far as their headers are known."""
         self.headers = {header.digest: header for header in (*self.chain, *disk.headers.values())}
@@ -62,12 +70,20 @@ class ValidatorState:
             (FINALIZE, block.header.view): block.finalization for block in disk.blocks if block.finalization
         }
         self.finalized_view = max((view for _, view in self.certificates), default=0)
+
         self.votes: dict[tuple[VoteKind, int, bytes], dict[int, bytes]] = {}
+        """The unverified signatures on each kind, view and digest, by signer (C1)."""
         self.proposals: dict[int, Proposal] = {}
+        """The first valid proposal of each view (V2)."""
         self.proposal_ms: dict[int, int] = {}
+        """When each view's proposal arrived."""
         self.block_seen_ms: dict[int, int] = {}
+        """When each view's proposal or notarization arrived, whichever was first (T6)."""
         self.peer_views: dict[int, int] = {}
-        self.last_sent_ms: dict[tuple[object, ...], int] = {}
+        """The highest view that each peer is known to have reached (F1)."""
+        self.last_sent_ms: dict[int, dict[object, int]] = {}
+        """When the latest rate-limited message was sent, by peer and subject (T4)."""
+
         self.started_ms = host.now_ms
         self.report_ms: int | None = None
         """When the next link report is due (F7)."""
@@ -78,18 +94,23 @@ class ValidatorState:
         """The proposals and certificates that have been considered for forwarding (F8)."""
         self.forwarders: dict[int, list[int]] = {}
         """The peers that have forwarded each view's proposal."""
+
         self.closing_time_ms = genesis.time_ms + self.parameters.epoch_ms
         self.was_stale = host.wall_ms - self.chain[-1].time_ms > MAX_RESUME_AGE_MS
         """Whether the newest block was so old at startup that the disk may be a backup (D3)."""
         self.has_stopped = False
         """Whether the validator can prove the closing block final, and therefore no longer votes (E4)."""
+
         self.views_entered = 0
         self.last_active = dict.fromkeys(range(self.committee.size), 0)
-        self.supported_at_entry: dict[int, dict[int, tuple[int, set[int]]]] = {}
+        """The value of `views_entered` at each validator's last verified message (T5)."""
+        self.supported_at_entry: dict[int, dict[int, SupportedTip]] = {}
+        """The supported tips when the validator entered each view, by view and lane (V8)."""
         self.inclusion_suspended_until = 0
         self.timeout = timeouts.ViewTimeout(
             self.committee, self.parameters.view_timeout_base_ms, self.parameters.max_view_timeout_ms
         )
+
         self.lanes = Lanes(host, self.chain[-1].cut, self.chain[-1].height)
         self.detector = self.lanes.detector
         self.blocked_ms: dict[int, int] = {}
@@ -101,12 +122,12 @@ class ValidatorState:
 
     @property
     def signed(self) -> dict[tuple[int, int], bytes]:
-        """The digests of the logged proposals and votes, by kind and view."""
+        """The digests of the proposals and votes in the vote log, by kind and view (D1)."""
         return self.host.read_log(PROPOSAL, NOTARIZE, NULLIFY, FINALIZE)
 
     @property
     def finalization(self) -> Certificate | None:
-        """The certificate of the finalized view, which the genesis does not have."""
+        """The certificate of the finalized view, which the genesis does not have (C4)."""
         return self.certificates.get((FINALIZE, self.finalized_view))
 
     @property
@@ -122,33 +143,47 @@ class ValidatorState:
         return undelivered > self.parameters.max_delivery_lag or self.certifier.is_halted
 
     def get_digest(self, view: int) -> bytes | None:
-        """Return the finalized view's block, or the notarized block of a later view."""
-        certificate = self.certificates.get((FINALIZE if view == self.finalized_view else NOTARIZE, view))
-        return self.chain[0].digest if view == 0 else None if certificate is None else certificate.digest
+        """Return the digest of a view's block if it can be a parent: the finalized one or a notarized one (V3)."""
+        if view == 0:
+            return self.chain[0].digest
+        kind = FINALIZE if view == self.finalized_view else NOTARIZE
+        certificate = self.certificates.get((kind, view))
+        return None if certificate is None else certificate.digest
 
     def list_certificates(self, low: int, high: int) -> list[Certificate]:
-        """Return the notarizations and nullifications of the unfinalized views from `low` to `high`."""
-        keys = [
-            (kind, view) for view in range(max(low, self.finalized_view + 1), high + 1) for kind in (NULLIFY, NOTARIZE)
-        ]
-        return [self.certificates[key] for key in keys if key in self.certificates]
+        """Return the held notarizations and nullifications of the unfinalized views from `low` to `high` (P3, F5)."""
+        certificates = []
+        for view in range(max(low, self.finalized_view + 1), high + 1):
+            for kind in (NULLIFY, NOTARIZE):
+                if (kind, view) in self.certificates:
+                    certificates.append(self.certificates[kind, view])
+        return certificates
 
     def list_logged_votes(self) -> list[Vote]:
-        """Return the validator's votes above the finalized view. Signing them again gives the same bytes."""
-        return [
-            Vote(VoteKind(kind), EPOCH, view, digest, self.host.sign(kind, view, digest))
-            for (kind, view), digest in self.signed.items()
-            if kind != PROPOSAL and view > self.finalized_view and self.is_voting
-        ]
+        """Return the logged votes above the finalized view, which a HELLO carries and a restart counts (F5, R1)."""
+        if not self.is_voting:
+            return []
+
+        votes = []
+        for (kind, view), digest in self.signed.items():
+            if kind != PROPOSAL and view > self.finalized_view:
+                signature = self.host.sign(kind, view, digest)  # Signing again gives the same bytes.
+                votes.append(Vote(kind=VoteKind(kind), epoch=EPOCH, view=view, digest=digest, signature=signature))
+        return votes
 
     def may_sign(self, kind: int, view: int) -> bool:
-        """Return whether a new proposal or vote is safe (P1, V1, V11, V12, C4)."""
+        """Return whether the validator may sign a new proposal or vote of this kind for `view` (P1, V1, V11, V12)."""
         return self.is_voting and voting.may_sign(
-            kind, view, self.view.number, self.finalized_view, self.signed, (NULLIFY, view) in self.certificates
+            kind=kind,
+            view=view,
+            current_view=self.view.number,
+            finalized_view=self.finalized_view,
+            signed=self.signed,
+            is_nullified=(NULLIFY, view) in self.certificates,
         )
 
     def list_uncertified(self) -> list[int]:
-        """Return the unfinalized views without a certificate, of which the current one is the last."""
+        """Return the unfinalized views up to the current one whose certificates may need requesting (P1, C1)."""
         certified = {view for _, view in self.certificates}
         return [view for view in range(self.finalized_view + 1, self.view.number + 1) if view not in certified]
 
@@ -157,6 +192,9 @@ class ValidatorState:
         heights = spam.get_spam_window(parent.height, self.parameters.max_delivery_lag)
         if any(height not in self.executed_items for height in heights):
             return None
-        window = [item for height in heights for item in self.executed_items[height]]
+
+        window = []
+        for height in heights:
+            window.extend(self.executed_items[height])
         lanes = range(self.committee.size)
         return [1 if spam.is_throttled(lane, window) else self.parameters.max_lane_advance for lane in lanes]

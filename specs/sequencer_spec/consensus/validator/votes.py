@@ -1,6 +1,6 @@
 """When a validator votes to notarize or to nullify (V1-V11).
 
-A function that checks a proposal returns None if its rule holds.
+Start with `evaluate`, which applies the checks of a proposal in order. A check returns `VALID` if its own rule holds.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from sequencer_spec.consensus.validator.state import ValidatorState
 from sequencer_spec.consensus.validator.timers import compute_deadline
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY, PROPOSAL
 from sequencer_spec.encoding import require
-from sequencer_spec.evidence import InvalidProposal, SignedDigest
+from sequencer_spec.evidence import INVALID_OBJECT, InvalidProposal, SignedDigest
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import ForwardedProposal
 from sequencer_spec.types.block import FLAG_LAGGING, FLAG_RESERVED, BlockHeader, Proposal, compute_flags
@@ -36,10 +36,14 @@ class Validity(enum.Enum):
 
 
 def notarize(state: ValidatorState) -> None:
-    """Vote for the current view's proposal if it is valid, or give up the view if it never can be (V1, V10)."""
+    """Vote to notarize the current view's proposal if it is valid, or to nullify if it never can be (V1, V10).
+
+    A notarize vote first penalizes the lanes whose batches have delayed it (L8).
+    """
     proposal = state.proposals.get(state.view.number)
     if proposal is None or not state.may_sign(NOTARIZE, state.view.number):
         return
+
     validity = evaluate(state, proposal.header)
     if validity is Validity.VALID:
         for lane in sorted(state.view.late_lanes):
@@ -51,34 +55,67 @@ def notarize(state: ValidatorState) -> None:
 
 
 def on_proposal(state: ValidatorState, peer: int, proposal: Proposal) -> None:
-    """Apply a proposal's certificates, and store it if it is the first of its view (V2, F2, P3)."""
-    header, view = proposal.header, proposal.header.view
+    """Check that a proposal comes from its leader, apply its certificates, and store it (V2, F2).
+
+    A proposal outside the window of views is dropped (C1). Otherwise a failed check raises `InvalidError`, which bans
+    the peer.
+    """
+    header = proposal.header
+    view = proposal.header.view
     state.peer_views[peer] = max(view, state.peer_views.get(peer, 0))
     if not is_in_window(state, peer, view):
         return
+
     require(peer == state.committee.get_leader(view), "only the leader proposes")
-    require(len(header.cut) == state.committee.size, "a cut has one tip per validator")
-    require(state.host.verify(peer, PROPOSAL, view, header.digest, proposal.signature), "the leader signs")
+    verify_proposal(state, header, proposal.signature)
     state.last_active[peer] = state.views_entered
+
     for certificate in proposal.justification:
         on_certificate(state, certificate)
-    is_full = len(proposal.justification) >= state.parameters.max_justification_certificates
-    needed = [(NULLIFY, each) for each in voting.list_skipped_views(view, header.parent_view)]
-    missing = [key[1] for key in (*needed, (NOTARIZE, header.parent_view)) if key not in state.certificates]
-    if is_full and (unfinalized := [each for each in missing if state.finalized_view < each < view]):
-        request_certificates(state, peer, min(unfinalized), view - 1)
+    if len(proposal.justification) >= state.parameters.max_justification_certificates:
+        request_rest_of_justification(state, peer, header)
     store_proposal(state, proposal)
 
 
+def verify_proposal(state: ValidatorState, header: BlockHeader, signature: bytes) -> None:
+    """Raise `InvalidError` unless a proposal has one tip per validator and the signature of its leader (V2)."""
+    require(len(header.cut) == state.committee.size, "a cut has one tip per validator")
+    leader = state.committee.get_leader(header.view)
+    is_signed = state.host.verify(
+        signer=leader,
+        kind=PROPOSAL,
+        number=header.view,
+        digest=header.digest,
+        signature=signature,
+    )
+    require(is_signed, "the leader signs")
+
+
+def request_rest_of_justification(state: ValidatorState, leader: int, header: BlockHeader) -> None:
+    """Ask the leader for the certificates that are still missing after a truncated justification (P3)."""
+    skipped = voting.list_skipped_views(header.view, header.parent_view)
+    missing = [view for view in skipped if (NULLIFY, view) not in state.certificates]
+    if (NOTARIZE, header.parent_view) not in state.certificates:
+        missing.append(header.parent_view)
+
+    unfinalized = [view for view in missing if state.finalized_view < view < header.view]
+    if unfinalized:
+        request_certificates(state, leader, low=min(unfinalized), high=header.view - 1)
+
+
 def on_forwarded_proposal(state: ValidatorState, peer: int, forwarded: ForwardedProposal) -> None:
-    """Store a proposal that another peer than its leader has sent (F8)."""
+    """Treat a proposal forwarded across a missing link like one from its leader without a justification (F8).
+
+    It is ignored if this validator leads its view, or if that view is finalized or too far ahead. Otherwise a malformed
+    or forged one raises `InvalidError`, which bans the forwarder.
+    """
     header = forwarded.header
     leader = state.committee.get_leader(header.view)
     is_current = state.finalized_view < header.view <= state.view.number + voting.MAX_FUTURE_VIEWS
     if leader == state.host.index or not is_current:
         return
-    require(len(header.cut) == state.committee.size, "a cut has one tip per validator")
-    require(state.host.verify(leader, PROPOSAL, header.view, header.digest, forwarded.signature), "the leader signs")
+
+    verify_proposal(state, header, forwarded.signature)
     state.last_active[leader] = state.views_entered
     if leader not in state.lanes.receivers:
         state.forwarders.setdefault(header.view, []).append(peer)
@@ -87,16 +124,26 @@ def on_forwarded_proposal(state: ValidatorState, peer: int, forwarded: Forwarded
 
 def store_proposal(state: ValidatorState, proposal: Proposal) -> None:
     """Keep the first valid proposal of each view, and compare it with other proposals and votes (V2, X4)."""
-    view, leader = proposal.header.view, state.committee.get_leader(proposal.header.view)
-    if not state.detector.record(
-        SignedDigest(PROPOSAL, EPOCH, leader, view, proposal.header.digest, proposal.signature)
-    ):
-        certified = [(each.kind, each.view, each.digest) for each in state.certificates.values()]
-        for key in (*state.votes, *certified):
-            if key[:2] == (NOTARIZE, view):
-                share_disputed_proposal(state, *key)
+    view = proposal.header.view
+    leader = state.committee.get_leader(proposal.header.view)
+    signed = SignedDigest(
+        kind=PROPOSAL,
+        epoch=EPOCH,
+        signer=leader,
+        number=view,
+        digest=proposal.header.digest,
+        signature=proposal.signature,
+    )
+    completes_evidence = state.detector.record(signed)
+    if not completes_evidence:
+        certified = [(held.kind, held.view, held.digest) for held in state.certificates.values()]
+        for kind, voted_view, digest in (*state.votes, *certified):
+            if kind == NOTARIZE and voted_view == view:
+                share_disputed_proposal(state, kind, view, digest)
+
     if view not in state.proposals:
-        state.proposals[view], state.proposal_ms[view] = proposal, state.host.now_ms
+        state.proposals[view] = proposal
+        state.proposal_ms[view] = state.host.now_ms
         state.block_seen_ms.setdefault(view, state.host.now_ms)
         state.headers[proposal.header.digest] = proposal.header
 
@@ -108,105 +155,162 @@ def is_justified(state: ValidatorState, header: BlockHeader) -> bool:
     return is_notarized and all((NULLIFY, view) in state.certificates for view in skipped)
 
 
-def check_parent(state: ValidatorState, header: BlockHeader) -> Validity | None:
+def check_parent(state: ValidatorState, header: BlockHeader) -> Validity:
     """Check that the parent is justified, and that its header is known (V3, V4)."""
     if not state.finalized_view <= header.parent_view < header.view:
         return Validity.INVALID
     if header.parent_view == state.finalized_view and header.parent_digest != state.get_digest(state.finalized_view):
         return Validity.INVALID
-    return None if is_justified(state, header) and header.parent_digest in state.headers else Validity.PENDING
+    if not is_justified(state, header) or header.parent_digest not in state.headers:
+        return Validity.PENDING
+    return Validity.VALID
 
 
-def check_cut(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity | None:
-    """Check the height, and that every lane advances within its limit (V4, V5, L9)."""
+def check_cut(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity:
+    """Check that the height follows the parent's, and that the cut only advances, within the limit (V4, V5).
+
+    An invalid cut is also published as evidence against the leader (X7).
+    """
     if not voting.is_height_valid(header, parent):
         return Validity.INVALID
+
     if voting.list_invalid_lanes(header, parent, state.parameters.max_lane_advance):
+        # Signing an invalid cut is an offence (X7).
         signature = state.proposals[header.view].signature
-        state.detector.publish(InvalidProposal(7, PROPOSAL, state.view.leader, header, signature, parent))  # X7
+        evidence = InvalidProposal(
+            rule=INVALID_OBJECT,
+            kind=PROPOSAL,
+            signer=state.view.leader,
+            header=header,
+            signature=signature,
+            parent=parent,
+        )
+        state.detector.publish(evidence)
         return Validity.INVALID
-    advances, limits = list_advances(header, parent), state.get_lane_limits(parent)
+    return Validity.VALID
+
+
+def check_spam(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity:
+    """Check that no throttled lane advances by more than one batch, and wait for the spam window if needed (L9)."""
+    advances = list_advances(header, parent)
+    limits = state.get_lane_limits(parent)
     if limits is None:
-        return Validity.PENDING if max(advances) > 1 else None
-    return Validity.INVALID if any(advance > limit for advance, limit in zip(advances, limits, strict=True)) else None
+        return Validity.PENDING if max(advances) > 1 else Validity.VALID
+
+    if any(advance > limit for advance, limit in zip(advances, limits, strict=True)):
+        return Validity.INVALID
+    return Validity.VALID
 
 
-def check_availability(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity | None:
+def check_availability(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity:
     """Check that the batches are available. Fetch those that are not, and note the late lanes (V6, L6, L8)."""
-    ranges = [(lane, tip, parent.cut[lane].position) for lane, tip in enumerate(header.cut)]
-    missing = [each for each in ranges if not state.lanes.is_available(*each)]
-    for lane, tip, above in missing:
+    validity = Validity.VALID
+    for lane, tip in enumerate(header.cut):
+        parent_position = parent.cut[lane].position
+        if state.lanes.is_available(lane, tip, parent_position):
+            continue
+
+        validity = Validity.PENDING
         if not state.detector.has_forked(lane):
-            state.lanes.fetch(lane, tip, above, (*state.forwarders.get(header.view, ()), lane, state.view.leader))
-        if state.view.missing_since_ms is None:
-            state.view.missing_since_ms = state.host.now_ms
-        if state.host.has_passed(state.view.missing_since_ms + state.parameters.view_timeout_base_ms // 2):
-            state.view.late_lanes |= {lane}
-    return Validity.PENDING if missing else None
+            forwarders = state.forwarders.get(header.view, ())
+            state.lanes.fetch(lane, tip, parent_position, sources=(*forwarders, lane, state.view.leader))
+        note_if_late(state, lane)
+    return validity
 
 
-def check_time(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity | None:
+def note_if_late(state: ValidatorState, lane: int) -> None:
+    """Mark a lane as late once missing batches have delayed the vote by half of the base timeout (L8)."""
+    if state.view.missing_since_ms is None:
+        state.view.missing_since_ms = state.host.now_ms
+    if state.host.has_passed(state.view.missing_since_ms + state.parameters.view_timeout_base_ms // 2):
+        state.view.late_lanes |= {lane}
+
+
+def check_time(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity:
     """Check that the timestamp is above the parent's, and wait while it is too far ahead (V7)."""
     if not voting.is_time_valid(header, parent):
         return Validity.INVALID
     delay_ms = voting.compute_vote_delay(header, parent, state.host.wall_ms, state.parameters.max_clock_drift_ms)
-    return None if state.host.has_passed(state.host.now_ms + delay_ms) else Validity.PENDING
+    return Validity.VALID if state.host.has_passed(state.host.now_ms + delay_ms) else Validity.PENDING
 
 
-def check_inclusion(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity | None:
-    """Withhold the vote while the block censors a lane (V8)."""
-    if not omits_overdue_lane(state, header, parent):
-        return None
-    state.view.has_withheld_vote = True
-    return Validity.PENDING
+def check_inclusion(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity:
+    """Withhold the notarize vote from a block that censors a lane by not advancing it when it is overdue (V8)."""
+    if is_exempt_from_inclusion(state, header):
+        return Validity.VALID
+
+    for lane in list_overdue_lanes(state, header.view, parent):
+        if header.cut[lane].position == parent.cut[lane].position:
+            state.view.has_withheld_vote = True
+            return Validity.PENDING
+    return Validity.VALID
 
 
-def omits_overdue_lane(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> bool:
-    """Return whether the rule applies, and the block omits a lane that its leader must include (V8)."""
-    old_views = [view for view in state.supported_at_entry if view <= header.view - state.parameters.inclusion_views]
-    if (
-        not old_views
-        or state.parameters.inclusion_views == 0
+def is_exempt_from_inclusion(state: ValidatorState, header: BlockHeader) -> bool:
+    """Return whether one of the cases holds in which a block is not checked for censorship (V8)."""
+    return (
+        state.parameters.inclusion_views == 0
         or not voting.is_stable(header.view, state.finalized_view)
         or state.is_cut_frozen
-        or header.is_suffix
         or state.view.leader == state.host.index
+        or header.is_suffix
         or header.view < state.inclusion_suspended_until
-    ):
-        return False
-    supported = state.lanes.find_supported()
-    return any(
-        state.view.leader in holders
-        and lane in supported
-        and header.cut[lane].position == parent.cut[lane].position < min(position, supported[lane][0])
-        for lane, (position, holders) in state.supported_at_entry[max(old_views)].items()
     )
 
 
-def check_flags(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity | None:
+def list_overdue_lanes(state: ValidatorState, view: int, parent: BlockHeader) -> list[int]:
+    """Return the lanes with a tip that the leader announced and a quorum has supported for `inclusion_views` (V8)."""
+    old_views = [entered for entered in state.supported_at_entry if entered <= view - state.parameters.inclusion_views]
+    if not old_views:
+        return []
+
+    supported_now = state.lanes.find_supported()
+    overdue = []
+    for lane, old_tip in state.supported_at_entry[max(old_views)].items():
+        parent_position = parent.cut[lane].position
+        was_supported = old_tip.position > parent_position and state.view.leader in old_tip.holders
+        is_still_supported = lane in supported_now and supported_now[lane].position > parent_position
+        if was_supported and is_still_supported:
+            overdue.append(lane)
+    return overdue
+
+
+def check_flags(state: ValidatorState, header: BlockHeader, parent: BlockHeader) -> Validity:
     """Check the closing and suffix flags, and that a suffix block keeps the cut (E3, E4)."""
-    if header.flags & ~FLAG_LAGGING != compute_flags(parent, header.time_ms, state.closing_time_ms):
+    epoch_flags = header.flags & ~FLAG_LAGGING  # The leader is free to set the lagging flag (V9).
+    if epoch_flags != compute_flags(parent, header.time_ms, state.closing_time_ms):
         return Validity.INVALID
-    return Validity.INVALID if header.is_suffix and header.cut != parent.cut else None
+    if header.is_suffix and header.cut != parent.cut:
+        return Validity.INVALID
+    return Validity.VALID
 
 
 def evaluate(state: ValidatorState, header: BlockHeader) -> Validity:
-    """Apply the rules in the order of V10, starting with V9. The first one that does not hold decides."""
-    if header.flags & FLAG_RESERVED:
+    """Decide whether a proposal is valid, pending or invalid. The first rule that does not hold decides (V10)."""
+    if header.flags & FLAG_RESERVED:  # This flag belongs to later protocol versions (V9).
         return Validity.INVALID
-    if validity := check_parent(state, header):
+
+    validity = check_parent(state, header)
+    if validity is not Validity.VALID:
         return validity
-    for check in (check_flags, check_cut, check_time, check_availability, check_inclusion):
-        if validity := check(state, header, state.headers[header.parent_digest]):
+
+    parent = state.headers[header.parent_digest]
+    for check in (check_flags, check_cut, check_spam, check_time, check_availability, check_inclusion):
+        validity = check(state, header, parent)
+        if validity is not Validity.VALID:
             return validity
     return Validity.VALID
 
 
 def nullify(state: ValidatorState) -> None:
-    """Give up the view when it times out or its leader has, and repeat the vote afterwards (V11, T4)."""
-    due_ms = state.view.resend_ms
-    if due_ms is None:
-        due_ms = state.host.now_ms if has_leader_given_up(state) else compute_deadline(state)
+    """Vote to nullify the view when it times out or its leader has done so, and resend the vote later (V11, T4)."""
+    if state.view.resend_ms is not None:
+        due_ms = state.view.resend_ms
+    elif has_leader_given_up(state):
+        due_ms = state.host.now_ms
+    else:
+        due_ms = compute_deadline(state)
+
     if state.is_voting and state.host.has_passed(due_ms):
         abandon_view(state)
 
@@ -215,18 +319,28 @@ def has_leader_given_up(state: ValidatorState) -> bool:
     """Return whether the leader has voted to nullify its view. Ban it if that vote is invalid (V11)."""
     view = state.view
     votes = state.votes.get((NULLIFY, view.number, ZERO_DIGEST), {})
-    if view.leader in votes and not state.host.verify(
-        view.leader, NULLIFY, view.number, ZERO_DIGEST, votes[view.leader]
-    ):
+    if view.leader not in votes:
+        return False
+
+    is_valid = state.host.verify(
+        signer=view.leader,
+        kind=NULLIFY,
+        number=view.number,
+        digest=ZERO_DIGEST,
+        signature=votes[view.leader],
+    )
+    if not is_valid:
         del votes[view.leader]
         state.host.ban(view.leader)
-    return view.leader in votes
+    return is_valid
 
 
 def abandon_view(state: ValidatorState) -> None:
     """Vote to nullify the current view, or resend the logged vote that forbids this (V11, T4)."""
     view = state.view.number
     state.view.resend_ms = state.host.now_ms + timeouts.RETRY_TIMEOUTS * state.view.timeout_ms
-    state.host.has_passed(state.view.resend_ms)
+    state.host.wake_at(state.view.resend_ms)
+
     kind = FINALIZE if (FINALIZE, view) in state.signed else NULLIFY
-    cast_vote(state, kind, view, state.signed.get((kind, view), ZERO_DIGEST))
+    digest = state.signed.get((kind, view), ZERO_DIGEST)
+    cast_vote(state, kind, view, digest)

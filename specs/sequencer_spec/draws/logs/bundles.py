@@ -1,4 +1,4 @@
-"""Draw bundles on the built-in VMs."""
+"""Draw bundles on the built-in VMs and on client rollups."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ from sequencer_spec.types.bundle import (
     OutputReference,
     TimeWindow,
 )
-from sequencer_spec.types.genesis import Rollup, Security
+from sequencer_spec.types.genesis import CLIENT_VM, Rollup, Security
+from sequencer_spec.wrappers import MAX_WRAPPER_GAS, compute_entry_gas
 
 _OUTPUTS = {
     "add": "value",
@@ -63,7 +64,7 @@ def add_external_queue(log: Log) -> None:
 def add_sends(log: Log) -> None:
     """Add a bundle that sends small amounts to several rollups."""
     rng = log.rng
-    source = rng.choice([rollup for rollup in log.state.genesis.rollups if rollup.vm in BALANCE_VMS])
+    source = rng.choice([rollup for rollup in log.state.amended_genesis.rollups if rollup.vm in BALANCE_VMS])
     author = LegAuthor(log, source, [])
     count = 1 if source.is_secured else rng.integer(1, 64 if rng.chance(0.1) else 6)
     sends = [
@@ -98,7 +99,7 @@ def add_overdraft(log: Log) -> None:
     legs = []
     for source in rng.shuffled(rng.subset([rollup for rollup in holders if rollup.executors], 0.6)):
         author = LegAuthor(log, source, [])
-        total = rng.near(log.state.reserves.held[source.id, author.asset])
+        total = rng.near(log.state.reserves.amounts[source.id, author.asset])
         burned = 0 if source.is_secured else rng.choice((0, total // 2))
         send = op("send", author.draw_destination(), author.asset, author.signer, total - burned)
         legs.append(leg(source.id, send, signer=author.signer))
@@ -138,8 +139,8 @@ def add_large_write(log: Log) -> None:
 
 
 def list_builtin(log: Log) -> list[Rollup]:
-    """Return the rollups that do not run Ethereum transactions."""
-    return [rollup for rollup in log.state.genesis.rollups if not rollup.chain_id]
+    """Return the rollups that run neither Ethereum transactions nor a client."""
+    return [rollup for rollup in log.state.amended_genesis.rollups if not rollup.chain_id and rollup.vm != CLIENT_VM]
 
 
 def draw_bundle(log: Log) -> Bundle:
@@ -150,13 +151,13 @@ def draw_bundle(log: Log) -> Bundle:
 def draw_legs(log: Log) -> list[Leg]:
     """Return at least one leg. Later legs may use the outputs of earlier ones, and mint what those burn."""
     rng = log.rng
-    rollups = list_builtin(log)
+    rollups = [rollup for rollup in log.state.amended_genesis.rollups if not rollup.chain_id]
     legs = [LegAuthor(log, rng.choice(rollups), []).draw_leg()]
     for _ in rng.parts(rng.choice((0, 0, 1, 1, 1, 2, 4))):
         legs.append(LegAuthor(log, rng.choice(rollups), legs).draw_leg())
     if rng.option(0.15):
         holders = [rollup for rollup in rollups if rollup.vm in BALANCE_VMS]
-        source = rng.choice([rollup for rollup in holders if not rollup.is_secured or log.errs()])
+        source = rng.choice([rollup for rollup in holders if not rollup.is_secured or rng.chance(0.2)])
         author = LegAuthor(log, source, legs)
         amount = author.draw_amount(author.asset)
         mint = op("mint", author.asset, rng.choice(USERS), 1 if log.errs() else amount)
@@ -171,16 +172,24 @@ def draw_terms(log: Log, bundle: Bundle) -> Bundle:
     external = log.state.rollups.external
     is_external = not external.isdisjoint(bundle.rollups)
     is_escape = len(bundle.rollups) == 1 and bundle.rollups[0] in log.state.secured and rng.chance(0.5)
-    if is_external and not is_escape:
-        shortest = log.state.genesis.min_decide_within
+    is_plain = len(bundle.legs) == 1 and bundle.legs[0].client_gas > 0 and rng.chance(0.5)
+    if is_plain and not log.errs():
+        bundle = replace(bundle, legs=(replace(bundle.legs[0], signer=bundle.payer),))
+    if is_external and not (is_escape or is_plain):
+        shortest = log.state.amended_genesis.min_decide_within
         timeout = rng.near(shortest) if log.errs() else shortest + rng.choice((0, 1, 2, rng.integer(0, 256)))
         bundle = replace(bundle, decide_within=min(timeout, MAX_DECIDE_WITHIN))
     if rng.option(0.15):
-        known = [entry.item_id for entry in log.state.undecided] + list(log.state.committed)[-3:] + log.bundle_ids[-2:]
-        bundle = replace(bundle, deps=tuple(rng.sample(known, min(len(known), rng.randint(1, 3)))))
+        known = [entry.item_id for entry in log.state.undecided]
+        known += list(log.state.committed)[-3:]
+        known += log.bundle_ids[-2:]
+        count = min(len(known), rng.randint(1, 3))
+        bundle = replace(bundle, deps=tuple(rng.sample(known, count)))
     bundle = replace(bundle, no_wait=rng.option(0.08))
     if any(part.gas for part in bundle.legs):
         return bundle  # The transactions of a wrapper have signed its other legs.
+    if Feature.MARKERS in log.features:
+        bundle = _add_markers(log, bundle)
     legs = []
     for part in bundle.legs:
         is_required = is_external and part.rollup not in external and not log.errs()
@@ -188,8 +197,21 @@ def draw_terms(log: Log, bundle: Bundle) -> Bundle:
     return replace(bundle, legs=tuple(legs))
 
 
+def _add_markers(log: Log, bundle: Bundle) -> Bundle:
+    """Return the bundle with a write of one new key at the start of each leg whose rollup can store it."""
+    marker = op("set", f"kv/mark/{len(log.bundle_ids)}", 1)
+    markable = {rollup.id for rollup in list_builtin(log) if rollup.vm != "data"} - log.state.proven.keys()
+    legs = [
+        replace(part, operations=(marker, *part.operations)) if part.rollup in markable else part
+        for part in bundle.legs
+    ]
+    return replace(bundle, legs=tuple(legs))
+
+
 def declare_access(log: Log, bundle: Bundle, part: Leg) -> Leg:
     """Return the leg with an access set, which may have a surplus key or lack a permission."""
+    if part.client_gas:
+        return replace(part, access=()) if log.errs() else part
     table = replace(log.state.rollups, external=frozenset(), secured=frozenset())
     implied = read_access(replace(bundle, legs=(part,)), table)[part.rollup] or {}
     access = {key: WRITE if implied[key] else READ for key in sorted(implied)}
@@ -210,18 +232,21 @@ class LegAuthor:
         self._rng = log.rng
         self._rollup = rollup
         self._state = log.state.get_state(rollup.id, None)
-        self._references = [
-            OutputReference(index, _OUTPUTS[operation.name])
-            for index, part in enumerate(earlier)
-            for operation in part.operations
-            if operation.name in _OUTPUTS
-        ]
+        self._references: list[OutputReference] = []
+        for index, part in enumerate(earlier):
+            for operation in part.operations:
+                if operation.name in _OUTPUTS:
+                    self._references.append(OutputReference(index, _OUTPUTS[operation.name]))
         holdings = self._rng.shuffled([(user, asset) for user in USERS for asset in ASSETS])
+        # Take the first pair with a balance, if there is one.
         self.signer, self.asset = max(holdings, key=lambda holding: balance(*holding) in self._state)
 
     def draw_leg(self) -> Leg:
+        """Return a leg whose conditions, operations and entries usually suit the rollup's VM."""
         rng = self._rng
         rollup = self._rollup
+        if rollup.vm == CLIENT_VM:
+            return self._draw_client_leg()
         if rollup.vm == "data":
             entries = [rng.randbytes(rng.integer(1, 3_000)) for _ in rng.parts(rng.integer(0, 4))]
             return leg(rollup.id, signer=self.signer, entries=entries)
@@ -239,6 +264,17 @@ class LegAuthor:
         operations = [self._draw_operation(rng.choice(names)) for _ in rng.parts(rng.choice((1, 1, 1, 2, 3)))]
         return leg(rollup.id, *conditions, *operations, signer=self.signer)
 
+    def _draw_client_leg(self) -> Leg:
+        rng = self._rng
+        entries = [rng.randbytes(rng.integer(1, 7_000)) for _ in rng.parts(rng.randint(1, 3))]
+        least = sum(map(compute_entry_gas, entries))
+        if rng.chance(0.2):
+            gas = rng.near(rng.choice((least, MAX_WRAPPER_GAS)))
+        else:
+            gas = rng.integer(least, 4_000_000)
+        conditions = [self._draw_condition()] if self._log.errs() else []
+        return leg(self._rollup.id, *conditions, op("execute", gas), signer=self.signer, entries=entries)
+
     def draw_amount(self, asset: str) -> Argument:
         """Return an amount that the signer can usually afford, or the output of an earlier leg."""
         if self._references and self._rng.chance(0.3):
@@ -247,6 +283,7 @@ class LegAuthor:
         return self._rng.near(held) if self._rng.chance(0.1) else self._rng.integer(1, held // 3 + 1)
 
     def draw_destination(self) -> int:
+        """Return the destination of a `send`, which is usually another rollup with balances."""
         vms = self._log.state.rollups.vms
         others = [rollup for rollup, vm in vms.items() if vm in BALANCE_VMS and rollup != self._rollup.id]
         if not others or self._log.errs():
@@ -258,6 +295,7 @@ class LegAuthor:
         return value if isinstance(value, int) else 0
 
     def _draw_bounds(self, value: int) -> tuple[int, int]:
+        """Return a lower and an upper bound, which usually include the value."""
         slacks = (-1, 0, 0, 0, 1, 1, 1_000, U64_MAX)
         low = value - self._rng.choice(slacks)
         high = value + self._rng.choice(slacks)
@@ -272,7 +310,7 @@ class LegAuthor:
             Equals(key, self._state.get(key) if rng.chance(0.8) else rng.choice((None, 1, b"\1"))),
             AtLeast(key, self._draw_bounds(self._read(key))[0]),
             InRange(key, *self._draw_bounds(self._read(key))),
-            NonceIs(account, self._read(f"nonce/{account.hex()}") + rng.chance(0.2)),
+            NonceIs(account, self._read(f"nonce/{account.hex()}") + (1 if rng.chance(0.2) else 0)),
             HeightWindow(*self._draw_bounds(block.height)),
             TimeWindow(*self._draw_bounds(block.time_ms)),
         ]

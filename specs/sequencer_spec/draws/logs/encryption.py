@@ -22,8 +22,11 @@ def add_encrypted_bundle(log: Log) -> None:
         plaintext, gas = draw_evm_item(log, compute_payer_marker(inner))
         gas = rng.near(gas) if rng.chance(0.5) else 2 * gas
     else:
-        plaintext = log.sign_bundle(replace(inner, sequence=inner.sequence + log.errs()))
+        plaintext = log.sign_bundle(replace(inner, sequence=inner.sequence + log.draw_off_by_one()))
         gas = rng.choice((0, 0, rng.integer(0, 2**24)))
+        declared = sum(part.client_gas for part in inner.legs)
+        if declared:
+            gas = rng.near(declared)
     outer = replace(
         inner, legs=(leg(0, op("decrypt", gas), signer=inner.payer),), deps=(), decide_within=0, valid_from=1
     )

@@ -24,6 +24,9 @@ from sequencer_spec.types.genesis import Rollup
 from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.primitives import Digest
 
+_MARKER_GAS = 4_300
+"""The gas of an access list's entry with one storage key."""
+
 
 def add_evm_item(log: Log) -> None:
     """Add a plain transaction or a bundle on embedded EVM rollups."""
@@ -34,22 +37,27 @@ def add_evm_item(log: Log) -> None:
 def draw_evm_item(log: Log, payer_marker: Digest | None = None) -> tuple[bytes, int]:
     """Return an item of kind 7 and the sum of its gas limits. A plaintext needs a `payer_marker` (H5)."""
     rng = log.rng
-    rollups = [log.state.genesis.get_rollup(rollup) for rollup in log.state.evms]
+    rollups = [log.state.amended_genesis.get_rollup(rollup) for rollup in log.state.evms]
     is_plain = rng.chance(0.4)
-    legs = [_draw_transaction(log, rng.choice(rollups), [], is_plain)] if is_plain else _draw_bundled(log, rollups)[0]
+    if is_plain:
+        legs = [_draw_transaction(log, rng.choice(rollups), [], is_plain=True)]
+    else:
+        legs, _ = _draw_bundled(log, rollups)
     if payer_marker is not None:
         marker = (PAYER_MARKER_ADDRESS, (payer_marker,))
-        legs = [replace(leg, type=leg.type or 1, access_list=(marker,), gas=leg.gas + 4_300) for leg in legs]
-    conditions = tuple(_draw_condition(log, rng.choice(rollups)) for _ in rng.parts(rng.choice((0, 0, 0, 0, 0, 1, 2))))
+        legs = [replace(leg, type=leg.type or 1, access_list=(marker,), gas=leg.gas + _MARKER_GAS) for leg in legs]
+    condition_count = rng.choice((0, 0, 0, 0, 0, 1, 2))
+    conditions = tuple(_draw_condition(log, rng.choice(rollups)) for _ in rng.parts(condition_count))
     terms = EvmTerms(0 if is_plain else _draw_expiry(log), conditions)
     signed = [sign_as_sender(legs[0])] if is_plain else bind(terms, *legs, network_id=log.genesis.network_id)
-    return encode((EvmBundle.KIND, terms, [leg.raw for leg in signed])), sum(leg.gas for leg in legs)
+    item = encode((EvmBundle.KIND, terms, [leg.raw for leg in signed]))
+    return item, sum(leg.gas for leg in legs)
 
 
 def add_plain_wrapper(log: Log) -> None:
     """Publish plain transactions on an external Ethereum rollup."""
     rng = log.rng
-    rollups = [rollup for rollup in log.state.genesis.rollups if rollup.chain_id and rollup.executors]
+    rollups = [rollup for rollup in log.state.amended_genesis.rollups if rollup.chain_id and rollup.executors]
     if not rollups:
         return
     rollup = rng.choice(rollups)
@@ -58,7 +66,8 @@ def add_plain_wrapper(log: Log) -> None:
         transactions.append(_draw_transaction(log, rollup, transactions, is_plain=True))
     payer = rng.choice(USERS)
     leg = replace(make_plain_leg(*transactions, rollup=rollup.id), signer=payer)
-    if log.errs() if rollup.is_secured else rng.chance(0.5):
+    is_spoiled = log.errs() if rollup.is_secured else rng.chance(0.5)
+    if is_spoiled:
         leg = _spoil(log, leg, transactions[0])
     log.add_bundle(log.make_bundle(payer, [leg]))
 
@@ -68,7 +77,7 @@ def _spoil(log: Log, leg: Leg, transaction: Transaction) -> Leg:
     rng = log.rng
     raw = leg.entries[0]
     position = rng.randint(1, len(raw) - 1)
-    marked = replace(transaction, type=transaction.type or 1, gas=transaction.gas + 4_300)
+    marked = replace(transaction, type=transaction.type or 1, gas=transaction.gas + _MARKER_GAS)
     (stolen,) = bind(EvmTerms(1), marked, network_id=log.genesis.network_id)
     junk = rng.choice((stolen.raw, raw[:position], raw[:position] + rng.randbytes(1) + raw[position + 1 :]))
     entries = list(leg.entries)
@@ -80,7 +89,7 @@ def _spoil(log: Log, leg: Leg, transaction: Transaction) -> Leg:
 def add_wrapper(log: Log) -> None:
     """Add a bundle of transactions on any Ethereum rollups, which may also have legs on built-in VMs."""
     rng = log.rng
-    rollups = [rollup for rollup in log.state.genesis.rollups if rollup.chain_id]
+    rollups = [rollup for rollup in log.state.amended_genesis.rollups if rollup.chain_id]
     if not rollups:
         return
     bundle = log.make_bundle(rng.choice(USERS))
@@ -90,10 +99,10 @@ def add_wrapper(log: Log) -> None:
         others = [declare_access(log, bundle, leg) for leg in draw_legs(log)[:2]]
     position = rng.randint(0, len(others))
     parts: list[Leg | Transaction] = [*others[:position], *transactions, *others[position:]]
-    declared = {position + index: sent[log.errs() :] for index, sent in messages.items()}
-    legs = bind_legs(log.state.genesis, *parts, messages=declared, until=_draw_expiry(log))
+    declared = {position + index: sent[1:] if log.errs() else sent for index, sent in messages.items()}
+    legs = bind_legs(log.state.amended_genesis, *parts, messages=declared, until=_draw_expiry(log))
     legs = [replace(leg, signer=bundle.payer) if leg.gas else leg for leg in legs]
-    add_courier_gas(log.state.genesis, legs, declared)
+    add_courier_gas(log.state.amended_genesis, legs, declared)
     log.add_bundle(draw_terms(log, replace(bundle, legs=tuple(legs))))
 
 
@@ -109,7 +118,8 @@ def _draw_bundled(log: Log, rollups: Sequence[Rollup]) -> tuple[list[Transaction
         legs.append(_draw_transaction(log, rng.choice(rollups), legs, is_plain=False))
     messages: dict[int, list[Message]] = {}
     calls: dict[int, list[tuple[bytes, bytes]]] = {}
-    for _ in rng.parts(rng.choice((0, 0, 0, 1, 2, 4)) if len(legs) > 1 else 0):
+    message_count = rng.choice((0, 0, 0, 1, 2, 4)) if len(legs) > 1 else 0
+    for _ in rng.parts(message_count):
         sender, taker = sorted(rng.sample(range(len(legs)), 2), reverse=log.errs())
         source = legs[sender].chain_id or 0
         payload = rng.randbytes(rng.integer(0, 100))
@@ -134,6 +144,7 @@ def _read_account(log: Log, rollup: Rollup, address: bytes) -> tuple[int, int]:
 
 
 def _draw_transaction(log: Log, rollup: Rollup, earlier: Sequence[Transaction], is_plain: bool) -> Transaction:
+    """Return an unsigned transaction that can usually follow the `earlier` ones of its item."""
     rng = log.rng
     sender = max(rng.shuffled(SENDERS), key=lambda address: _read_account(log, rollup, address)[1] > 10**14)
     nonce, wei = _read_account(log, rollup, sender)
@@ -152,11 +163,25 @@ def _draw_transaction(log: Log, rollup: Rollup, earlier: Sequence[Transaction], 
         sender=sender,
     )
     if is_plain and rng.chance(0.15):
-        # No transaction calls Carol, so her code never runs.
-        own_nonce = _read_account(log, rollup, SENDERS[2])[0] + (sender == SENDERS[2])
-        delegate = rng.choice((MARKER_CONTRACT, bytes(20)))
-        authorization = authorize("carol", rng.near(own_nonce), delegate, rng.choice((0, rollup.chain_id, 2**50)))
-        transaction = replace(transaction, type=4, authorizations=(authorization,))
+        transaction = _add_authorization(log, rollup, transaction)
+    return _draw_call(log, rollup, transaction, wei)
+
+
+def _add_authorization(log: Log, rollup: Rollup, transaction: Transaction) -> Transaction:
+    """Let Carol set or clear a delegation (EIP-7702). No transaction calls her, so her code never runs."""
+    rng = log.rng
+    carol = SENDERS[2]
+    nonce, _ = _read_account(log, rollup, carol)
+    if transaction.sender == carol:
+        nonce += 1
+    delegate = rng.choice((MARKER_CONTRACT, bytes(20)))
+    authorization = authorize("carol", rng.near(nonce), delegate, rng.choice((0, rollup.chain_id, 2**50)))
+    return replace(transaction, type=4, authorizations=(authorization,))
+
+
+def _draw_call(log: Log, rollup: Rollup, transaction: Transaction, wei: int) -> Transaction:
+    """Make the transaction call one of the programs, or pay a part of `wei`, which is its sender's balance."""
+    rng = log.rng
     if rng.chance(0.1):
         held = _read_account(log, rollup, VAULT_ADDRESS)[1]
         advance = rng.near(held) if rng.chance(0.3) else rng.integer(0, held)
@@ -172,11 +197,15 @@ def _draw_transaction(log: Log, rollup: Rollup, earlier: Sequence[Transaction], 
         return replace(transaction, to=MARKER_CONTRACT, data=marker)
     if others and rollup.id in log.state.evms and rng.chance(0.3):
         data = encode_crossing(rng.choice(others), marker)
-        return replace(transaction, to=CALLS_ADDRESS, data=data, value=int(log.errs()), gas=transaction.gas + 50_000)
+        value = 1 if log.errs() else 0
+        return replace(transaction, to=CALLS_ADDRESS, data=data, value=value, gas=transaction.gas + 50_000)
     if rollup.is_secured and rng.chance(0.4):
-        value = GWEI * rng.near(rng.choice((10**6, 10**7))) + log.errs()
+        value = GWEI * rng.near(rng.choice((10**6, 10**7))) + log.draw_off_by_one()
         return replace(transaction, to=WITHDRAWALS_ADDRESS, data=bytes(12) + rng.choice(PAYEES), value=value)
-    value = rng.near(wei - transaction.gas * max_fee) if rng.chance(0.06) else rng.integer(0, wei // 8)
+    if rng.chance(0.06):
+        value = rng.near(wei - transaction.gas * transaction.max_fee)
+    else:
+        value = rng.integer(0, wei // 8)
     return replace(transaction, value=value, data=bytes(rng.choices((0, 7), k=rng.integer(0, 200))))
 
 

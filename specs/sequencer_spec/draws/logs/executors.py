@@ -6,10 +6,12 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from sequencer_spec.draws.logs.log import Log
+from sequencer_spec.draws.logs.network import Feature
+from sequencer_spec.draws.logs.oracle import VerdictOracle
 from sequencer_spec.encoding import U64_MAX
 from sequencer_spec.execution.entry import LogEntry
 from sequencer_spec.execution.executor import make_root_attestation
-from sequencer_spec.execution.legs import get_inputs, get_outputs, select_outputs
+from sequencer_spec.execution.legs import get_inputs, list_verdict_outputs, select_outputs
 from sequencer_spec.execution.verdicts import run_on_rollup
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.types.attestation import (
@@ -29,7 +31,7 @@ from sequencer_spec.types.primitives import Digest, RollupId
 
 def add_certificate(log: Log, attestation: Attestation, text: str) -> None:
     """Add the attestation with the signatures of some of its rollup's executors."""
-    rollup = log.state.genesis.get_rollup(attestation.rollup)
+    rollup = log.state.amended_genesis.get_rollup(attestation.rollup)
     seats = range(len(rollup.executors))
     count = rollup.executor_threshold - 1 if log.errs() else log.rng.randint(rollup.executor_threshold, len(seats))
     signers = tuple(sorted(log.rng.sample(seats, count)))
@@ -40,6 +42,8 @@ def add_certificate(log: Log, attestation: Attestation, text: str) -> None:
     signatures = tuple(log.sign(rollup.executors[seat].public_key, message) for seat, message in messages)
     if certificate.differences and log.errs():
         certificate = replace(certificate, differences=certificate.differences[1:])
+    if signatures and log.errs():
+        signatures = (*signatures[:-1], log.sign(rollup.executors[signers[-1]].public_key, b"another message"))
     log.add(replace(certificate, signatures=signatures).item_bytes, f"executors of {rollup.id}: {text}")
 
 
@@ -74,6 +78,9 @@ def add_verdicts(log: Log) -> None:
 
 def add_predicted_list(log: Log) -> None:
     """Certify verdicts on a rollup's whole queue under one guess of the outcomes. Some are reversed later (A25)."""
+    if Feature.HONEST_EXECUTORS in log.features:
+        _add_true_lists(log, VerdictOracle(log.state))
+        return
     for rollup in log.rng.subset(sorted(log.state.rollups.external), 0.6):
         aborted = [entry for entry in log.state.entries if _guess_abort(log, entry)]
         verdicts = []
@@ -83,6 +90,13 @@ def add_predicted_list(log: Log) -> None:
                 verdict = _draw_verdict(log, entry, rollup, _assume(entry, rollup, others, {}))
                 verdicts.append(_reverse(log, verdict) if log.rng.chance(0.6) else verdict)
         _add_list(log, verdicts)
+
+
+def _add_true_lists(log: Log, oracle: VerdictOracle) -> None:
+    """Certify the oracle's verdicts for some rollups. Each is true under its assumption."""
+    verdicts = list(oracle.walk())
+    for rollup in log.rng.subset(sorted(log.state.rollups.external), 0.6):
+        _add_list(log, [verdict for verdict in verdicts if verdict.rollup == rollup])
 
 
 def _reverse(log: Log, verdict: BundleVerdict) -> BundleVerdict:
@@ -96,6 +110,9 @@ def _reverse(log: Log, verdict: BundleVerdict) -> BundleVerdict:
 def add_speculative_verdicts(log: Log) -> None:
     """Certify verdicts on one bundle, each of which guesses the outcomes of its ancestors."""
     rng = log.rng
+    if Feature.HONEST_EXECUTORS in log.features:
+        _add_true_lists(log, VerdictOracle(log.state, lambda _: rng.choice((None, None, False, True))))
+        return
     waiting = [entry for entry in log.state.undecided if entry.needs_executors]
     if not waiting:
         return
@@ -128,12 +145,15 @@ def _assume(entry: LogEntry, rollup: RollupId, aborted: Collection[LogEntry], kn
 def _draw_verdict(log: Log, entry: LogEntry, rollup: RollupId, assumption: Digest) -> BundleVerdict:
     assert entry.bundle is not None
     run = run_on_rollup(log.state, entry, entry.bundle, rollup)
-    reason = "" if entry.item_id in log.overdrafts else run.rejection
-    outputs = get_outputs(entry.bundle, rollup, run.outputs)
-    if log.errs() or (reason and log.rng.chance(0.1)):
-        reason = "" if reason else "REVERT@legs[0]"
-    if log.errs():
-        outputs = tuple((leg, name, log.rng.integer(0, U64_MAX)) for leg, name, _ in outputs or [(0, "value", 0)])
+    reason = run.rejection
+    outputs = list_verdict_outputs(entry.bundle, rollup, run.outputs)
+    if Feature.HONEST_EXECUTORS not in log.features:
+        if entry.item_id in log.overdrafts:
+            reason = ""
+        if log.errs() or (reason and log.rng.chance(0.1)):
+            reason = "" if reason else "REVERT@legs[0]"
+        if log.errs():
+            outputs = tuple((leg, name, log.rng.integer(0, U64_MAX)) for leg, name, _ in outputs or [(0, "value", 0)])
     verdict = Verdict.NO if reason else Verdict.YES
     return BundleVerdict(rollup, entry.item_id, verdict, reason, () if reason else outputs, assumption)
 
@@ -147,10 +167,11 @@ def add_heartbeats(log: Log) -> None:
 
 def add_roots(log: Log) -> None:
     """Certify the roots of the block that has just ended, for inclusion in the next listed one."""
+    may_lie = Feature.HONEST_EXECUTORS not in log.features
     for rollup in log.rng.subset(sorted(log.state.rollups.external), 0.1):
         roots = make_root_attestation(log.state, rollup)
-        if log.errs():
+        if may_lie and log.errs():
             roots = replace(roots, state_root=log.rng.randbytes(32))
-        if log.errs():
+        if may_lie and log.errs():
             roots = replace(roots, height=log.rng.near(roots.height))
         add_certificate(log, roots, f"roots of height {roots.height}")

@@ -37,7 +37,10 @@ def _draw_entry(log: Log) -> tuple[bytes, str]:
         epoch = max(0, log.state.epochs.current - rng.randint(1, 7))
         return checkpoint(epoch, rng.randint(0, log.state.height)), f"checkpoint of epoch {epoch}"
     rollup = rng.choice(list(log.state.directory.rollups.values())).rollup
-    recipient = rng.choice(SENDERS if bool(rollup.chain_id) != log.errs() else USERS)
+    has_ethereum_recipient = bool(rollup.chain_id)
+    if log.errs():
+        has_ethereum_recipient = not has_ethereum_recipient
+    recipient = rng.choice(SENDERS if has_ethereum_recipient else USERS)
     destination = rng.integer(0, 50) if log.errs() else rollup.id
     gwei = rng.integer(1 if rng.chance(0.2) else 10**7, 2**54)
     return deposit(destination, recipient, gwei), f"deposit of {gwei} on {destination}"

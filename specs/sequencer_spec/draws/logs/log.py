@@ -20,6 +20,7 @@ from sequencer_spec.generators.execution.run import Chain
 from sequencer_spec.generators.execution.scenario import leg
 from sequencer_spec.generators.samples import get_key, get_seed, to_wire
 from sequencer_spec.signatures import sign
+from sequencer_spec.types.block import BlockHeader
 from sequencer_spec.types.bundle import Bundle, Leg, Operation
 from sequencer_spec.types.encryption import ValidatorShares
 from sequencer_spec.types.item import SignedBundle
@@ -40,6 +41,8 @@ class Log:
         self.chain = Chain(self.genesis, run_code=record_results(self.code_results, run_code))
         self.state = self.chain.state
         self.blocks: list[Json] = []
+        self.headers: list[BlockHeader] = []
+        """The header of every block, including the empty ones that `blocks` omits."""
         self.items: list[bytes] = []
         self.bundle_ids: list[Digest] = []
         self.unapplied: list[tuple[bytes, str]] = []
@@ -71,6 +74,10 @@ class Log:
         """Decide whether the author of an item makes a mistake at this point."""
         return self.rng.chance(self.mistake_rate)
 
+    def draw_off_by_one(self) -> int:
+        """Return the error in a number, which is 1 if its author makes a mistake and otherwise 0."""
+        return 1 if self.errs() else 0
+
     def add_key(self, name: str) -> bytes:
         """Return the public key with this name, and remember how to sign with it."""
         key = get_key(name)
@@ -78,6 +85,7 @@ class Log:
         return key
 
     def sign(self, key: bytes, message: bytes) -> bytes:
+        """Sign for a public key that `add_key` has returned."""
         return sign(get_seed(self.key_names[key]), message)
 
     def make_bundle(self, payer: Address, legs: Sequence[Leg] = ()) -> Bundle:
@@ -112,11 +120,16 @@ class Log:
         self.unapplied.append((item, text))
 
     def add_bundle(self, bundle: Bundle) -> None:
-        legs = [f"[{' '.join(call.name for call in part.operations)}] on {part.rollup}" for part in bundle.legs]
+        """Sign a bundle and add it, with a comment that lists its operations."""
+        legs = []
+        for part in bundle.legs:
+            names = " ".join(operation.name for operation in part.operations)
+            legs.append(f"[{names}] on {part.rollup}")
         text = f"bundle {to_hex(bundle.id[:4])} of {self.key_names[bundle.payer]}: {', '.join(legs)}"
         self.add(self.sign_bundle(bundle), text)
 
     def add_system_item(self, payer: Address, operation: Operation, entries: Sequence[bytes] = ()) -> None:
+        """Add a bundle with one system operation, which occasionally has an argument too few or too many."""
         if self.errs():
             arguments = self.rng.choice((operation.arguments[:-1], (*operation.arguments, 1)))
             operation = replace(operation, arguments=arguments)
@@ -136,6 +149,7 @@ class Log:
 
     def end_block(self) -> None:
         """End the open block. Its commitment is expensive, and only an upgrade needs it."""
+        self.headers.append(self.chain.header)
         if Feature.UPGRADES in self.features:
             self.chain.finish([])
         else:

@@ -66,6 +66,10 @@ class Feature(enum.Flag):
     EVM = enum.auto()
     CONTROLS = enum.auto()
     QUERIES = enum.auto()
+    MARKERS = enum.auto()
+    """A bundle sets a key of its own on each of its rollups, which makes a partial commit visible."""
+    HONEST_EXECUTORS = enum.auto()
+    """Executors certify only what `VerdictOracle` computes, which covers the attested rollups with built-in VMs."""
 
 
 PARAMETER_RANGES = {
@@ -126,6 +130,8 @@ def list_kinds(features: Feature) -> list[tuple[str, Security | None]]:
     kinds: list[tuple[str, Security | None]] = [(vm, None) for vm in ("transfer", "amm", "key_value", "data")]
     if Feature.EXTERNAL in features:
         kinds += [(vm, Security.ATTESTED) for vm in ("transfer", "transfer", "amm", "key_value")]
+        if Feature.HONEST_EXECUTORS not in features:
+            kinds += [("client", Security.ATTESTED)] * 2
     if Feature.OPTIMISTIC in features:
         kinds += [(vm, Security.OPTIMISTIC) for vm in ("transfer", "transfer", "amm", "key_value")]
     if Feature.VALIDITY in features:
@@ -203,6 +209,15 @@ def _draw_rollups(rng: Sampler, features: Feature) -> tuple[Rollup, ...]:
     return tuple(sorted(rollups, key=lambda rollup: rollup.id))
 
 
+def draw_gas_rate(rng: Sampler, vm: str, security: Security) -> int:
+    """Return the gas per second of an external rollup, which is 0 for a kind that meters no gas."""
+    if vm == "geth":
+        return rng.integer(4_000_000, 35_000_000)
+    if vm in ("evm", "client") or security is not Security.ATTESTED:
+        return rng.integer(4_000_000, 50_000_000)
+    return 0
+
+
 def _draw_rollup(rng: Sampler, features: Feature, rollup_id: int, vm: str, security: Security | None) -> Rollup:
     name = f"{rng.choice('rstu')}{rollup_id}"
     is_ethereum = vm in ("evm", "geth")
@@ -221,12 +236,11 @@ def _draw_rollup(rng: Sampler, features: Feature, rollup_id: int, vm: str, secur
     if security is None:
         return replace(rollup, call_group=rng.choice((0, 1, 1, 1, 1, 1, 2)) if vm == "evm" else 0)
     seat_names = [f"{name}-{seat:x}" for seat in range(rng.choice((1, 1, 2, 3, 3, 4, 5, 9)))]
-    has_rate = is_ethereum or security is not Security.ATTESTED
     return replace(
         rollup,
         kind=RollupKind.EXTERNAL,
         executors=tuple(GenesisExecutor(seat, get_key(seat), rng.choice((None, *USERS))) for seat in seat_names),
-        gas_per_second=rng.integer(4_000_000, 50_000_000) if has_rate else 0,
+        gas_per_second=draw_gas_rate(rng, vm, security),
         security=security,
     )
 
@@ -239,7 +253,7 @@ def _draw_state(rng: Sampler, features: Feature, vm: str, security: Security | N
             state |= {balance(user, asset): rng.integer(100, 2**56) for user in USERS if rng.chance(0.7)}
     if vm == "amm":
         state |= {f"pool/Gold-usd/{asset}": rng.integer(100, 2**56) for asset in ("Gold", "usd")}
-    if vm != "data" and security is not Security.VALIDITY:
+    if vm not in ("data", "client") and security is not Security.VALIDITY:
         state |= {key: rng.integer(1, U64_MAX) for key in KEYS if rng.chance(0.4)}
     return state
 

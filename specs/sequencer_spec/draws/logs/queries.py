@@ -43,7 +43,7 @@ def _list_queries(log: Log) -> Iterator[Json]:
     if state.block.is_closing:
         yield ["solvency"]
         return  # The state already has the next directory, whose new rollups are not under this block's roots.
-    for rollup in state.genesis.rollups:
+    for rollup in state.amended_genesis.rollups:
         if rollup.executors:
             yield ["rollup", rollup.id]
             yield ["heartbeat", rollup.id, rng.near(state.height)]

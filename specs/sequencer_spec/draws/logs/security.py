@@ -18,7 +18,7 @@ from sequencer_spec.generators.execution.validity import prove
 from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.types.attestation import Assertion
 from sequencer_spec.types.primitives import MAX_VALUE_BYTES, Address, RollupId
-from sequencer_spec.types.steps import Applied, StepResult, Void
+from sequencer_spec.types.steps import Applied, Step, StepResult, Void
 from sequencer_spec.types.transfer import Transfer
 from sequencer_spec.types.uploads import AccountAssertion, Announcement, Challenge, UploadContent
 
@@ -63,6 +63,7 @@ def is_executed(log: Log, rollup: RollupId, segment: int) -> bool:
 
 
 def _falsify(log: Log, assertion: Assertion) -> Assertion:
+    """Return the assertion with another result for one step, most often a transfer from the rollup's reserve."""
     rng = log.rng
     results = list(assertion.results)
     index = rng.randrange(len(results))
@@ -74,15 +75,17 @@ def _falsify(log: Log, assertion: Assertion) -> Assertion:
         asset=asset,
         sender=rng.choice(USERS),
         to=rng.choice(USERS),
-        amount=rng.near(rng.choice((2, 1_000_000, log.state.reserves.held[assertion.rollup, asset]))),
+        amount=rng.near(rng.choice((2, 1_000_000, log.state.reserves.amounts[assertion.rollup, asset]))),
         bundle_id=item_id,
         leg=0,
         operation=0,
     )
     true_result = results[index]
     if isinstance(true_result, Applied) and true_result.transfer is not None:
-        reserve = log.state.reserves.held[assertion.rollup, true_result.transfer.asset]
+        reserve = log.state.reserves.amounts[assertion.rollup, true_result.transfer.asset]
         theft = replace(true_result.transfer, amount=rng.near(reserve))
+    if rng.chance(0.3):
+        theft = replace(theft, bundle_id=rng.choice(log.bundle_ids or [item_id]))
     lies: list[StepResult] = [Void(item_id), Applied(rng.randbytes(32)), Applied(assertion.get_root(index + 1), theft)]
     results[index] = rng.choices(lies, weights=(1, 1, 3))[0]
     return replace(assertion, results=tuple(results))
@@ -92,30 +95,54 @@ def add_challenge(log: Log) -> None:
     """Challenge a recent assertion at its first false step, or at any step if it is true."""
     rng = log.rng
     state = log.state
-    # The witness of an EVM step depends on what a particular engine reads (W9).
-    assertions = [
-        admitted.assertion
-        for rollup, secured in state.secured.items()
-        if rollup not in state.proven and rollup not in state.external_evms
-        for admitted in secured.assertions[max(0, secured.final - log.errs()) :]
-    ]
+    assertions: list[Assertion] = []
+    for rollup, secured in state.secured.items():
+        # The witness of an EVM step depends on what a particular engine reads (W9).
+        if rollup not in state.proven and rollup not in state.external_evms:
+            first = max(0, secured.final - log.draw_off_by_one())
+            assertions += [admitted.assertion for admitted in secured.assertions[first:]]
     if not assertions:
         return
     assertion = rng.choice(assertions)
     executed = list_executed(state, assertion.rollup, assertion.segment)
     false_steps = [index for index, step in enumerate(executed) if step.result != assertion.results[index]]
     index = false_steps[0] if false_steps else rng.randrange(len(executed))
-    tree = PartialTree.from_state(executed[index].before)
-    run_step(tree, executed[index].step, assertion.rollup, state.rollups)
-    digests = tuple(run.step.digest for run in executed)
     for account in rng.sample(USERS, rng.choice((1, 1, 2, 3))):
-        _upload(log, account, Challenge(assertion, digests, index, executed[index].step, tuple(tree.loaded)))
+        challenge = _make_challenge(log, assertion, index, executed[index].step)
+        if not false_steps and rng.chance(0.6):
+            challenge = _forge_challenge(log, challenge)
+        _upload(log, account, challenge)
+
+
+def _make_challenge(log: Log, assertion: Assertion, index: int, step: Step) -> Challenge:
+    """Return a challenge with the witness that `step` needs in the true state before the result at `index`."""
+    executed = list_executed(log.state, assertion.rollup, assertion.segment)
+    tree = PartialTree.from_state(executed[index].before)
+    run_step(tree, step, assertion.rollup, log.state.rollups)
+    digests = tuple(run.step.digest for run in executed)
+    return Challenge(assertion, digests, index, step, tuple(tree.loaded))
+
+
+def _forge_challenge(log: Log, challenge: Challenge) -> Challenge:
+    """Return a challenge that would refute a true assertion if a node omitted one of its checks (W12)."""
+    assertion = challenge.assertion
+    match log.rng.choice(("step", "assertion", "witness")):
+        case "step":
+            other = log.rng.choice(log.state.executed[assertion.rollup])
+            return _make_challenge(log, assertion, challenge.index, other.step)
+        case "assertion":
+            results = list(assertion.results)
+            results[challenge.index] = Applied(log.rng.randbytes(32))
+            return replace(challenge, assertion=replace(assertion, results=tuple(results)))
+        case _:
+            return replace(challenge, witness=challenge.witness[:-1])
 
 
 def add_proof(log: Log) -> None:
     """Prove the closed segments of some validity rollups."""
     unproven = [rollup for rollup, proven in sorted(log.state.proven.items()) if proven.final < proven.closed]
-    if rollups := log.rng.subset(unproven[:4], 0.8):
+    rollups = log.rng.subset(unproven[:4], 0.8)
+    if rollups:
         proof = prove(log.state, *rollups, is_from_genesis=log.rng.chance(0.15))
         for account in log.rng.sample(USERS, log.rng.choice((1, 1, 2, 3))):
             _upload(log, account, proof)
@@ -124,7 +151,8 @@ def add_proof(log: Log) -> None:
 def continue_upload(log: Log) -> None:
     """Send the next part of an upload that has been announced or begun."""
     if log.uploads:
-        _add_part(log, *log.uploads.pop(log.rng.randrange(len(log.uploads))))
+        account, data, offset = log.uploads.pop(log.rng.randrange(len(log.uploads)))
+        _add_part(log, account, data, offset)
 
 
 def _upload(log: Log, account: Address, content: UploadContent) -> None:

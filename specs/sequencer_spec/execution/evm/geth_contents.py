@@ -10,12 +10,18 @@ from eth_hash.auto import keccak
 from sequencer_spec.ethereum import Transaction, sign_transaction
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log, list_events
 from sequencer_spec.execution.evm.vault import VAULT_ADDRESS, get_requested_advance
+from sequencer_spec.execution.layout import SELECTOR_BYTES, WORD_BYTES
 from sequencer_spec.types.genesis import Rollup
+from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 from sequencer_spec.wrappers import COURIER, COURIER_KEY, PERMIT_GAS, WrappedTransaction, compute_delivery_gas
+
+DELIVER_SELECTOR = keccak(b"deliver(bytes32,bytes)")[:SELECTOR_BYTES]
+PERMIT_SELECTOR = keccak(b"permit(uint256)")[:SELECTOR_BYTES]
+ADVANCE_GAS = 21_000
 
 
 class Sender(NamedTuple):
-    """An account at the parent block."""
+    """An account at the parent block, against which its transactions are admitted (A38)."""
 
     nonce: int
     balance: int
@@ -23,7 +29,7 @@ class Sender(NamedTuple):
 
 
 class Simulated(NamedTuple):
-    """What geth reports about a transaction. `output` is None unless it reverted."""
+    """What geth reports about a transaction. `output` is None unless it reverted (A38)."""
 
     is_success: bool
     output: bytes | None
@@ -32,7 +38,7 @@ class Simulated(NamedTuple):
 
 @dataclass
 class OpenBlock:
-    """A block and the transactions that it has admitted."""
+    """A block and the transactions that it has admitted (A38)."""
 
     rollup: Rollup
     timestamp: int
@@ -41,77 +47,113 @@ class OpenBlock:
     transactions: list[Transaction] = field(default_factory=list)
 
 
-def admit_wrapper(block: OpenBlock, legs: Sequence[WrappedTransaction], valid_until: int) -> str:
-    """Add a wrapper's transactions, or return the reason for the NO on a bundle, which then adds none."""
+def admit_wrapper(block: OpenBlock, legs: Sequence[WrappedTransaction], valid_until: int) -> FailureReason:
+    """Admit a wrapper's transactions to a block of geth, or return the NO on a bundle, which then adds none (A38)."""
     if valid_until == 0:
         for leg in legs:
             _admit(block, leg.transaction)
-        return ""
-    count = len(block.transactions)
+        return NO_FAILURE
+
+    admitted_before = len(block.transactions)
     for position, transaction in _list_transactions(block, legs):
         if valid_until < block.timestamp:
             return f"OUTSIDE_TIMES@legs[{position}].conditions[0]"
-        if code := _admit(block, transaction):
-            del block.transactions[count:]
+        code = _admit(block, transaction)
+        if code:
+            del block.transactions[admitted_before:]
             return f"{code}@legs[{position}]"
-    return ""
+    return NO_FAILURE
 
 
-def _admit(block: OpenBlock, transaction: Transaction) -> str:
+def _admit(block: OpenBlock, transaction: Transaction) -> FailureReason:
+    """Add a transaction to a block of geth without running it, or return the code with which it is refused (A38)."""
     sender = block.senders[transaction.sender]
-    earlier = [each for each in block.transactions if each.sender == transaction.sender]
-    advances = sum(paid.value for paid in block.transactions if (paid.sender, paid.to) == (COURIER, transaction.sender))
+    nonce = sender.nonce
+    balance = sender.balance
+    for admitted in block.transactions:
+        if admitted.sender == transaction.sender:
+            nonce += 1
+            balance -= admitted.gas * admitted.max_fee + admitted.value
+        if admitted.sender == COURIER and admitted.to == transaction.sender:
+            balance += admitted.value  # This is an advance (A57).
+
     if transaction.sender == COURIER:
-        transaction = sign_transaction(replace(transaction, nonce=sender.nonce + len(earlier)), COURIER_KEY)
-    for code, is_refused in (
-        ("NOT_EOA", sender.has_code),
-        ("UNDERPRICED", transaction.max_fee < block.base_fee),
-        ("NONCE", transaction.nonce != sender.nonce + len(earlier)),
-        (
-            "INSUFFICIENT",
-            sender.balance + advances < sum(each.gas * each.max_fee + each.value for each in (*earlier, transaction)),
-        ),
-    ):
-        if is_refused:
-            return code
+        transaction = sign_transaction(replace(transaction, nonce=nonce), COURIER_KEY)
+
+    if sender.has_code:
+        return "NOT_EOA"
+    if transaction.max_fee < block.base_fee:
+        return "UNDERPRICED"
+    if transaction.nonce != nonce:
+        return "NONCE"
+    if balance < transaction.gas * transaction.max_fee + transaction.value:
+        return "INSUFFICIENT"
+
     block.transactions.append(transaction)
-    return ""
+    return NO_FAILURE
 
 
 def _list_transactions(block: OpenBlock, legs: Sequence[WrappedTransaction]) -> Iterator[tuple[int, Transaction]]:
-    """Yield each leg on the rollup after the courier's transactions for it, which still lack a nonce."""
+    """Yield each leg on the rollup after the courier's transactions for it, which still lack a nonce (A38, A57)."""
     courier = Transaction(chain_id=block.rollup.chain_id, max_fee=block.base_fee, to=MAILBOX_ADDRESS, sender=COURIER)
-    due: list[Transaction] = []
-    for position, rollup, transaction, messages in legs:
-        if rollup == block.rollup.id:
-            has_delivery = bool(due)
-            if messages:
-                data = keccak(b"permit(uint256)")[:4] + len(messages).to_bytes(32)
-                due.append(replace(courier, gas=PERMIT_GAS, data=data))
-            if has_delivery and (wei := get_requested_advance(transaction)):
+    deliveries: list[Transaction] = []
+    for leg in legs:
+        if leg.rollup == block.rollup.id:
+            for delivery in deliveries:
+                yield leg.position, delivery
+
+            if leg.messages:
+                data = PERMIT_SELECTOR + len(leg.messages).to_bytes(WORD_BYTES)
+                yield leg.position, replace(courier, gas=PERMIT_GAS, data=data)
+
+            advance = get_requested_advance(leg.transaction)
+            if deliveries and advance > 0:
                 vault = block.senders[VAULT_ADDRESS]
-                if vault.has_code and vault.balance >= wei:
-                    due.append(replace(courier, gas=21_000, to=transaction.sender, value=wei))
-            yield from ((position, each) for each in (*due, transaction))
-            due = []
-        for key, message in messages:
+                if vault.has_code and vault.balance >= advance:
+                    yield leg.position, replace(courier, gas=ADVANCE_GAS, to=leg.transaction.sender, value=advance)
+
+            yield leg.position, leg.transaction
+            deliveries = []
+
+        for key, message in leg.messages:
             if message.chain_id == block.rollup.chain_id:
-                arguments = eth_abi.abi.encode(["bytes32", "bytes"], [key, message.payload])
-                data = keccak(b"deliver(bytes32,bytes)")[:4] + arguments
-                due.append(replace(courier, gas=compute_delivery_gas(message), data=data))
+                data = DELIVER_SELECTOR + eth_abi.abi.encode(["bytes32", "bytes"], [key, message.payload])
+                deliveries.append(replace(courier, gas=compute_delivery_gas(message), data=data))
 
 
-def judge_bundle(rollup: Rollup, legs: Sequence[WrappedTransaction], results: Mapping[bytes, Simulated]) -> str:
-    """Return the reason for the NO on an admitted bundle, or an empty string. `results` is keyed by hash."""
+def judge_bundle(
+    rollup: Rollup, legs: Sequence[WrappedTransaction], results: Mapping[bytes, Simulated]
+) -> FailureReason:
+    """Return the NO that follows from geth's trial of a bundle, or `NO_FAILURE`. `results` is by hash (A38)."""
     untaken: dict[bytes, int] = {}
-    for position, leg_rollup, transaction, messages in legs:
-        if leg_rollup == rollup.id:
-            is_success, output, logs = results[transaction.hash]
-            if not is_success and b"Mailbox: undeclared message" not in (output or b""):
-                return f"{'HALT' if output is None else 'REVERT'}@legs[{position}]"
-            sent = [(key, payload) for key, payload in list_events(logs) if payload is not None]
-            if not is_success or sent != [(key, message.payload) for key, message in messages]:
-                return f"MESSAGE_MISMATCH@legs[{position}]"
-            untaken = {key: sender for key, sender in untaken.items() if (key, None) not in list_events(logs)}
-        untaken |= {key: position for key, message in messages if message.chain_id == rollup.chain_id}
-    return f"UNTAKEN_MESSAGE@legs[{min(untaken.values())}]" if untaken else ""
+    for leg in legs:
+        if leg.rollup == rollup.id:
+            result = results[leg.transaction.hash]
+            code = _check_result(leg, result)
+            if code:
+                return f"{code}@legs[{leg.position}]"
+            for key, payload in list_events(result.logs):
+                if payload is None:
+                    untaken.pop(key, None)
+
+        for key, message in leg.messages:
+            if message.chain_id == rollup.chain_id:
+                untaken[key] = leg.position
+
+    if untaken:
+        return f"UNTAKEN_MESSAGE@legs[{min(untaken.values())}]"
+    return NO_FAILURE
+
+
+def _check_result(leg: WrappedTransaction, result: Simulated) -> FailureReason:
+    """Return the code with which a leg has failed in geth's trial, or `NO_FAILURE` (A38)."""
+    if result.is_success:
+        sent = [(key, payload) for key, payload in list_events(result.logs) if payload is not None]
+        declared = [(key, message.payload) for key, message in leg.messages]
+        return NO_FAILURE if sent == declared else "MESSAGE_MISMATCH"
+
+    if result.output is None:
+        return "HALT"
+    if b"Mailbox: undeclared message" in result.output:
+        return "MESSAGE_MISMATCH"
+    return "REVERT"

@@ -2,33 +2,49 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from sequencer_spec.encoding import U64, decode, encode
+from sequencer_spec.execution.layout import split_into_chunks
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.control import Part
-from sequencer_spec.types.primitives import MAX_VALUE_BYTES
 
 PARTS_KEY = "development/parts"
 
 
+class StoredParts(NamedTuple):
+    """How many parts of a test control are stored, and in how many chunks (A44)."""
+
+    control_id: U64
+    parts: U64 = 0
+    chunks: U64 = 0
+
+
 def store_part(state: ChainState, part: Part) -> bool:
-    """Store a part if it is a first one or follows the stored ones, and return whether it is stored (A44)."""
+    """Store a part of a test control if it is the first or the next one, and return whether it is (A44).
+
+    A first part replaces all stored parts.
+    """
     if part.index == 0:
         remove_parts(state)
-    stored = state.development.get(PARTS_KEY)
-    control_id, parts, chunks = decode(stored, tuple[U64, U64, U64]) if isinstance(stored, bytes) else (part.id, 0, 0)
-    if (part.id, part.index) != (control_id, parts):
+
+    value = state.development.get(PARTS_KEY)
+    stored = decode(value, StoredParts) if isinstance(value, bytes) else StoredParts(part.id)
+    if part.id != stored.control_id or part.index != stored.parts:
         return False
-    for start in range(0, len(part.data), MAX_VALUE_BYTES):
-        state.development[f"{PARTS_KEY}/{chunks}"] = part.data[start : start + MAX_VALUE_BYTES]
-        chunks += 1
-    state.development[PARTS_KEY] = encode((control_id, parts + 1, chunks))
+
+    chunks = split_into_chunks(part.data)
+    for number, chunk in enumerate(chunks, stored.chunks):
+        state.development[f"{PARTS_KEY}/{number}"] = chunk
+    state.development[PARTS_KEY] = encode(StoredParts(part.id, stored.parts + 1, stored.chunks + len(chunks)))
     return True
 
 
 def remove_parts(state: ChainState) -> bytes:
-    """Delete the stored parts, and return their data (A44)."""
+    """Delete the stored parts of a test control, and return their data joined in order (A44)."""
     state.development.pop(PARTS_KEY, None)
     chunks: list[bytes] = []
-    while chunk := state.development.pop(f"{PARTS_KEY}/{len(chunks)}", None):
+    while f"{PARTS_KEY}/{len(chunks)}" in state.development:
+        chunk = state.development.pop(f"{PARTS_KEY}/{len(chunks)}")
         chunks.append(bytes(chunk))
     return b"".join(chunks)

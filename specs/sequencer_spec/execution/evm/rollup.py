@@ -20,7 +20,8 @@ from sequencer_spec.evm_blocks import (
     decode_header,
     make_header,
 )
-from sequencer_spec.execution.vm import State, write_all
+from sequencer_spec.execution.layout import ACCOUNT_BALANCE, ACCOUNT_CODE_HASH, ACCOUNT_NONCE, MS_PER_SECOND, WORD_BYTES
+from sequencer_spec.execution.vm import State, Writes, write_all
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.control import ChainSettings
 from sequencer_spec.types.genesis import Genesis, Rollup
@@ -29,22 +30,28 @@ from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import Digest
 
 EMPTY_CODE_HASH = keccak(b"")
+RECENT_BLOCK_HASHES = 256
+NETWORK_ID_PREFIX_BYTES = 24
+EXTERNAL_BURST_SECONDS = 2
+BURSTS_PER_BLOCK = 3
+"""A block can overdraw two budgets, and release the mixed bundles that have waited (A33)."""
 
 
 class Account(NamedTuple):
-    """An Ethereum account. The defaults describe an empty one."""
+    """An Ethereum account. The defaults describe an empty one (A33)."""
 
     nonce: int = 0
     balance: int = 0
     code_hash: Digest = EMPTY_CODE_HASH
 
     def to_bytes(self) -> bytes:
-        return self.nonce.to_bytes(8) + self.balance.to_bytes(32) + self.code_hash
+        """Return the value of the account's key under `a/` in an EVM rollup's state (A33)."""
+        return self.nonce.to_bytes(8) + self.balance.to_bytes(WORD_BYTES) + self.code_hash
 
 
 @dataclass(eq=False, repr=False)
 class EvmRollup:
-    """The state of one rollup, and the contents of the block that it will seal next."""
+    """The state of one rollup, and the contents of the block that it will seal next (A33)."""
 
     name: str
     chain_id: int
@@ -77,17 +84,20 @@ class EvmRollup:
     @property
     def first_base_fee(self) -> int:
         """The base fee of the block with which a network starts from this state (A33, A43)."""
-        return MIN_BASE_FEE if self.settings.base_fee is None else self.settings.base_fee[1]
+        if self.settings.base_fee is None:
+            return MIN_BASE_FEE
+        _, base_fee = self.settings.base_fee
+        return base_fee
 
     @property
     def head(self) -> Header:
-        """The header of the latest block."""
+        """The header of the rollup's latest block, which its state holds under `head` (A33)."""
         return decode_header(self.read("head"))
 
     @property
     def head_hash(self) -> Digest:
         """The hash of the latest block, which at a pin is not that of `head` (A56)."""
-        return self.read(f"h/{self.head.number % 256}")
+        return self.read(f"h/{self.head.number % RECENT_BLOCK_HASHES}")
 
     @property
     def base_fee(self) -> int:
@@ -98,20 +108,28 @@ class EvmRollup:
         return fee if number == self.head.number + 1 else compute_eip1559_base_fee(self.head)
 
     def read(self, key: str) -> bytes:
+        """Return the bytes under a key, or raise `InvalidError` while a fork lacks the upstream's value (A33, A56)."""
         value = self.state.get(key)
         if value is None and self.is_awaited is not None:
             require(not self.is_awaited(key), "a block needs the upstream's values")
         return value if isinstance(value, bytes) else b""
 
     def get_account(self, address: bytes) -> Account:
+        """Return an account of the rollup's state, which is empty if it has no key (A33)."""
         value = self.read(f"a/{address.hex()}")
-        return Account(int.from_bytes(value[:8]), int.from_bytes(value[8:40]), value[40:]) if value else Account()
+        if not value:
+            return Account()
+
+        nonce = int.from_bytes(value[ACCOUNT_NONCE])
+        balance = int.from_bytes(value[ACCOUNT_BALANCE])
+        return Account(nonce, balance, value[ACCOUNT_CODE_HASH])
 
 
 def get_gas_parameters(rollup: Rollup, genesis: Genesis) -> Parameters:
     """Return the parameters of a rollup's gas budget and base fee. An external rollup has its own rate (A36)."""
-    if rate := rollup.gas_per_second:
-        return replace(genesis.parameters, evm_gas_per_second=rate, evm_gas_burst=2 * rate)
+    rate = rollup.gas_per_second
+    if rate > 0:
+        return replace(genesis.parameters, evm_gas_per_second=rate, evm_gas_burst=EXTERNAL_BURST_SECONDS * rate)
     return genesis.parameters
 
 
@@ -119,9 +137,9 @@ def compute_gas_limit(rollup: Rollup, genesis: Genesis, parameters: Parameters) 
     """Return the gas limit of a rollup's blocks under some parameters (A33, A43, B8)."""
     if genesis.is_development and not rollup.executors:
         return parameters.evm_max_item_gas
-    burst = 2 * rollup.gas_per_second or parameters.evm_gas_burst
+    burst = EXTERNAL_BURST_SECONDS * rollup.gas_per_second or parameters.evm_gas_burst
     forced = 0 if genesis.l1 is None else MAX_FORCED_ITEMS * MAX_FORCED_GAS
-    return 3 * (burst + parameters.evm_max_item_gas) + forced
+    return BURSTS_PER_BLOCK * (burst + parameters.evm_max_item_gas) + forced
 
 
 def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
@@ -130,16 +148,19 @@ def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
     if not rollup.executors:
         evm.has_controls = genesis.is_development
         evm.default_gas_limit = compute_gas_limit(rollup, genesis, genesis.parameters)
+
     header = Header(
         state_root=compute_state_root(evm.state),
         gas_limit=compute_gas_limit(rollup, genesis, genesis.first_parameters),
-        timestamp=genesis.first_time_ms // 1_000,
-        extra_data=genesis.network_id[:24] + rollup.chain_id.to_bytes(8),
+        timestamp=genesis.first_time_ms // MS_PER_SECOND,
+        extra_data=genesis.network_id[:NETWORK_ID_PREFIX_BYTES] + rollup.chain_id.to_bytes(8),
         base_fee=evm.first_base_fee,
     )
     if evm.has_controls and genesis.pins:  # A56
         header = header._replace(timestamp=max(pin.timestamp for pin in genesis.pins.values()))
-    if pin := genesis.pins.get(rollup.id):
+
+    pin = genesis.pins.get(rollup.id)
+    if pin:
         header = header._replace(
             number=pin.number,
             gas_limit=pin.gas_limit,
@@ -149,7 +170,8 @@ def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
             prev_randao=pin.prev_randao,
             extra_data=b"",
         )
-        evm.state |= list_head_entries(header) | {f"h/{pin.number % 256}": pin.hash}
+        evm.state |= list_head_entries(header)
+        evm.state[f"h/{pin.number % RECENT_BLOCK_HASHES}"] = pin.hash
     else:
         evm.state |= list_head_entries(header)
     return evm
@@ -157,33 +179,39 @@ def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
 
 def set_account(evm: EvmRollup, address: bytes, account: Account) -> None:
     """Write an account. An empty one has no key (A33)."""
-    write_all(evm.state, {f"a/{address.hex()}": b"" if account == Account() else account.to_bytes()})
+    value = b"" if account == Account() else account.to_bytes()
+    write_all(evm.state, {f"a/{address.hex()}": value})
 
 
 def add_balance(evm: EvmRollup, address: bytes, wei: int) -> None:
-    """Add a positive or negative amount to an account's balance."""
+    """Add a positive or negative amount to an account's balance in an EVM rollup's state (A33)."""
     account = evm.get_account(address)
     set_account(evm, address, account._replace(balance=account.balance + wei))
 
 
 def increment_nonce(evm: EvmRollup, address: bytes) -> None:
-    """Consume an account's next nonce."""
+    """Consume the nonce of a transaction's sender, whether the transaction commits or aborts (A32)."""
     account = evm.get_account(address)
     set_account(evm, address, account._replace(nonce=account.nonce + 1))
 
 
 def seal_block(evm: EvmRollup, timestamp: int, excess: int = 0) -> SealedBlock:
     """Seal the next block over the current state. An embedded rollup passes the excess of its meter (A33, A42)."""
-    receipts, evm.included, evm.has_deposits = tuple(evm.included), [], False
-    header = make_header(evm.head, receipts, timestamp, compute_state_root(evm.state), evm.parameters)
+    receipts = tuple(evm.included)
+    evm.included = []
+    evm.has_deposits = False
+
+    state_root = compute_state_root(evm.state)
+    header = make_header(evm.head, receipts, timestamp, state_root, evm.parameters)
     header = header._replace(coinbase=evm.settings.coinbase, gas_limit=evm.gas_limit, base_fee=evm.base_fee)
     if evm.has_controls:  # The parent can be a pin (A56).
         header = header._replace(parent_hash=evm.head_hash, prev_randao=keccak(evm.head_hash))
-    header = header._replace(extra_data=excess.to_bytes(32).lstrip(b"\0"))
+
+    header = header._replace(extra_data=excess.to_bytes(WORD_BYTES).lstrip(b"\0"))
     evm.state |= list_head_entries(header)
     return SealedBlock(header, receipts)
 
 
-def list_head_entries(header: Header) -> State:
+def list_head_entries(header: Header) -> Writes:
     """Return the keys that record the latest block (A33)."""
-    return {"head": rlp.encode(header), f"h/{header.number % 256}": header.hash}
+    return {"head": rlp.encode(header), f"h/{header.number % RECENT_BLOCK_HASHES}": header.hash}

@@ -7,17 +7,18 @@ from typing import NamedTuple
 import msgpack
 
 from sequencer_spec.encoding import U64, decode, encode
+from sequencer_spec.execution.layout import split_into_chunks
 from sequencer_spec.execution.legs import find_writes
 from sequencer_spec.execution.quotas import SYSTEM, measure_change
 from sequencer_spec.execution.state import ChainState
-from sequencer_spec.execution.vm import State, write_all
-from sequencer_spec.types.primitives import MAX_VALUE_BYTES, RollupId
+from sequencer_spec.execution.vm import Writes, write_all
+from sequencer_spec.types.primitives import RollupId
 
 LOG_KEY = "development/undo"
 
 
 class Clock(NamedTuple):
-    """A clock that showed `value_ms` at the sequencer's time `set_ms`."""
+    """A clock that showed `value_ms` at the sequencer's time `set_ms` (A44)."""
 
     value_ms: U64 = 0
     set_ms: U64 = 0
@@ -25,7 +26,7 @@ class Clock(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """The number of chunks in the log and the clock at one point, and the id of the snapshot before it or 0."""
+    """The number of chunks in the log and the clock at one point, and the id of the snapshot before it or 0 (A44)."""
 
     chunks: U64
     clock: Clock
@@ -33,7 +34,7 @@ class Snapshot(NamedTuple):
 
 
 class UndoLog(NamedTuple):
-    """The id of the newest snapshot or 0, the number of chunks, and the size of the chunks and the snapshots."""
+    """The id of the newest snapshot or 0, the number of chunks, and the size of the chunks and the snapshots (A44)."""
 
     newest_id: U64 = 0
     chunks: U64 = 0
@@ -41,16 +42,19 @@ class UndoLog(NamedTuple):
 
 
 def get_log(state: ChainState) -> UndoLog:
-    """Return the head of the log (A44)."""
+    """Return the record `development/undo`, which describes the snapshots and the overwritten values (A44)."""
     stored = state.development.get(LOG_KEY)
     return decode(stored, UndoLog) if isinstance(stored, bytes) else UndoLog()
 
 
-def update_log(state: ChainState, writes: State, newest_id: int, chunks: int) -> None:
+def update_log(state: ChainState, writes: Writes, newest_id: int, chunks: int) -> None:
     """Write or delete chunks and snapshots, which count towards the size of the system state (A44)."""
     growth = measure_change(state.development, writes)
     state.quotas.sizes[SYSTEM] += growth
-    write_all(state.development, writes | {LOG_KEY: encode(UndoLog(newest_id, chunks, get_log(state).size + growth))})
+    write_all(state.development, writes)
+
+    log = UndoLog(newest_id, chunks, size=get_log(state).size + growth)
+    state.development[LOG_KEY] = encode(log)
 
 
 def has_snapshot(state: ChainState, snapshot_id: int) -> bool:
@@ -59,9 +63,9 @@ def has_snapshot(state: ChainState, snapshot_id: int) -> bool:
 
 
 def add_snapshot(state: ChainState, snapshot_id: int, clock: Clock) -> None:
-    """Record the current end of the log (A44)."""
+    """Take a snapshot of the EVM rollups and the clock, by recording where the overwritten values end (A44)."""
     log = get_log(state)
-    writes: State = {f"development/snapshot/{snapshot_id}": encode(Snapshot(log.chunks, clock, log.newest_id))}
+    writes: Writes = {f"development/snapshot/{snapshot_id}": encode(Snapshot(log.chunks, clock, log.newest_id))}
     update_log(state, writes, snapshot_id, log.chunks)
 
 
@@ -70,31 +74,38 @@ def record_overwritten_values(state: ChainState) -> None:
     log = get_log(state)
     if log.newest_id == 0:
         return
+
     data = b""
     for rollup, before in state.evm_states_before.items():
         for key in sorted(find_writes(before, state.evms[rollup].state)):
             data += encode((rollup, key, before.get(key)))
-    chunks = [data[start : start + MAX_VALUE_BYTES] for start in range(0, len(data), MAX_VALUE_BYTES)]
-    writes: State = {f"{LOG_KEY}/{number}": chunk for number, chunk in enumerate(chunks, log.chunks)}
+
+    chunks = split_into_chunks(data)
+    writes: Writes = {f"{LOG_KEY}/{number}": chunk for number, chunk in enumerate(chunks, log.chunks)}
     update_log(state, writes, log.newest_id, log.chunks + len(chunks))
     if get_log(state).size > state.quotas.limits[SYSTEM] // 2:
-        discard_snapshots(state, 1)
+        discard_snapshots(state, first_id=1)
 
 
-def discard_snapshots(state: ChainState, first_id: int) -> tuple[Clock, dict[RollupId, State]]:
+def discard_snapshots(state: ChainState, first_id: int) -> tuple[Clock, dict[RollupId, Writes]]:
     """Remove the snapshots from this id on. Return the oldest one's clock, and the writes that restore it (A44)."""
-    log, deletions = get_log(state), State()
-    newest_id, snapshot = log.newest_id, Snapshot(log.chunks, Clock(), 0)
+    log = get_log(state)
+    deletions: Writes = {}
+    newest_id = log.newest_id
+    snapshot = Snapshot(log.chunks, Clock(), previous_id=0)
     while newest_id >= first_id:
         key = f"development/snapshot/{newest_id}"
         snapshot = decode(bytes(state.development[key]), Snapshot)
-        deletions[key], newest_id = 0, snapshot.previous_id
+        deletions[key] = 0
+        newest_id = snapshot.previous_id
+
     records = msgpack.Unpacker()
     for number in range(snapshot.chunks, log.chunks):
         records.feed(state.development[f"{LOG_KEY}/{number}"])
         deletions[f"{LOG_KEY}/{number}"] = 0
+
     update_log(state, deletions, newest_id, snapshot.chunks)
-    writes: dict[RollupId, State] = {rollup: {} for rollup in state.evms}
+    writes: dict[RollupId, Writes] = {rollup: {} for rollup in state.evms}
     for rollup, key, value in records:
         writes[rollup].setdefault(key, value or 0)  # The first record of a key has its oldest value.
     return snapshot.clock, writes

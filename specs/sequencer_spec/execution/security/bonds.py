@@ -8,7 +8,11 @@ from sequencer_spec.execution.staking import Stake
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.attestation import BundleVerdict, ExecutorCertificate, Verdict
 from sequencer_spec.types.bundle import MAX_BLOCKS_PER_TICK, MAX_DECIDE_WITHIN
+from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 from sequencer_spec.types.primitives import Address, RollupId
+
+YES_LIABILITY_HEIGHTS = MAX_DECIDE_WITHIN * MAX_BLOCKS_PER_TICK
+"""A bundle commits at most this many heights after its YES (A55)."""
 
 
 def is_bonded(state: ChainState, account: Address) -> bool:
@@ -27,26 +31,35 @@ def has_bonded_threshold(state: ChainState, rollup: RollupId, seats: Iterable[in
     return len(bonded) >= state.secured[rollup].rollup.executor_threshold
 
 
-def check_bonds(state: ChainState, certificate: ExecutorCertificate) -> str:
+def check_bonds(state: ChainState, certificate: ExecutorCertificate) -> FailureReason:
     """Refuse a certificate of a secured rollup if too few of its signers are bonded (W5)."""
     rollup = certificate.attestation.rollup
-    return (
-        "UNBONDED" if rollup in state.secured and not has_bonded_threshold(state, rollup, certificate.signers) else ""
-    )
+    if rollup in state.secured and not has_bonded_threshold(state, rollup, certificate.signers):
+        return "UNBONDED"
+    return NO_FAILURE
 
 
 def record_signers(state: ChainState, verdict: BundleVerdict, seats: Sequence[int]) -> None:
     """Make the signers of a YES on a secured rollup liable for it (W5)."""
-    if verdict.rollup in state.secured and verdict.verdict is Verdict.YES:
-        state.signers[verdict.digest] = sum(1 << seat for seat in seats)
-        state.secured[verdict.rollup].make_liable(
-            list_accounts(state, verdict.rollup, seats), state.height, MAX_DECIDE_WITHIN * MAX_BLOCKS_PER_TICK
-        )
+    if verdict.rollup not in state.secured or verdict.verdict is not Verdict.YES:
+        return
+
+    state.signers[verdict.digest] = sum(1 << seat for seat in seats)
+    accounts = list_accounts(state, verdict.rollup, seats)
+    state.secured[verdict.rollup].make_liable(accounts, state.height, heights=YES_LIABILITY_HEIGHTS)
 
 
 def slash(state: ChainState, accounts: Iterable[Address], rule: str, accuser: Address | None) -> None:
-    """Take the stake of each account that still has it (W5)."""
+    """Take the bond of each account that has signed a false result, unless it is already slashed (W5)."""
     for account in accounts:
-        if not state.staking.stakes[account].is_slashed:
-            offence = account, rule, state.staking.epoch, state.height
-            state.accounts.burned += state.staking.take_stake(*offence, accuser, state.fee_balances)
+        if state.staking.stakes[account].is_slashed:
+            continue
+        burned = state.staking.take_stake(
+            account=account,
+            rule=rule,
+            epoch=state.staking.epoch,
+            height=state.height,
+            accuser=accuser,
+            balances=state.fee_balances,
+        )
+        state.accounts.burned += burned

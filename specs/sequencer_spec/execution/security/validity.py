@@ -6,8 +6,9 @@ from typing import NamedTuple
 
 from sequencer_spec.claims import ETHER
 from sequencer_spec.encoding import encode
+from sequencer_spec.execution.layout import make_balance_key, pack_u64
 from sequencer_spec.execution.rollup_table import RollupTable
-from sequencer_spec.execution.security.rollup import SEGMENT_MS, AdmittedAssertion, SecuredRollup
+from sequencer_spec.execution.security.rollup import AdmittedAssertion, SecuredRollup
 from sequencer_spec.execution.security.steps import list_legs, run_step
 from sequencer_spec.execution.security.witness import PartialTree
 from sequencer_spec.execution.vm import BlockPosition, State
@@ -27,17 +28,19 @@ from sequencer_spec.validity import (
     ZERO,
     Digest,
     ValidityState,
+    compute_tree_key,
     extend_step_chain,
-    make_account_key,
 )
 
 PAYMENT_GAS = 1_500_000
-MAX_UNPROVEN_STEPS, MAX_UNPROVEN_ESCAPES = 1_024, 4_096
+MAX_UNPROVEN_STEPS = 1_024
+MAX_UNPROVEN_ESCAPES = 4_096
 EARLIER_STATE_SLOTS = 512
+TREE_KEY_BYTES = 24
 
 
 class Payment(NamedTuple):
-    """A step as the circuit sees it, with what validators hold back for it."""
+    """A step as the circuit sees it, with what validators hold back for it (Z3)."""
 
     payer: int
     recipient: int
@@ -48,7 +51,7 @@ class Payment(NamedTuple):
 
 
 class ProvenState(NamedTuple):
-    """The parts of a state's digest, other than the domain."""
+    """The parts of a state's digest, other than the domain (Z4)."""
 
     root: Digest
     size: int
@@ -57,13 +60,15 @@ class ProvenState(NamedTuple):
 
 
 class ValidityRollup(SecuredRollup):
-    """An accepted proof counts as assertions on its segments that are final at once."""
+    """A secured rollup on which an accepted proof counts as assertions that are final at once (Z6)."""
 
     def __init__(self, rollup: Rollup, network_id: bytes) -> None:
+        """Start with the tree of the genesis balances as the proven state, and with empty chains (Z2, Z4)."""
         genesis = ValidityState.from_genesis(network_id, rollup.id, dict(rollup.state))
         super().__init__(rollup, to_bytes(genesis.compute_root()))
-        self.domain, self.genesis_digest = genesis.domain, genesis.compute_digest()
-        self.proven = ProvenState(genesis.compute_root(), len(genesis.balances), ZERO, ZERO)
+        self.domain = genesis.domain
+        self.genesis_digest = genesis.compute_digest()
+        self.proven = ProvenState(genesis.compute_root(), size=len(genesis.balances), step_chain=ZERO, void_chain=ZERO)
         self.payments: list[Payment] = []
         """All payments, including the final ones."""
         self.earlier: dict[int, tuple[int, Digest]] = {}
@@ -71,107 +76,164 @@ class ValidityRollup(SecuredRollup):
 
     @property
     def proven_steps(self) -> int:
+        """The number of steps that accepted proofs have made final (Z6)."""
         return self._count_steps(self.final)
 
     @property
     def step_chain(self) -> Digest:
+        """The step chain after the latest payment (Z3)."""
         return self.payments[-1].step_chain if self.payments else ZERO
 
     @property
     def effects(self) -> dict[int, StepResult]:
+        """The transfers of the payments that are not final, by step (Z3)."""
         unproven = enumerate(self.payments[self.proven_steps :], self.proven_steps)
-        return {step: Applied(ZERO_DIGEST, each.transfer) for step, each in unproven if each.transfer}
+        return {step: Applied(ZERO_DIGEST, payment.transfer) for step, payment in unproven if payment.transfer}
 
     @property
     def entries(self) -> State:
+        """The system keys of a secured rollup, and those of the proven states and the later payments (W6, Z9)."""
+        state = super().entries
+
         root, size, step_chain, void_chain = self.proven
-        proven = to_bytes(root), size, to_bytes(step_chain), to_bytes(void_chain)
-        record = to_bytes(self.domain), to_bytes(self.genesis_digest), proven, self.proven_steps
-        state: State = {f"proven/{self.rollup.id}": encode((*record, to_bytes(self.step_chain), len(self.payments)))}
-        for step, each in enumerate(self.payments[self.proven_steps :], self.proven_steps):
-            fields = each.item_id, each.payer.to_bytes(24), each.recipient.to_bytes(24), each.amount
-            state[f"payment/{self.rollup.id}/{step}"] = encode((*fields, to_bytes(each.step_chain)))
+        proven_state = (to_bytes(root), size, to_bytes(step_chain), to_bytes(void_chain))
+        record = (
+            to_bytes(self.domain),
+            to_bytes(self.genesis_digest),
+            proven_state,
+            self.proven_steps,
+            to_bytes(self.step_chain),
+            len(self.payments),
+        )
+        state[f"proven/{self.rollup.id}"] = encode(record)
+
+        for step, payment in enumerate(self.payments[self.proven_steps :], self.proven_steps):
+            payer = payment.payer.to_bytes(TREE_KEY_BYTES)
+            recipient = payment.recipient.to_bytes(TREE_KEY_BYTES)
+            fields = (payment.item_id, payer, recipient, payment.amount, to_bytes(payment.step_chain))
+            state[f"payment/{self.rollup.id}/{step}"] = encode(fields)
+
         for slot, (segment, digest) in self.earlier.items():
-            state[f"proven/{self.rollup.id}/{slot}"] = segment.to_bytes(8) + to_bytes(digest)
-        return super().entries | state
+            state[f"proven/{self.rollup.id}/{slot}"] = pack_u64(segment) + to_bytes(digest)
+        return state
 
     def refuses(self, is_escape: bool) -> bool:
-        """Z8."""
+        """Return whether too many steps, or for an escape too many escapes, are unproven to admit a bundle (Z8)."""
         if is_escape:
             return self.escapes >= MAX_UNPROVEN_ESCAPES
         return len(self.payments) - self.proven_steps >= MAX_UNPROVEN_STEPS
 
     def close_if_due(self, block: BlockPosition) -> None:
-        """Z8."""
-        if self.closed < len(self.segments):
-            self.closed += block.time_ms >= self.segments[-1].opened.time_ms + SEGMENT_MS
+        """Close the open segment if it is a second old, even if earlier segments are unproven (Z8)."""
+        if self._has_old_open_segment(block):
+            self.closed += 1
 
     def add_payment(self, step: Step, rollups: RollupTable) -> None:
-        """Z3."""
-        payer, recipient, amount = _read_payment(step, self.rollup.id)
-        rich = PartialTree.from_state({payer: AMOUNT_LIMIT - 1} if payer else {})
-        result = run_step(rich, step, self.rollup.id, rollups, is_validity=True).result
-        keys = [make_account_key(key) if key else NOBODY for key in (payer, recipient)]
-        payment = (UNFUNDED, NOBODY, 1) if isinstance(result, Void) else (keys[0], keys[1], amount)
-        chain = extend_step_chain(self.step_chain, len(self.payments), *payment)
-        self.payments.append(
-            Payment(*payment, chain, step.item_id, None if isinstance(result, Void) else result.transfer)
-        )
+        """Make the payment of a committed step, and extend the step chain with it (Z3)."""
+        payer_key, recipient_key, amount = _read_payment(step, self.rollup.id)
+
+        # A step that is void although its payer has the greatest balance is void in every state.
+        funded_state: State = {payer_key: AMOUNT_LIMIT - 1} if payer_key else {}
+        tree = PartialTree.from_state(funded_state)
+        result = run_step(tree, step, self.rollup.id, rollups, is_validity=True).result
+        if isinstance(result, Void):
+            payer = UNFUNDED
+            recipient = NOBODY
+            amount = 1
+            transfer = None
+        else:
+            payer = compute_tree_key(payer_key) if payer_key else NOBODY
+            recipient = compute_tree_key(recipient_key) if recipient_key else NOBODY
+            transfer = result.transfer
+
+        number = len(self.payments)
+        step_chain = extend_step_chain(self.step_chain, number, payer, recipient, amount)
+        self.payments.append(Payment(payer, recipient, amount, step_chain, item_id=step.item_id, transfer=transfer))
 
     @property
     def known_states(self) -> dict[int, Digest]:
         """The digests of the states at which a fold may start, by the segment that follows each (Z6)."""
-        return dict(self.earlier.values()) | {0: self.genesis_digest, self.final: self._hash_state(self.proven)}
+        known = dict(self.earlier.values())
+        known[0] = self.genesis_digest
+        known[self.final] = self._hash_state(self.proven)
+        return known
 
     def _hash_state(self, state: ProvenState) -> Digest:
+        """Return the digest of a state, as the public inputs of a batch have it (Z4)."""
         return hash_elements(*self.domain, *state.root, state.size, *state.step_chain, *state.void_chain)
 
     def is_current(self, proven: ProvenSegments) -> bool:
-        """Z6."""
+        """Return whether a proof starts at a known state and ends with a closed segment that is not final (Z6)."""
         return proven.first_segment in self.known_states and self.final < proven.end_segment <= self.closed
 
     def compute_last_state(self, proven: ProvenSegments) -> ProvenState | None:
         """Return the state in which a current proof must end, or None if a void step lies beyond it (Z6)."""
-        end, void_chain = self._count_steps(proven.end_segment), self.proven.void_chain
-        if any(step >= end for step in proven.void_steps):
+        end_step = self._count_steps(proven.end_segment)
+        void_chain = self.proven.void_chain
+        if any(step >= end_step for step in proven.void_steps):
             return None
+
         for step in proven.void_steps:
-            void_chain = hash_elements(*void_chain, step) if step >= self.proven_steps else void_chain
-        return ProvenState(from_bytes(proven.root), proven.size, self.payments[end - 1].step_chain, void_chain)
+            if step >= self.proven_steps:
+                void_chain = hash_elements(*void_chain, step)
+        return ProvenState(from_bytes(proven.root), proven.size, self.payments[end_step - 1].step_chain, void_chain)
 
     def compute_transition(self, proven: ProvenSegments, last: ProvenState) -> tuple[Digest, Digest]:
-        """Z6."""
+        """Return a proof's public inputs for this rollup: the digests of its first and its last state (Z6)."""
         return self.known_states[proven.first_segment], self._hash_state(last)
 
     def accept(self, proven: ProvenSegments, last: ProvenState, block: BlockPosition, prover: Address) -> None:
-        """Record the results of the covered segments, which the caller then makes final (Z6)."""
-        if self.final:
-            self.earlier[self.final % EARLIER_STATE_SLOTS] = self.final, self._hash_state(self.proven)
+        """Adopt a valid proof's last state, and record its segments' results for the caller to finalize (Z6)."""
+        if self.final > 0:
+            self.earlier[self.final % EARLIER_STATE_SLOTS] = (self.final, self._hash_state(self.proven))
         self.proven = last
+
         for number in range(self.final, proven.end_segment):
-            steps = range(self._count_steps(number), self._count_steps(number + 1))
-            results = tuple(
-                Void(self.payments[step].item_id)
-                if step in proven.void_steps
-                else Applied(proven.root, self.payments[step].transfer)
-                for step in steps
+            results: list[StepResult] = []
+            for step in range(self._count_steps(number), self._count_steps(number + 1)):
+                payment = self.payments[step]
+                if step in proven.void_steps:
+                    results.append(Void(payment.item_id))
+                else:
+                    results.append(Applied(proven.root, payment.transfer))
+
+            assertion = Assertion(
+                rollup=self.rollup.id,
+                height=block.height,
+                segment=number,
+                start_root=proven.root,
+                results=tuple(results),
             )
-            assertion = Assertion(self.rollup.id, block.height, number, proven.root, results)
-            self.assertions.append(AdmittedAssertion(assertion, block, [prover]))
+            self.assertions.append(AdmittedAssertion(assertion, block, accounts=[prover]))
 
 
-def _read_payment(step: Step, rollup: int) -> tuple[str, str, int]:
-    """Return the state keys of the payer and the recipient, which may be empty, and the amount."""
+def _read_payment(step: Step, rollup: int) -> tuple[str | None, str | None, int]:
+    """Return the state keys of the payer and the recipient of a step's payment, and its amount (Z3).
+
+    A key is None if the payment has no payer or no recipient.
+    """
     if step.bundle is None:
         assert step.transfer is not None
-        return "", f"balance/{step.transfer.asset}/{step.transfer.to.hex()}", step.transfer.amount
-    leg = step.bundle.legs[list_legs(step, rollup)[0]]
-    name, (*arguments, amount) = leg.operations[0].name, leg.operations[0].arguments
+        return None, make_balance_key(step.transfer.asset, step.transfer.to), step.transfer.amount
+
+    (leg_index,) = list_legs(step, rollup)
+    leg = step.bundle.legs[leg_index]
+    (operation,) = leg.operations
+
+    *arguments, amount = operation.arguments
     if isinstance(amount, OutputReference):
-        amount = {(index, output): value for index, output, value in step.inputs}.get((amount.leg, amount.name), 0)
-    asset, to = ETHER if name == "withdraw" else arguments[-2], arguments[-1]
-    assert isinstance(asset, str)
-    assert isinstance(to, bytes)
+        inputs = {(index, name): value for index, name, value in step.inputs}
+        amount = inputs.get((amount.leg, amount.name), 0)
     assert isinstance(amount, int)
-    payer = f"balance/{asset}/{leg.signer.hex()}" if name != "mint" else ""
-    return payer, f"balance/{asset}/{to.hex()}" if name in ("transfer", "mint") else "", amount
+
+    match operation.name, arguments:
+        case "transfer", [str(asset), bytes(recipient)]:
+            return make_balance_key(asset, leg.signer), make_balance_key(asset, recipient), amount
+        case "send", [_, str(asset), _]:
+            return make_balance_key(asset, leg.signer), None, amount
+        case "withdraw", _:
+            return make_balance_key(ETHER, leg.signer), None, amount
+        case "mint", [str(asset), bytes(recipient)]:
+            return None, make_balance_key(asset, recipient), amount
+        case _:
+            raise AssertionError("a validity rollup has only payments (Z1)")

@@ -7,7 +7,8 @@ from hashlib import sha256
 from typing import Annotated, TypeAlias
 
 from sequencer_spec.encoding import InvalidError, Range, decode, is_ascending, require
-from sequencer_spec.execution.vm import State
+from sequencer_spec.execution.layout import DIGEST_BYTES, split_into_chunks
+from sequencer_spec.execution.vm import State, Writes
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.state_tree import MAX_BUCKET_ENTRIES, MAX_DEPTH, compute_state_root, get_digit, list_preimages
 from sequencer_spec.types.primitives import Digest, StateKey, StateValue, StoredValue
@@ -15,6 +16,9 @@ from sequencer_spec.types.primitives import Digest, StateKey, StateValue, Stored
 MAX_LOAD = 384 << 10
 MAX_WITNESS_SIZE = 394 << 10
 MAX_WITNESS_NODES = 16_384
+PREIMAGE_OVERHEAD_BYTES = 3
+CHILDREN_PER_BRANCH = 16
+TAG_BYTES = 8
 
 Position: TypeAlias = tuple[int, ...]
 Node: TypeAlias = list[Digest] | State
@@ -22,18 +26,19 @@ Node: TypeAlias = list[Digest] | State
 
 
 class LoadError(Exception):
-    """The step has loaded more than `MAX_LOAD`, and is therefore void."""
+    """The step has loaded more than `MAX_LOAD`, and is therefore void (W9)."""
 
 
 def measure_nodes(preimages: Iterable[bytes]) -> int:
-    """Return the sum of the sizes of the preimages."""
-    return sum(len(preimage) + 3 for preimage in preimages)
+    """Return the size of a witness or the load of a step, which is the sum of the sizes of its preimages (W9)."""
+    return sum(len(preimage) + PREIMAGE_OVERHEAD_BYTES for preimage in preimages)
 
 
 class PartialTree:
-    """Loads nodes as they are needed. Its methods raise `LoadError`, or `InvalidError` if the witness is invalid."""
+    """A state tree that loads nodes as a step needs them (W9). Its methods raise `LoadError` or `InvalidError`."""
 
     def __init__(self, root: Digest, preimages: Iterable[bytes]) -> None:
+        """Start with the preimages that a step may load, none of which is loaded yet (W9)."""
         self.root = root
         self.loaded: list[bytes] = []
         """The preimages of the loaded nodes, which are a witness of the step so far."""
@@ -42,33 +47,37 @@ class PartialTree:
 
     @classmethod
     def from_state(cls, state: State) -> PartialTree:
-        """Return the tree as an executor has it."""
+        """Return the tree on which an executor runs a step, which has all nodes of the state (W9)."""
         preimages = list_preimages(state)
-        return cls(sha256(preimages[0]).digest() if state else ZERO_DIGEST, preimages)
+        root = sha256(preimages[0]).digest() if state else ZERO_DIGEST
+        return cls(root, preimages)
 
     @classmethod
     def from_witness(cls, root: Digest, witness: Sequence[bytes]) -> PartialTree:
-        """Return the tree as a validator has it."""
+        """Return the tree on which a validator replays a step, unless the witness is too large (W9)."""
         require(len(witness) <= MAX_WITNESS_NODES and measure_nodes(witness) <= MAX_WITNESS_SIZE, "a witness is small")
         return cls(root, witness)
 
     def get(self, key: str) -> StateValue:
-        """Return the key's value, or 0 if it is absent."""
+        """Load the nodes on a key's path, and return its value, or 0 if it is absent (W9)."""
         position: Position = ()
         node = self._load(position, self.root)
         while isinstance(node, list):
-            position += (get_digit(key, len(position)),)
-            node = self._load(position, node[position[-1]])
+            digit = get_digit(key, len(position))
+            position = (*position, digit)
+            node = self._load(position, node[digit])
         return node.get(key, 0)
 
-    def update(self, writes: State) -> None:
-        """Apply writes, among which 0 is a deletion."""
+    def update(self, writes: Writes) -> None:
+        """Make an update of a step, which applies writes to the tree. The value 0 is a deletion (W9)."""
         if writes:
             self.root = self._update((), self.root, writes)
 
     def _load(self, position: Position, digest: Digest) -> Node:
+        """Return a node, which is checked and added to the step's load when it is first needed at a position (W9)."""
         if digest == ZERO_DIGEST:
             return {}
+
         if (position, digest) not in self._nodes:
             require(digest in self._preimages, "the witness has every node that the step loads")
             self._nodes[position, digest] = _parse(position, self._preimages[digest])
@@ -77,41 +86,62 @@ class PartialTree:
                 raise LoadError
         return self._nodes[position, digest]
 
-    def _update(self, position: Position, digest: Digest, writes: State) -> Digest:
-        node, depth = self._load(position, digest), len(position)
+    def _update(self, position: Position, digest: Digest, writes: Writes) -> Digest:
+        """Apply the writes of a step's update below one node, and return that node's new digest (W9)."""
+        node = self._load(position, digest)
+        depth = len(position)
+
         if isinstance(node, dict):
-            writes = {key: value for key, value in (node | writes).items() if value}
-            if len(writes) <= MAX_BUCKET_ENTRIES or depth == MAX_DEPTH:
-                return self._create(position, writes)
-            node = [ZERO_DIGEST] * 16
-        children, changed = list(node), sorted({get_digit(key, depth) for key in writes})
+            entries = {key: value for key, value in (node | writes).items() if value}
+            if len(entries) <= MAX_BUCKET_ENTRIES or depth == MAX_DEPTH:
+                return self._create(position, entries)
+            # The bucket overflows, so all its entries are written to a new branch.
+            children = [ZERO_DIGEST] * CHILDREN_PER_BRANCH
+            writes = entries
+        else:
+            children = list(node)
+
+        changed = sorted({get_digit(key, depth) for key in writes})
         for digit in changed:
-            below = {key: value for key, value in writes.items() if get_digit(key, depth) == digit}
-            children[digit] = self._update((*position, digit), children[digit], below)
-        may_collapse = not all(writes.values()) and 16 - children.count(ZERO_DIGEST) <= MAX_BUCKET_ENTRIES
-        return self._create(position, self._examine(position, children, changed) if may_collapse else children)
+            child_writes = {key: value for key, value in writes.items() if get_digit(key, depth) == digit}
+            children[digit] = self._update((*position, digit), children[digit], child_writes)
+
+        has_deletion = not all(writes.values())
+        occupied_children = CHILDREN_PER_BRANCH - children.count(ZERO_DIGEST)
+        if has_deletion and occupied_children <= MAX_BUCKET_ENTRIES:
+            return self._create(position, self._examine(position, children, changed))
+        return self._create(position, children)
 
     def _examine(self, position: Position, children: list[Digest], changed: list[int]) -> Node:
-        """Return the bucket into which a branch collapses, or else the branch."""
+        """Examine a branch's children after a deletion. Return the bucket that it becomes, or else the branch (W9)."""
+        unchanged = [digit for digit in range(CHILDREN_PER_BRANCH) if digit not in changed]
         entries: State = {}
-        for digit in (*changed, *(digit for digit in range(16) if digit not in changed)):
+        for digit in changed + unchanged:
             child = self._load((*position, digit), children[digit])
-            if isinstance(child, list) or len(entries := entries | child) > MAX_BUCKET_ENTRIES:
+            if isinstance(child, list):
+                return children
+
+            entries |= child
+            if len(entries) > MAX_BUCKET_ENTRIES:
                 return children
         return entries
 
     def _create(self, position: Position, node: Node) -> Digest:
+        """Record a node that the step has created and therefore never loads, and return its digest (W9)."""
         digest = hash_tagged(Tag.STATE_NODE, *node) if isinstance(node, list) else compute_state_root(node, MAX_DEPTH)
         self._nodes[position, digest] = node
         return digest
 
 
 def _parse(position: Position, preimage: bytes) -> Node:
-    tag, body = preimage[:8], preimage[8:]
-    if tag == Tag.STATE_NODE and len(body) == 16 * 32 and len(position) < MAX_DEPTH:
-        return [body[start : start + 32] for start in range(0, len(body), 32)]
+    """Decode a preimage of a witness, or raise `InvalidError` if the node is malformed at this position (W9)."""
+    tag = preimage[:TAG_BYTES]
+    body = preimage[TAG_BYTES:]
+    if tag == Tag.STATE_NODE and len(body) == CHILDREN_PER_BRANCH * DIGEST_BYTES and len(position) < MAX_DEPTH:
+        return split_into_chunks(body, DIGEST_BYTES)
     if tag != Tag.STATE_BUCKET:
         raise InvalidError("a node is a branch or a bucket")
+
     entries = decode(body, Annotated[tuple[tuple[StateKey, StoredValue], ...], Range(1, MAX_BUCKET_ENTRIES)])
     require(is_ascending(key for key, _ in entries), "the keys of a bucket are strictly ascending")
     for key, _ in entries:

@@ -26,7 +26,8 @@ GENESIS = make_genesis(max_delivery_lag=2, max_uncertified_commitments=3)
 
 
 def _run(given: Json) -> Json:
-    disk, results = Disk(), []
+    disk = Disk()
+    results = []
     votes: list[Json] = []
     banned: list[int] = []
 

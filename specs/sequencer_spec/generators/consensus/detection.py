@@ -69,6 +69,14 @@ def _add_votes(suite: Suite) -> None:
     s = suite.negative("A conflicting vote with a forged signature bans its sender", f"C1.2 {RULES}")
     s.vote([s.b], NOTARIZE, s.block(1)).vote([s.b], NOTARIZE, _make_rival(s), signature=bytes(64)).expect(banned=[s.b])
 
+    s = suite.negative("A certificate that conflicts with a forged vote bans only the vote's sender", f"C1.2 {RULES}")
+    s.vote([s.b], NOTARIZE, _make_rival(s), signature=bytes(64))
+    s.receive(s.c, s.certificate(NOTARIZE, s.block(1), s.others)).expect(banned=[s.b])
+
+    s = suite.negative("A report that conflicts with a forged vote bans only the vote's sender", f"C1.2 {RULES}")
+    s.vote([s.b], NOTARIZE, _make_rival(s), signature=bytes(64))
+    _report(s, NOTARIZE, s.b, 1, s.block(1).digest).expect(banned=[s.b])
+
     s = suite.case("A vote that completes evidence is not also shared", f"X1 {RULES}")
     s.propose(block := s.block(1)).vote([s.b], NOTARIZE, block).vote([s.b], NOTARIZE, _make_rival(s)).expect("evidence")
 

@@ -63,7 +63,8 @@ def _add_votes(suite: Suite) -> None:
 def _add_delivery(suite: Suite) -> None:
     def lack_first(s: Scenario) -> tuple[list[Batch], list[int], list[int]]:
         """Finalize a missing batch that the two peers with the highest indices have announced."""
-        lane, peers = s.chain(s.a, 3), sorted(s.others)
+        lane = s.chain(s.a, 3)
+        peers = sorted(s.others)
         s.step({"disconnect": s.a}).announce(peers[2:], lane[0]).commit_many(1, lane[0]).expect_sent("to", *peers[2:])
         return lane, peers[2:], peers[:2]
 
@@ -81,7 +82,8 @@ def _add_delivery(suite: Suite) -> None:
     s.commit_many(1, lane[1]).expect_sent("to", *servers)
 
     s = suite.negative("A peer that has announced only a lower batch is not asked first", "L6", powers=(1,) * 5)
-    lane, peers = s.chain(s.a, 2), sorted(s.others)
+    lane = s.chain(s.a, 2)
+    peers = sorted(s.others)
     s.announce(peers[:2], lane[0]).announce(peers[2:], lane[1]).commit_many(1, lane[1]).expect_after(
         150, "fetch"
     ).expect_sent("to", *peers[2:])
@@ -154,7 +156,8 @@ def _add_responses(suite: Suite) -> None:
         "The announced one of two batches is logged if the other was written first", "L4.3 L4.4", observe="consensus"
     )
     owner = s.choose_offender(*s.others)
-    lane, rival = s.chain(owner, 2), s.chain(owner, 2, item_count=1)
+    lane = s.chain(owner, 2)
+    rival = s.chain(owner, 2, item_count=1)
     s.propose(s.block(1, None, rival[1])).wait(150).respond(rival[1]).push(*lane).wait(200).restart().connect(s.b)
     assert s.run.validator.lanes.lanes[owner].top.digest == lane[1].digest
 

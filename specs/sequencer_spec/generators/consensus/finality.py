@@ -41,7 +41,8 @@ def _run_finality(given: Json) -> Json:
     for number in range(1, given["last"] + 1):
         parent, view = given.get("forks", {}).get(str(number), (number - 1, number))
         blocks.append(Block(parent, view, blocks[parent].height + 1, number == given.get("closing")))
-    head, voted = given.get("head", 0), given.get("voted", [])
+    head = given.get("head", 0)
+    voted = given.get("voted", [])
     state = Finality(blocks, [head], given.get("finalized", 0), given.get("has_finalization", False), set(voted))
     state.closing = head if blocks[head].is_closing else None
     state.waiting = [state.finalized] * state.has_finalization

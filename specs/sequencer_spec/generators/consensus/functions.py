@@ -33,7 +33,8 @@ def _make_headers(before: Sequence[int], after: Sequence[int], times: Sequence[i
 
 
 def _run_thresholds(given: Json) -> Json:
-    committee, signers = _read_committee(given), given["signers"]
+    committee = _read_committee(given)
+    signers = given["signers"]
     return {"is_quorum": committee.is_quorum(signers), "is_weak_quorum": committee.is_weak_quorum(signers)}
 
 
@@ -53,6 +54,13 @@ def _list_thresholds() -> Iterator[Case]:
         ("One unit more than two thirds is a quorum", [large, large, large - 1, 1], [0, 1, 3]),
     ):
         yield Case(name, "G1.1", {"powers": powers, "signers": signers}, " no " in name)
+    # Rounding depends on the total modulo three, so these totals have both sides of each threshold for each remainder.
+    for total in (6, 7, 8):
+        for power in range(1, total):
+            given = {"powers": [power, total - power], "signers": [0]}
+            reached = sum(_run_thresholds(given).values())
+            outcome = ("no weak quorum", "only a weak quorum", "a quorum")[reached]
+            yield Case(f"A power of {power} out of {total} is {outcome}", "G1.1", given, is_negative=reached < 2)
 
 
 def _run_leaders(given: Json) -> Json:
@@ -94,10 +102,10 @@ def _run_throttling(given: Json) -> Json:
     if heights and heights[0] <= given.get("snapshot_height", 0):
         return {"throttled": [], "throttled_by_leader": [*range(given["lanes"])]}
     window = [
-        spam.ExecutedItem(each["lane"], each["kind"] in spam.RELAYED_KINDS, each["rejection"])
-        for each in given["items"]
-        for _ in range(each["count"])
-        if each["height"] in heights
+        spam.ExecutedItem(item["lane"], item["kind"] in spam.RELAYED_KINDS, item["rejection"])
+        for item in given["items"]
+        for _ in range(item["count"])
+        if item["height"] in heights
     ]
     throttled = [lane for lane in range(given["lanes"]) if spam.is_throttled(lane, window)]
     return {"throttled": throttled, "throttled_by_leader": throttled}

@@ -20,7 +20,8 @@ def _make_committee(given: Json) -> Committee:
 
 
 def _run_backoff(given: Json) -> Json:
-    timeout, results = ViewTimeout(_make_committee(given), 300, 2_000), []
+    timeout = ViewTimeout(_make_committee(given), 300, 2_000)
+    results = []
     for count, nullified, latency_ms in given["finalizations"]:
         for _ in range(count):
             timeout.on_finalized(nullified, latency_ms)
@@ -58,7 +59,8 @@ def _list_backoffs() -> Iterator[Case]:
 
 
 def _run_penalties(given: Json) -> Json:
-    lane, penalties = Lane(Tip(0, ZERO_DIGEST)), []
+    lane = Lane(Tip(0, ZERO_DIGEST))
+    penalties = []
     for height, peer in given["reports"]:
         if peer is None:
             lane.penalize(height)
@@ -87,11 +89,15 @@ def _list_penalties() -> Iterator[Case]:
 
 
 def _run_batching(given: Json) -> Json:
-    genesis, disk = make_genesis((1,) * given["validators"], **given["parameters"]), Disk()
+    genesis = make_genesis((1,) * given["validators"], **given["parameters"])
+    disk = Disk()
     host = Host(genesis, 0, samples.get_seed("v0"), disk, lambda *_: None, lambda _: None)
-    lanes, results, header = Lanes(host, genesis.header.cut, 0), [], genesis.header
+    lanes = Lanes(host, genesis.header.cut, 0)
+    results = []
+    header = genesis.header
     for step in given["steps"]:
-        before, host.now_ms = len(disk.batches), step.get("time", host.now_ms)
+        before = len(disk.batches)
+        host.now_ms = step.get("time", host.now_ms)
         if "delivered" in step:
             header = replace(header, cut=(Tip(step["delivered"], lanes.own.chain[step["delivered"]]), *header.cut[1:]))
             disk.blocks.append(FinalizedBlock(header, None, ()))

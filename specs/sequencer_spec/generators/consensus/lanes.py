@@ -8,7 +8,9 @@ from sequencer_spec.consensus.host import HAVE_RECORD, Record
 from sequencer_spec.consensus.voting import NULLIFY
 from sequencer_spec.encoding import encode
 from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.consensus.outcomes import add_outcomes
 from sequencer_spec.generators.consensus.scenario import Scenario, Suite
+from sequencer_spec.generators.obligations import containing
 from sequencer_spec.generators.samples import fill
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch
@@ -25,6 +27,7 @@ def list_cases() -> list[Case]:
         _add_delivery,
         _add_connections,
         _add_deferral,
+        add_outcomes,
     ):
         add_cases(suite)
     return suite.list_cases()
@@ -64,7 +67,9 @@ def _add_own_lane(suite: Suite) -> None:
     def boot_with_batches(s: Scenario, count: int) -> list[Batch]:
         lane = s.chain(s.me, count)
         s.boot(
-            [Record(SignatureKind.BATCH_HEADER, 0, each.header.position, each.digest) for each in lane], lane, s.others
+            [Record(SignatureKind.BATCH_HEADER, 0, batch.header.position, batch.digest) for batch in lane],
+            lane,
+            s.others,
         )
         return lane
 
@@ -109,7 +114,8 @@ def _add_pushes(suite: Suite) -> None:
     s = suite.negative("A batch behind a gap is stored and announced only after its parent", "L3.1 L4.2")
     s.push((lane := s.chain(s.a, 2))[1]).wait(300).expect(stored=None).push(lane[0]).expect_after(12, "have")
 
-    name, limit = "A batch is not buffered if that leaves no room for a parent of maximum size", (1 << 20) - 1_024
+    name = "A batch is not buffered if that leaves no room for a parent of maximum size"
+    limit = (1 << 20) - 1_024
     s = suite.negative(name, "L3.2", powers=(1,) * 64, max_batch_bytes=limit)
     parent = s.batch(s.a)
     s.push(s.batch(s.a, parent, encode([bytes(2_000)])), parent)
@@ -145,8 +151,10 @@ def _add_haves(suite: Suite) -> None:
 
     name = "A batch written second is not announced even if only it links to the chain"
     s = suite.negative(name, "L4.2 L4.5", observe="consensus")
-    lane, fork = s.chain(s.a, 2), s.chain(s.a, 2, item_count=1)
+    lane = s.chain(s.a, 2)
+    fork = s.chain(s.a, 2, item_count=1)
     s.boot(batches=[lane[0], fork[1], lane[1]]).connect(s.b).expect("hello")
+    s.forbid("L4.2 L4.5", sent=containing({"type": "hello", "have": containing([s.a, 2, "*"])}))
 
 
 def _add_fetches(suite: Suite) -> None:
@@ -190,11 +198,14 @@ def _add_fetches(suite: Suite) -> None:
 
 def _add_delivery(suite: Suite) -> None:
     s = suite.case("Blocks deliver their new batches in rounds", "O2.1 O3.1 I5.2", observe="consensus")
-    first, second, third = s.chain(s.a, 4), s.chain(s.b, 2), s.chain(s.c, 3)
+    first = s.chain(s.a, 4)
+    second = s.chain(s.b, 2)
+    third = s.chain(s.c, 3)
     s.push(*first, *second, *third).commit(first[2], second[0], third[1]).commit(first[3], second[1], third[2])
 
     s = suite.negative("A block that lacks a batch holds up its successors", "O1 O2.1", observe="consensus")
-    first, second = s.chain(s.a, 2), s.chain(s.b, 3)
+    first = s.chain(s.a, 2)
+    second = s.chain(s.b, 3)
     s.push(*second).commit(first[0], second[1]).expect(delivered=None).commit(second[2]).expect(delivered=None)
     s.wait(150).receive(s.b, messages.Batches(s.a, (first[0],)))
     assert len(s.result["delivered"]) == 2

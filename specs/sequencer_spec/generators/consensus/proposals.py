@@ -3,8 +3,9 @@
 from sequencer_spec.consensus.host import Record
 from sequencer_spec.consensus.voting import FINALIZE, NOTARIZE, NULLIFY
 from sequencer_spec.encoding import encode
-from sequencer_spec.generators.case import Case
+from sequencer_spec.generators.case import Case, Json
 from sequencer_spec.generators.consensus.scenario import Suite
+from sequencer_spec.generators.obligations import containing, other_than
 from sequencer_spec.hashing import ZERO_DIGEST
 
 PROPOSES = "proposal notarize"
@@ -62,6 +63,7 @@ def _add_parents(suite: Suite) -> None:
 def _add_cuts(suite: Suite) -> None:
     s = suite.case("The cut has the highest held tip of each lane, up to max_lane_advance", "P2 X7.1", leads=2)
     s.push(*(long := s.chain(s.a, 5)), other := s.batch(s.c)).certify(NULLIFY, 1).expect_block(0, long[3], other)
+    s.forbid("X7.1", sent=_proposal_with(containing(len(long))))
 
     s = suite.negative("A batch behind a gap is not proposed", "P2", leads=2)
     s.push((lane := s.chain(s.a, 3))[0], lane[2]).announce(s.others, lane[2]).certify(NULLIFY, 1).expect_block(
@@ -96,6 +98,7 @@ def _add_cuts(suite: Suite) -> None:
 
     s = suite.negative("A leader whose delivery lags proposes its parent's cut", "O1.1", leads=3, max_delivery_lag=1)
     s.commit(s.batch(s.a)).commit().push(s.batch(s.b)).expect_after(500, PROPOSES).expect_block(2)
+    s.forbid("O1.1", sent=_proposal_with(other_than([tip.position for tip in s.head.cut])))
 
     s = suite.case(
         "A leader whose delivery lags by exactly the limit proposes batches", "O1.1", leads=2, max_delivery_lag=1
@@ -175,6 +178,7 @@ def _add_support(suite: Suite) -> None:
     s = suite.negative("A lane whose supported tip is below the parent's does not move back", "P2 X7.1")
     s.push(*(lane := s.chain(s.a, 3))).announce(s.others, lane[0]).propose(parent := s.block(1, None, lane[1]))
     s.certify(NOTARIZE, parent).certify(NULLIFY, 2, 3).wait(500).expect_block(1)
+    s.forbid("X7.1", sent=_proposal_with(containing(1)))
 
     s = suite.negative("A lane that delayed the validator's own vote gets no optimistic tip", "L8 P2", leads=2)
     s.propose(s.block(1, None, batch := s.batch(s.b))).wait(150).push(batch).certify(NULLIFY, 1).expect_after(
@@ -185,3 +189,8 @@ def _add_support(suite: Suite) -> None:
     s.announce([s.b, s.c], late=[s.a]).commit_many(64).certify(NULLIFY, 86, 87).push(
         batch := s.batch(s.a)
     ).expect_block(85, batch)
+
+
+def _proposal_with(positions: Json) -> Json:
+    """Return the pattern of messages that include a proposal whose cut matches `positions`."""
+    return containing({"type": "proposal", "header": {"positions": positions}})

@@ -18,6 +18,7 @@ from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.consensus.steps import Run, make_first_hello, name_certificate, write_message
 from sequencer_spec.generators.inbox import add_l1
+from sequencer_spec.generators.obligations import ObligationRecorder
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
@@ -45,15 +46,24 @@ def make_genesis(
     return add_l1(genesis) if has_l1 else genesis
 
 
-class Scenario:
+def _get_view_and_digest(subject: BlockHeader | int) -> tuple[int, bytes]:
+    """Return what a vote on a block, or on a view without a block, signs."""
+    if isinstance(subject, int):
+        return subject, ZERO_DIGEST
+    return subject.view, subject.digest
+
+
+class Scenario(ObligationRecorder):
     """One case. `me` is the validator under test, and `a`, `b` and `c` are the first other leaders from view 1 on."""
 
     def __init__(
         self, leads: int = 4, powers: Sequence[int] = (1, 1, 1, 1), observe: str = "consensus", **parameters: Any
     ) -> None:
         """Test the leader of the view `leads`. With four equal powers, it also leads every fourth view after that."""
+        super().__init__()
         self.genesis = make_genesis(powers, **parameters)
-        self.root = self.head = self.genesis.header
+        self.root = self.genesis.header
+        self.head = self.root
         self.leader = self.genesis.committee.get_leader
         self.me = self.leader(leads)
         self.others = [peer for peer in dict.fromkeys(map(self.leader, range(1, 64))) if peer != self.me]
@@ -76,12 +86,12 @@ class Scenario:
         blocks: Iterable[FinalizedBlock] = (),
     ) -> Scenario:
         """Set the state from which the validator starts, before the first step."""
-        records = [each._asdict() | {"number": str(each.number), "digest": to_hex(each.digest)} for each in log]
+        records = [record._asdict() | {"number": str(record.number), "digest": to_hex(record.digest)} for record in log]
         state = {
             "vote_log": records,
-            "batches": [to_hex(encode(each)) for each in batches],
+            "batches": [to_hex(encode(batch)) for batch in batches],
             "offline": sorted(offline),
-            "blocks": [to_hex(encode(each)) for each in blocks],
+            "blocks": [to_hex(encode(block)) for block in blocks],
         }
         self.input |= {name: value for name, value in state.items() if value}
         self.run = Run(self.input)
@@ -109,18 +119,34 @@ class Scenario:
         parent = parent or self.head
         new = {batch.header.lane: Tip(batch.header.position, batch.digest) for batch in tips}
         cut = tuple(new.get(lane, tip) for lane, tip in enumerate(parent.cut))
-        header = BlockHeader(0, view, parent.height + 1, parent.view, parent.digest, parent.time_ms + 1, 0, cut)
+        header = BlockHeader(
+            epoch=0,
+            view=view,
+            height=parent.height + 1,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + 1,
+            flags=0,
+            cut=cut,
+        )
         return replace(header, **changes)
 
     def batch(self, lane: int, parent: Batch | None = None, payload: bytes = encode(()), **changes: Any) -> Batch:
         """Return a signed batch, which is empty by default."""
-        position, digest = (parent.header.position + 1, parent.digest) if parent else (1, ZERO_DIGEST)
-        header = replace(
-            BatchHeader(0, lane, position, digest, compute_payload_hash(payload), len(payload), 0), **changes
+        position = parent.header.position + 1 if parent else 1
+        digest = parent.digest if parent else ZERO_DIGEST
+        header = BatchHeader(
+            epoch=0,
+            lane=lane,
+            position=position,
+            parent=digest,
+            payload_hash=compute_payload_hash(payload),
+            payload_bytes=len(payload),
+            item_count=0,
         )
-        return Batch(
-            header, self.sign(lane, SignatureKind.BATCH_HEADER, header.position, header.digest, header.epoch), payload
-        )
+        header = replace(header, **changes)
+        signature = self.sign(lane, SignatureKind.BATCH_HEADER, header.position, header.digest, header.epoch)
+        return Batch(header, signature, payload)
 
     def chain(self, lane: int, length: int, **changes: Any) -> list[Batch]:
         """Return a lane's first batches. `changes` to the first one give a fork."""
@@ -133,7 +159,7 @@ class Scenario:
         self, kind: VoteKind, subject: BlockHeader | int, signers: Sequence[int] = (), epoch: int = 0
     ) -> Certificate:
         """Return a certificate for a block or a view, by default signed by all peers."""
-        view, digest = (subject, ZERO_DIGEST) if isinstance(subject, int) else (subject.view, subject.digest)
+        view, digest = _get_view_and_digest(subject)
         quorum = samples.sign_quorum(
             kind, view, digest, sorted(signers or self.others), epoch=epoch, genesis=self.genesis
         )
@@ -143,17 +169,16 @@ class Scenario:
         self, signer: int, kind: VoteKind, subject: BlockHeader | int, epoch: int = 0, **changes: Any
     ) -> Vote:
         """Return a vote for a block or a view."""
-        view, digest = (subject, ZERO_DIGEST) if isinstance(subject, int) else (subject.view, subject.digest)
+        view, digest = _get_view_and_digest(subject)
         return replace(Vote(kind, epoch, view, digest, self.sign(signer, kind, view, digest, epoch)), **changes)
 
     def make_have(
         self, *tips: Batch, finalized: dict[int, int] | None = None, late: Sequence[int] = ()
     ) -> messages.Have:
         """Return a HAVE. `finalized` gives the positions that are not 0."""
-        entries = tuple((each.header.lane, each.header.position, each.digest) for each in tips)
-        return messages.Have(
-            entries, tuple((finalized or {}).get(i, 0) for i in range(len(self.root.cut))), tuple(late)
-        )
+        entries = tuple((batch.header.lane, batch.header.position, batch.digest) for batch in tips)
+        positions = tuple((finalized or {}).get(lane, 0) for lane in range(len(self.root.cut)))
+        return messages.Have(entries, positions, tuple(late))
 
     @property
     def own_block(self) -> BlockHeader:
@@ -170,16 +195,20 @@ class Scenario:
 
     def step(self, step: Json) -> Scenario:
         """Add a step and perform it."""
-        step, self.served = step | self.served, {}
+        step = step | self.served
+        self.served = {}
         self.steps.append(step)
+        self._last_result += 1
         self.result = self.run.step(step)
         return self
 
     def receive(self, peer: int, message: Any, comment: str = "") -> Scenario:
         """Deliver a message."""
         comment = name_certificate(message) if isinstance(message, Certificate) else comment or type(message).__name__
-        step = {"comment": comment, "from": peer, "message": (text := write_message(message))}
-        if isinstance(message, Batch) and message.payload == bytes(zeros := len(message.payload)):
+        text = write_message(message)
+        step = {"comment": comment, "from": peer, "message": text}
+        if isinstance(message, Batch) and message.payload == bytes(len(message.payload)):
+            zeros = len(message.payload)
             step |= {"message": text[: len(text) - 2 * zeros], "zeros": zeros}
         return self.step(step)
 
@@ -245,10 +274,9 @@ class Scenario:
 
     def announce(self, peers: Sequence[int], *tips: Batch, **options: Any) -> Scenario:
         """Deliver a HAVE from each of the peers."""
+        positions = [(batch.header.lane, batch.header.position) for batch in tips]
         for peer in peers:
-            self.receive(
-                peer, self.make_have(*tips, **options), f"HAVE {[(b.header.lane, b.header.position) for b in tips]}"
-            )
+            self.receive(peer, self.make_have(*tips, **options), f"HAVE {positions}")
         return self
 
     def hello(self, peer: int, **changes: Any) -> Scenario:
@@ -266,8 +294,10 @@ class Scenario:
 
     def restart(self) -> Scenario:
         """Restart at a point where implementations cannot differ in what they have stored."""
-        validator, disk = self.run.validator, self.run.disk
-        assert all(each in disk.certificates.values() for each in validator.list_certificates(0, validator.view.number))
+        validator = self.run.validator
+        disk = self.run.disk
+        for certificate in validator.list_certificates(0, validator.view.number):
+            assert certificate in disk.certificates.values()
         assert validator.finalized_view == validator.chain[max(validator.certifier.signed_heights, default=0)].view
         return self.step({"restart": True})
 
@@ -279,17 +309,15 @@ class Scenario:
 
     def expect(self, types: str = "", **fields: Any) -> Scenario:
         """Check that the last step sent exactly these types of message, and has these fields in its result."""
-        assert {each["type"] for each in self.result.get("sent", ())} == set(types.split()), (
-            self.steps[-1:],
-            self.result,
-        )
+        sent_types = {message["type"] for message in self.result.get("sent", ())}
+        assert sent_types == set(types.split()), (self.steps[-1:], self.result)
         assert all(self.result.get(name) == value for name, value in ({"banned": None} | fields).items()), self.result
         return self
 
     def expect_after(self, duration_ms: int, types: str, **fields: Any) -> Scenario:
         """Step to just before a deadline and then to the deadline, and check that the messages are sent only there."""
         self.wait(duration_ms - 1)
-        assert not any(each["type"] in types.split() for each in self.result.get("sent", ())), self.result
+        assert not any(message["type"] in types.split() for message in self.result.get("sent", ())), self.result
         return self.wait(1).expect(types, **fields)
 
     def expect_count(self, name: str, count: int) -> Scenario:
@@ -299,7 +327,8 @@ class Scenario:
 
     def expect_sent(self, name: str, *values: Json) -> Scenario:
         """Check the values of one field in all messages of the last step that have it, in any order."""
-        assert sorted(each[name] for each in self.result.get("sent", ()) if name in each) == sorted(values), self.result
+        sent_values = [message[name] for message in self.result.get("sent", ()) if name in message]
+        assert sorted(sent_values) == sorted(values), self.result
         return self
 
     def expect_block(self, parent_view: int, *tips: Batch) -> Scenario:
@@ -329,4 +358,7 @@ class Suite:
 
     def list_cases(self) -> list[Case]:
         """Return the finished cases."""
-        return [Case(name, rules, s.input | {"steps": s.steps}, negative) for name, rules, s, negative in self.entries]
+        return [
+            Case(name, rules, scenario.input | {"steps": scenario.steps}, negative, scenario.obligations)
+            for name, rules, scenario, negative in self.entries
+        ]

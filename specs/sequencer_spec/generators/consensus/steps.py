@@ -145,18 +145,22 @@ class Run:
     """A validator and the observer of its effects."""
 
     def __init__(self, given: Json) -> None:
-        self.given, self.genesis = given, read_genesis(given)
+        self.given = given
+        self.genesis = read_genesis(given)
         self.disk = Disk()
-        for each in given.get("vote_log", ()):
-            self.disk.log.append(Record(each["kind"], each["epoch"], int(each["number"]), from_hex(each["digest"])))
-        for batch in (decode(from_hex(each), Batch) for each in given.get("batches", ())):
+        for logged in given.get("vote_log", ()):
+            self.disk.log.append(
+                Record(logged["kind"], logged["epoch"], int(logged["number"]), from_hex(logged["digest"]))
+            )
+        for batch in (decode(from_hex(encoded), Batch) for encoded in given.get("batches", ())):
             self.disk.batches[batch.digest] = batch
-        self.disk.blocks = [decode(from_hex(each), FinalizedBlock) for each in given.get("blocks", ())]
+        self.disk.blocks = [decode(from_hex(encoded), FinalizedBlock) for encoded in given.get("blocks", ())]
         self.sent: list[Json] = []
         self.banned: set[int] = set()
         self.reported: set[object] = set()
         self.reported_positions = (0,) * len(self.genesis.validators)
-        self.blocks_before, self.batches_before = len(self.disk.blocks), len(self.disk.batches)
+        self.blocks_before = len(self.disk.blocks)
+        self.batches_before = len(self.disk.batches)
         key = from_hex(given["secret_key"])
         self.host = Host(self.genesis, given["validator"], key, self.disk, self.on_sent, self.banned.add)
         self.boot()
@@ -169,7 +173,7 @@ class Run:
             if peer != self.host.index and peer not in self.given.get("offline", ()):
                 forwarding.on_connected(self.validator, peer)
                 events.on_message(self.validator, peer, make_first_hello(self.genesis))
-        self.sent = [each for each in self.sent if each["type"] != "hello"]
+        self.sent = [message for message in self.sent if message["type"] != "hello"]
         self.act()
 
     def act(self) -> None:
@@ -206,7 +210,8 @@ class Run:
 
     def collect_result(self) -> Json:
         """Return what has happened since the previous result."""
-        finalized_view, batches = self.validator.finalized_view, list(self.disk.batches.values())
+        finalized_view = self.validator.finalized_view
+        batches = list(self.disk.batches.values())
         for message in self.sent:
             if "durable" in message:
                 is_relevant = {
@@ -227,7 +232,9 @@ class Run:
             "stored": "lanes" in self.given["observe"] and sorted(map(name_batch, batches[self.batches_before :])),
             "sent": self.sent,
         }
-        self.sent, self.blocks_before, self.batches_before = [], len(self.disk.blocks), len(batches)
+        self.sent = []
+        self.blocks_before = len(self.disk.blocks)
+        self.batches_before = len(batches)
         self.banned.clear()
         result = {"view": self.validator.view.number, "finalized_view": finalized_view}
         return result | {name: value for name, value in optional.items() if value}
@@ -278,7 +285,11 @@ class Run:
             case Certificate():
                 return {"type": "certificate", "to": to, "view": message.view, "kind": CERTIFICATE_NAMES[message.kind]}
             case messages.BlockHeaders():
-                return {"type": "block_headers", "to": to, "digests": [to_hex(each.digest) for each in message.headers]}
+                return {
+                    "type": "block_headers",
+                    "to": to,
+                    "digests": [to_hex(header.digest) for header in message.headers],
+                }
             case messages.GetCertificates():
                 return {"type": "get_certificates", "to": to, "low": message.low, "high": message.high}
             case messages.Hello():
@@ -310,7 +321,8 @@ class Run:
                 }
             case messages.Have(entries, positions, late):
                 new = [entry for entry in entries if self.is_first("have", entry[2])]
-                before, self.reported_positions = self.reported_positions, positions
+                before = self.reported_positions
+                self.reported_positions = positions
                 if new or late or positions != before:
                     tips = sorted([lane, position, to_hex(digest)] for lane, position, digest in new)
                     durable = ["batch"] * all(digest in self.disk.batches for _, _, digest in new)
@@ -375,8 +387,14 @@ class Run:
     def list_durable(self, kind: int, view: int, digest: bytes) -> list[str]:
         """Return the durable part of the data that a proposal or vote requires."""
         has_header = kind in (SignatureKind.PROPOSAL, VoteKind.NOTARIZE) and digest in self.disk.headers
-        certificates = sorted(self.disk.certificates.values(), key=lambda each: (each.view, each.kind))
-        below = [name_certificate(each) for each in certificates if each.view < view + (kind == VoteKind.FINALIZE)]
+        certificates = sorted(
+            self.disk.certificates.values(), key=lambda certificate: (certificate.view, certificate.kind)
+        )
+        below = [
+            name_certificate(certificate)
+            for certificate in certificates
+            if certificate.view < view + (kind == VoteKind.FINALIZE)
+        ]
         return self.list_record(kind, view, digest) + ["header"] * has_header + below
 
 

@@ -114,7 +114,8 @@ def _add_contents(suite: Suite) -> None:
     s.push(batch := s.batch(s.b)).commit(batch).propose(s.block(2, None, s.batch(s.b, item_count=1))).expect("nullify")
 
     s = suite.negative("The vote waits for every new batch of every lane", "V6.1 I8.1")
-    lane, other = s.chain(s.b, 2), s.batch(s.c)
+    lane = s.chain(s.b, 2)
+    other = s.batch(s.c)
     s.propose(s.block(1, None, lane[1], other)).expect().push(other, lane[1]).expect().push(lane[0]).expect("notarize")
 
     s = suite.case("HAVEs of a weak quorum replace the batches, and one HAVE does not", "V6.1 G1.1")

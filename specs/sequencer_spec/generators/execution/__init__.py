@@ -6,6 +6,7 @@ from sequencer_spec.generators.execution import (
     accounting,
     admission,
     claims,
+    client_legs,
     development,
     devnet,
     directory,
@@ -117,6 +118,13 @@ HANDLERS = [
         f"\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
         run_blocks,
         geth.GETH_BLOCKS.list_cases,
+    ),
+    Handler(
+        "execution_client_legs",
+        "Client rollups. The executor has no client, so it disputes no verdict or receipt root, and its own is zero."
+        f"\n{_FORMAT}{EXECUTOR_DESCRIPTION}",
+        run_blocks,
+        client_legs.CLIENT_LEGS.list_cases,
     ),
     Handler(
         "execution_plugins", f"Plug-in VMs.\n{_FORMAT}{PLUGIN_DESCRIPTION}", run_blocks, plugins.PLUGINS.list_cases

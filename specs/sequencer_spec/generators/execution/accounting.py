@@ -18,7 +18,8 @@ from sequencer_spec.generators.execution.scenario import READ, Scenario, Suite, 
 from sequencer_spec.types.bundle import AtLeast, HeightWindow, Leg, NonceIs
 from sequencer_spec.types.transfer import Transfer
 
-FEES, TRANSFERS = Suite(), Suite(has_executors=True)
+FEES = Suite()
+TRANSFERS = Suite(has_executors=True)
 PRIMES = {"fee_base": 1009, "fee_per_byte": 3, "fee_per_work": 251, "fee_per_state_byte": 11}
 STATE_FEES = FLAT_FEES | {"fee_per_state_byte": 1}
 """Prices at which a payer's first bundle costs 1,108, and the entry `kv/a` costs 36 more."""
@@ -191,14 +192,14 @@ def _(s: Scenario) -> None:
 @FEES.case("a system item whose leg has another shape is malformed", "A27.2 A27.3")
 def _(s: Scenario) -> None:
     once = op("pay", BOB, 1)
-    for each in (
+    for system_leg in (
         pay(ALICE, 1, BOB),
         leg(0),
         leg(0, once, once),
         leg(0, once, access={}),
         leg(0, AtLeast("held", 0), once),
     ):
-        s.bundle(each, expect="MALFORMED")
+        s.bundle(system_leg, expect="MALFORMED")
 
 
 @TRANSFERS.case("a transfer is credited in the block of its bundle", "A19.1 A19.3 A19.5 A24.4 A24.5 A28.4 A2.2")
@@ -291,7 +292,7 @@ def _(s: Scenario) -> None:
 
 @TRANSFERS.case("a false YES on malformed sends queues only the valid one", "A19.2", is_negative=True)
 def _(s: Scenario) -> None:
-    sends = [op("send", each, "usd", BOB, 1) for each in (0, GAMMA, DELTA, 99, 2**64 - 1, "beta")]
+    sends = [op("send", destination, "usd", BOB, 1) for destination in (0, GAMMA, DELTA, 99, 2**64 - 1, "beta")]
     sends += [op("send", BETA, asset, BOB, 1) for asset in ("u-d", "a" * 17, b"usd", 1)]
     sends += [op("send", BETA, "usd", BOB, amount) for amount in (0, "1", ref(0, "absent"))]
     sends += [op("send"), op("send", BETA, "usd", BOB), op("send", BETA, "usd", BOB, 1, 1)]

@@ -21,7 +21,8 @@ from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, 
 from sequencer_spec.types.bundle import Leg
 from sequencer_spec.types.primitives import Digest
 
-ADMISSION, LIMITS = Suite(), Suite(has_executors=True)
+ADMISSION = Suite()
+LIMITS = Suite(has_executors=True)
 
 
 def sends(rollup: int, count: int) -> list[Leg]:
@@ -158,7 +159,8 @@ def _(s: Scenario) -> None:
 
 @ADMISSION.case("each stateless check precedes the later ones", "A3.2 A4.1", has_executors=True)
 def _(s: Scenario) -> None:
-    unbalanced, forward = leg(ALPHA, op("burn", "usd", 1)), put(ALPHA, value=ref(9, "value"))
+    unbalanced = leg(ALPHA, op("burn", "usd", 1))
+    forward = put(ALPHA, value=ref(9, "value"))
     cycle = leg(DELTA, op("read", "kv/n")), put(ALPHA, value=ref(0, "value")), put(DELTA, value=ref(1, "value"))
     s.bundle(put(ALPHA), window=(2, 1), changes={"network_id": bytes(32)}, expect="WRONG_CHAIN")
     s.bundle(leg(0, entries=[b"a"]), expect="UNKNOWN_ROLLUP")
@@ -174,7 +176,7 @@ def _(s: Scenario) -> None:
 
 def _add_reader(s: Scenario, key: int, ancestors: int, expect: str = "PENDING") -> Digest:
     """Add a bundle that writes one numbered key and reads the first ones."""
-    access = {str(each): READ for each in range(ancestors)} | {str(key): WRITE}
+    access = {str(ancestor): READ for ancestor in range(ancestors)} | {str(key): WRITE}
     return s.bundle(leg(DELTA, access=access), expect=expect)
 
 
@@ -248,8 +250,8 @@ def _(s: Scenario) -> None:
     s.hold(expect="PENDING")
     s.bundle(*sends(ALPHA, 768), expect="PENDING")
     s.bundle(*sends(ALPHA, 1), expect="TRANSFERS_FULL")
-    s.bundle(*[replace(each, access=()) for each in sends(ALPHA, 257)], expect="TRANSFERS_FULL")
-    s.bundle(*[replace(each, access=()) for each in sends(ALPHA, 256)], expect="NO:alpha:BAD_ARGUMENT*")
+    s.bundle(*[replace(sending_leg, access=()) for sending_leg in sends(ALPHA, 257)], expect="TRANSFERS_FULL")
+    s.bundle(*[replace(sending_leg, access=()) for sending_leg in sends(ALPHA, 256)], expect="NO:alpha:BAD_ARGUMENT*")
 
 
 @LIMITS.case(

@@ -499,7 +499,8 @@ def _(s: Scenario) -> None:
 
 @DEVELOPMENT.case("chain settings can allow longer code", "A43.7", settings=ChainSettings(max_code_bytes=24_577))
 def _(s: Scenario) -> None:
-    code, initcode = bytes(24_577), bytes.fromhex("616001 5f f3")  # return(0, 24_577)
+    code = bytes(24_577)
+    initcode = bytes.fromhex("616001 5f f3")  # return(0, 24_577)
     creation = sign_as_sender(pay(ONE, to=b"", data=initcode, gas=5_100_000, value=0))
     writes: State = {f"c/{keccak(code).hex()}/{index}": code[1_024 * index :][:1_024] for index in range(25)}
     writes[f"a/{compute_contract_address(creation).hex()}"] = Account(1, 0, keccak(code)).to_bytes()
@@ -517,7 +518,7 @@ def _make_fork(**options: Any) -> Genesis:
     settings = ChainSettings(base_fee=(pin.number, pin.base_fee))
     state = dict(genesis.get_rollup(TWO).state) | {"pin": encode(pin), "settings": encode(settings)}
     fork = replace(genesis.get_rollup(TWO), state=tuple(sorted(state.items())))
-    return replace(genesis, rollups=tuple(fork if each.id == TWO else each for each in genesis.rollups))
+    return replace(genesis, rollups=tuple(fork if rollup.id == TWO else rollup for rollup in genesis.rollups))
 
 
 @DEVELOPMENT.case("the clock starts at the time of the pin, and a reset returns it there", "A56.5", make=_make_fork)

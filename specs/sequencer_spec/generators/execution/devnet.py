@@ -50,15 +50,17 @@ def make_devnet_genesis(
     evms: int = 2, is_full: bool = False, is_development: bool = False, settings: object = None, **options: Any
 ) -> Genesis:
     """Return three built-in rollups, and EVM rollups in one call group on which Alice is rich unless there is an L1."""
-    genesis, state = make_genesis(**options), State()
+    genesis = make_genesis(**options)
+    state = State()
     for address, code in _CODE.items():
         state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
     if genesis.l1 is None:
         state[f"a/{pay(ONE).sender.hex()}"] = Account(0, 10**18).to_bytes()
     if settings is not None:
         state["settings"] = encode(settings)
-    entries, quota = tuple(sorted(state.items())), measure(state) if is_full else 1 << 20
-    rollups = [genesis.get_rollup(each) for each in (ALPHA, BETA, GAMMA)]
+    entries = tuple(sorted(state.items()))
+    quota = measure(state) if is_full else 1 << 20
+    rollups = [genesis.get_rollup(rollup_id) for rollup_id in (ALPHA, BETA, GAMMA)]
     for key, name in ((ONE, "evm-a"), (TWO, "evm-b"), (THREE, "evm-c"))[:evms]:
         rollups.append(Rollup(key, name, "evm", RollupKind.EMBEDDED, entries, (), 900 + key, None, b"", quota, 1))
     return replace(genesis, rollups=tuple(rollups), is_development=is_development)
@@ -85,16 +87,17 @@ class Batch:
     def parts(self) -> list[tuple[bytes, bytes]]:
         """The recipient and the calldata of each call on the transaction's own rollup."""
         return [
-            (MAILBOX_ADDRESS, each.data)
-            if each.rollup == self.rollup
-            else (CALLS_ADDRESS, (900 + each.rollup).to_bytes(32) + bytes(20) + MAILBOX_ADDRESS + each.data)
-            for each in self.calls
+            (MAILBOX_ADDRESS, call.data)
+            if call.rollup == self.rollup
+            else (CALLS_ADDRESS, (900 + call.rollup).to_bytes(32) + bytes(20) + MAILBOX_ADDRESS + call.data)
+            for call in self.calls
         ]
 
     @property
     def result(self) -> CodeResult:
         longest = max(_count_words(data) for _, data in self.parts)
-        gas, logs = 24 + _price_memory(longest), dict[int, tuple[Log, ...]]()
+        gas = 24 + _price_memory(longest)
+        logs = dict[int, tuple[Log, ...]]()
         accessed: list[tuple[RollupId, bytes]] = []
         for call, (to, data) in zip(self.calls, self.parts, strict=True):
             gas += 93 + 3 * _count_words(data) + call.gas
@@ -155,12 +158,12 @@ def bind(s: Scenario, *parts: Transaction | Batch, until: int = 1_000, **options
             data = b"".join(to.rjust(32, b"\0") + len(data).to_bytes(32) + data for to, data in part.parts)
             part = pay(part.rollup, to=BATCH, data=data, gas=400_000, value=0)
         nonce = s.state.get_evm(part.chain_id or 0).get_account(part.sender).nonce
-        legs.append(replace(part, nonce=nonce + [each.chain_id for each in legs].count(part.chain_id)))
+        legs.append(replace(part, nonce=nonce + [transaction.chain_id for transaction in legs].count(part.chain_id)))
     legs = samples.bind(EvmTerms(until), *legs, network_id=s.genesis.network_id)
     for part, signed in zip(parts, legs, strict=True):
         if isinstance(part, Batch):
             s.code_results[signed.hash] = part.result
-    item = encode((7, EvmTerms(until), [each.raw for each in legs]))
+    item = encode((7, EvmTerms(until), [transaction.raw for transaction in legs]))
     return s.add(item, "; ".join(map(_describe, legs)), **options)
 
 
@@ -257,7 +260,8 @@ def _(s: Scenario) -> None:
 
 @DEVNET.case("every message must be taken after it is sent, and the oldest one gives the path", "A35.1 A32.2")
 def _(s: Scenario) -> None:
-    first, second = make_message(TWO, 1), make_message(TWO, 2)
+    first = make_message(TWO, 1)
+    second = make_message(TWO, 2)
     senders = _on(ONE, _send(ONE, first)), _on(TWO, _send(TWO, second))
     bind(s, *senders, pay(ONE), expect="NO:evm-a:UNTAKEN_MESSAGE@legs[0]")
     bind(s, *senders, _on(TWO, _take(TWO, first)), expect="NO:evm-b:UNTAKEN_MESSAGE@legs[1]")
@@ -268,7 +272,8 @@ def _(s: Scenario) -> None:
 @DEVNET.case("a key can be sent again only after it is taken", "A35.1 A32.1")
 def _(s: Scenario) -> None:
     message = make_message(TWO)
-    send, take = _on(ONE, _send(ONE, message)), _on(TWO, _take(TWO, message))
+    send = _on(ONE, _send(ONE, message))
+    take = _on(TWO, _take(TWO, message))
     bind(s, send, send, take, expect="NO:evm-a:DUPLICATE_MESSAGE@legs[1]")
     bind(s, send, take, send, take)
 
@@ -276,15 +281,16 @@ def _(s: Scenario) -> None:
 @DEVNET.case("a bundle sends at most 16 messages, even if they are taken", "A35.1 A32.1")
 def _(s: Scenario) -> None:
     messages = [make_message(TWO, topic, b"") for topic in range(16)]
-    send = _on(ONE, *(_send(ONE, each) for each in messages))
-    take = _on(TWO, *(_take(TWO, each) for each in messages))
+    send = _on(ONE, *(_send(ONE, message) for message in messages))
+    take = _on(TWO, *(_take(TWO, message) for message in messages))
     bind(s, send, take)
     bind(s, send, take, _on(ONE, _send(ONE, messages[0])), expect="NO:evm-a:MESSAGE_LIMIT@legs[2]")
 
 
 @DEVNET.case("a payload has at most 4,096 bytes, but a duplicate is reported first", "A35.1 A32.1")
 def _(s: Scenario) -> None:
-    largest, too_large = make_message(TWO, payload=bytes(4_096)), make_message(TWO, payload=bytes(4_097))
+    largest = make_message(TWO, payload=bytes(4_096))
+    too_large = make_message(TWO, payload=bytes(4_097))
     bind(s, _on(ONE, _send(ONE, largest), _take(ONE, largest)))
     bind(s, _on(ONE, _send(ONE, too_large)), expect="NO:evm-a:MESSAGE_LIMIT@legs[0]")
     bind(s, _on(ONE, _send(ONE, make_message(TWO)), _send(ONE, too_large)), expect="*:DUPLICATE_MESSAGE@legs[0]")
@@ -292,7 +298,8 @@ def _(s: Scenario) -> None:
 
 @DEVNET.case("logs count on the leg's own chain first, and then by ascending chain id", "A35.1 A46.1", evms=3)
 def _(s: Scenario) -> None:
-    message, untaken = make_message(TWO), "NO:*:UNTAKEN_MESSAGE@legs[0]"
+    message = make_message(TWO)
+    untaken = "NO:*:UNTAKEN_MESSAGE@legs[0]"
     bind(s, _on(TWO, _take(ONE, message), _send(TWO, message)))
     bind(s, _on(TWO, _send(ONE, message), _take(TWO, message)), expect=untaken)
     bind(s, _on(ONE, _take(THREE, message), _send(TWO, message)))
@@ -301,7 +308,8 @@ def _(s: Scenario) -> None:
 
 @DEVNET.case("an open message is in transient storage on every chain until it is taken", "A35.2")
 def _(s: Scenario) -> None:
-    message, empty = make_message(TWO, 1, bytes(range(1, 34))), make_message(TWO, 2, b"")
+    message = make_message(TWO, 1, bytes(range(1, 34)))
+    empty = make_message(TWO, 2, b"")
     bind(
         s,
         _on(ONE, _send(ONE, message), _send(ONE, empty), _peek(ONE, message, is_open=False)),

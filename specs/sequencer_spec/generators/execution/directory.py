@@ -11,6 +11,7 @@ from sequencer_spec.encoding import U32_MAX, encode
 from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.execution.claims import WITHDRAWALS_ENABLED_KEY
 from sequencer_spec.execution.security.execution import make_true_assertion
+from sequencer_spec.generators.execution.client_legs import execute
 from sequencer_spec.generators.execution.network import (
     ALICE,
     ALPHA,
@@ -51,7 +52,7 @@ def make_network(last_id: int = 0, registration: RegistrationRules = OPEN, **opt
     """Return a genesis in which bob owns all seats, and every third block closes an epoch."""
     genesis = make_genesis(**{"has_executors": True, "epoch_ms": 3_000, "registration_fee": 1_000_000, **options})
     rollups = [
-        replace(rollup, executors=tuple(replace(each, account=BOB) for each in rollup.executors))
+        replace(rollup, executors=tuple(replace(executor, account=BOB) for executor in rollup.executors))
         for rollup in genesis.rollups
     ]
     rollups += [make_rollup(last_id, "last", "data", {})] if last_id else []
@@ -157,9 +158,21 @@ def _(s: Scenario) -> None:
     s.advance(restart=True)
 
 
+@DIRECTORY.case("a client rollup takes client legs once it has started", "A51.1 A53.1 A58")
+def _(s: Scenario) -> None:
+    register(s, "new", "client", seats=(BOB,), gas_per_second=50_000_000)
+    set_executor(s, NEW, 0, "new-a")
+    plain = s.bundle(execute(rollup=NEW), expect="UNKNOWN_ROLLUP")
+    while NEW not in s.state.base:
+        s.advance()
+    s.repeat(plain)
+    s.advance(restart=True)
+
+
 @DIRECTORY.case("a request that no node could serve is malformed", "A51.1")
 def _(s: Scenario) -> None:
-    gas, plugin = 4_000_000, Plugin("1", False)
+    gas = 4_000_000
+    plugin = Plugin("1", False)
     requests: list[tuple[str, dict[str, Any]]] = [
         ("evm", {"gas_per_second": gas, "state_quota": 1}),
         ("geth", {"gas_per_second": gas, "state_quota": 1}),
@@ -178,6 +191,11 @@ def _(s: Scenario) -> None:
         ("transfer", {"seats": (BOB,), "security": Security.OPTIMISTIC}),
         ("counter", {"plugin": plugin, **OPTIMISTIC}),
         ("geth", OPTIMISTIC),
+        ("client", OPTIMISTIC),
+        ("client", {"gas_per_second": gas, "state_quota": 1}),
+        ("client", {"seats": (BOB,), "gas_per_second": gas - 1}),
+        ("client", {"seats": (BOB,), "gas_per_second": gas, "funded_address": CONTRACT}),
+        ("client", {"seats": (BOB,), "gas_per_second": gas, "plugin": plugin}),
         ("amm", VALIDITY),
         ("data", {"seats": (BOB,)}),
         ("data", {"recovery_address": b"short"}),
@@ -223,7 +241,8 @@ def _(s: Scenario) -> None:
     set_executor(s, EPSILON, 0, "epsilon-b")
     set_executor(s, EPSILON, 0, "epsilon-c")
     s.advance(2, restart=True)
-    first, second = s.bundle(put(EPSILON, "kv/a")), s.bundle(put(EPSILON, "kv/b"))
+    first = s.bundle(put(EPSILON, "kv/a"))
+    second = s.bundle(put(EPSILON, "kv/b"))
     s.yes(first, EPSILON, signers={0: 2}, expect="BAD_SIGNATURE")
     s.yes(first, EPSILON)
     s.advance()
@@ -269,7 +288,9 @@ def _run(s: Scenario, name: str, *arguments: Any, payer: bytes = ALICE, expect: 
 
 
 def _pay_ether(s: Scenario, nonce: int, expect: str = "COMMIT") -> None:
-    transaction = sign_as_sender(make_transaction(chain_id=s.state.genesis.get_rollup(NEW).chain_id, nonce=nonce))
+    transaction = sign_as_sender(
+        make_transaction(chain_id=s.state.amended_genesis.get_rollup(NEW).chain_id, nonce=nonce)
+    )
     s.add(encode((7, EvmTerms(0), [transaction.raw])), "a payment on the new chain", expect)
 
 

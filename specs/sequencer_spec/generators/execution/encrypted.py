@@ -27,6 +27,7 @@ from sequencer_spec.generators.encrypted_bundles import (
     release_shares,
     set_entries,
 )
+from sequencer_spec.generators.execution.client_legs import LEDGER, execute, make_client_rollup
 from sequencer_spec.generators.execution.devnet import make_devnet_genesis
 from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB, CAROL, DELTA, FLAT_FEES, make_genesis
 from sequencer_spec.generators.execution.run import Chain
@@ -55,7 +56,8 @@ class Blocks:
     """A chain under construction."""
 
     def __init__(self, genesis: Genesis) -> None:
-        self.genesis, self.chain = genesis, Chain(genesis)
+        self.genesis = genesis
+        self.chain = Chain(genesis)
         self.blocks: list[Json] = []
         self.is_negative = False
 
@@ -195,7 +197,8 @@ def _(b: Blocks) -> None:
 
 @_case("a ciphertext without a padded message aborts with a fee", "H5.1 H9.2", validators=1)
 def _(b: Blocks) -> None:
-    outer, recipients = b.outer(), b.get_recipients()
+    outer = b.outer()
+    recipients = b.get_recipients()
     b.add(
         (
             "a body under another key",
@@ -252,6 +255,23 @@ def _(b: Blocks) -> None:
     )
     b.add(
         *(("with more gas than the rollup has", b.encrypt(wrap(n, n, 7_000_000), gas=7_000_000)) for n in (2, 3)),
+        expect="COMMIT COMMIT COMMIT COMMIT",
+    )
+
+
+def _make_client_genesis() -> Genesis:
+    return replace(_make_genesis(), rollups=(make_client_rollup(LEDGER, "ledger"),))
+
+
+@_case("an encrypted client leg needs declared gas, and then ignores the budget", "H5 H8.2 A58.3", _make_client_genesis)
+def _(b: Blocks) -> None:
+    b.add(
+        ("with too little gas", b.encrypt(b.bundle(execute(50_000), sequence=0), gas=49_999)),
+        expect="BAD_PLAINTEXT:OVERSIZE",
+    )
+    large = [b.bundle(execute(7_000_000), sequence=sequence) for sequence in (1, 2)]
+    b.add(
+        *(("with more gas than the rollup has", b.encrypt(bundle, gas=7_000_000)) for bundle in large),
         expect="COMMIT COMMIT COMMIT COMMIT",
     )
 
@@ -343,7 +363,7 @@ def _(b: Blocks) -> None:
 )
 def _(b: Blocks) -> None:
     forced = (b.outer(payer=BOB), b.bundle(put(BETA)), b.bundle(put(BETA), sequence=1))
-    entries = (deposit(ALPHA, ALICE, 5), *(force(_to_bytes(each)) for each in forced))
+    entries = (deposit(ALPHA, ALICE, 5), *(force(_to_bytes(forced_item)) for forced_item in forced))
     inbox_range = certify(b.genesis.hash, InboxBody(0, 0, bytes(32), entries, ()), ("v0", "v1", "v3"))
     b.add(
         ("a deposit | forced: an encrypted bundle | forced: sequence 0 | forced: sequence 1", inbox_range),

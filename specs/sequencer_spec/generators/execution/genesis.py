@@ -30,7 +30,9 @@ _STAKE = 1_000_000
 
 
 def _share_account() -> Genesis:
-    return replace(make_genesis(), validators=tuple(replace(each, account=ALICE) for each in list_validators(1, 1)))
+    return replace(
+        make_genesis(), validators=tuple(replace(validator, account=ALICE) for validator in list_validators(1, 1))
+    )
 
 
 def _name_hosts() -> Genesis:
@@ -44,14 +46,20 @@ def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:
 
 
 def _fund_secured_evm() -> Genesis:
-    genesis, funded = make_secured_genesis(has_evm=True, has_l1=True), make_secured_genesis(has_evm=True)
-    rollups = (funded.get_rollup(each.id) if each.is_secured and each.chain_id else each for each in genesis.rollups)
+    genesis = make_secured_genesis(has_evm=True, has_l1=True)
+    funded = make_secured_genesis(has_evm=True)
+    rollups = (
+        funded.get_rollup(rollup.id) if rollup.is_secured and rollup.chain_id else rollup for rollup in genesis.rollups
+    )
     return replace(genesis, rollups=tuple(rollups))
 
 
 def _change_validity(rollup: int, key: str, value: int) -> Genesis:
     genesis = make_validity_genesis()
-    rollups = (replace(each, state=((key, value),)) if each.id == rollup else each for each in genesis.rollups)
+    rollups = (
+        replace(definition, state=((key, value),)) if definition.id == rollup else definition
+        for definition in genesis.rollups
+    )
     return replace(genesis, rollups=tuple(rollups))
 
 

@@ -58,15 +58,15 @@ def _(s: Scenario) -> None:
     s.advance()
 
 
-@GETH_BLOCKS.case("certified roots replace the blocks that were sealed by their height", "A38.6")
+@GETH_BLOCKS.case("certified roots replace the blocks that were sealed by their height", "A38.4")
 def _(s: Scenario) -> None:
     roots = []
     for nonce in range(4):
         _publish(s, nonce)
         s.advance()
         roots.append(replace(s.own_roots[GETH, nonce + 1], receipt_root=fill(nonce + 1)))
-    for each in (roots[0], roots[2]):
-        s.certify(each, f"roots of height {each.height}")
+    for attestation in (roots[0], roots[2]):
+        s.certify(attestation, f"roots of height {attestation.height}")
         s.advance(restart=True)
 
 

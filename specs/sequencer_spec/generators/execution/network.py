@@ -14,7 +14,9 @@ from sequencer_spec.types.genesis import PROTOCOL_VERSION, Genesis, Rollup, Roll
 from sequencer_spec.types.parameters import Parameters
 from sequencer_spec.types.primitives import StateValue
 
-ALICE, BOB, CAROL = get_key("alice"), get_key("bob"), get_key("carol")
+ALICE = get_key("alice")
+BOB = get_key("bob")
+CAROL = get_key("carol")
 ACCOUNTS = {ALICE: "alice", BOB: "bob", CAROL: "carol", get_key("delta-a"): "delta-a"}
 ALPHA, BETA, GAMMA, FEED, DELTA, EPSILON, ZETA = range(1, 8)
 FLAT_FEES: dict[str, Any] = {"fee_per_byte": 0, "fee_per_work": 0, "fee_per_state_byte": 0}
@@ -61,16 +63,25 @@ def make_genesis(
     rollups = tuple(rollup for rollup in ROLLUPS if has_executors or not rollup.executors)
     funds = tuple(sorted((fee_balances or {ALICE: 10**9, BOB: 10**9}).items()))
     genesis = Genesis(
-        PROTOCOL_VERSION, "execution", 0, SCHEME, list_validators(1), rollups, funds, Parameters(**parameters)
+        protocol_version=PROTOCOL_VERSION,
+        name="execution",
+        time_ms=0,
+        scheme=SCHEME,
+        validators=list_validators(1),
+        rollups=rollups,
+        fee_balances=funds,
+        parameters=Parameters(**parameters),
     )
     if has_l1:
         rollups = tuple(
-            replace(each, state=tuple(pair for pair in each.state if "eth" not in pair[0])) for each in rollups
+            replace(rollup, state=tuple(pair for pair in rollup.state if "eth" not in pair[0])) for rollup in rollups
         )
         genesis = add_l1(replace(genesis, validators=list_validators(*powers), rollups=rollups))
     sizes = Quotas(genesis).sizes
     if rollup_room is not None:
-        rollups = tuple(replace(each, state_quota=sizes.get(each.id, 0) + rollup_room) for each in genesis.rollups)
+        rollups = tuple(
+            replace(rollup, state_quota=sizes.get(rollup.id, 0) + rollup_room) for rollup in genesis.rollups
+        )
         genesis = replace(genesis, rollups=rollups)
     if room is not None:
         genesis = replace(genesis, parameters=Parameters(system_state_quota=sizes[0] + room, **parameters))
@@ -81,4 +92,4 @@ def change_rollup(genesis: Genesis, rollup: int, added: Mapping[str, StateValue]
     """Return the genesis with further entries in the state of one rollup, and with changes to its fields."""
     old = genesis.get_rollup(rollup)
     new = replace(old, state=tuple(sorted({**dict(old.state), **added}.items())), **changes)
-    return replace(genesis, rollups=tuple(new if each is old else each for each in genesis.rollups))
+    return replace(genesis, rollups=tuple(new if definition is old else definition for definition in genesis.rollups))

@@ -7,9 +7,14 @@ from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB,
 from sequencer_spec.generators.execution.scenario import READ, WRITE, Scenario, Suite, leg, op, put, ref
 from sequencer_spec.types.bundle import AtLeast, Equals, HeightWindow, InRange, Leg, NonceIs, TimeWindow
 
-OPERATIONS, CONDITIONS, FAILURES = Suite(), Suite(), Suite()
-VM, CONDITION, ORDER = "atomicity#built-in-vms", "atomicity#conditions", "atomicity#built-in-vms.1"
-NONCE, SEND = f"nonce/{ALICE.hex()}", op("send", BETA, "usd", BOB, 1)
+OPERATIONS = Suite()
+CONDITIONS = Suite()
+FAILURES = Suite()
+VM = "atomicity#built-in-vms"
+CONDITION = "atomicity#conditions"
+ORDER = "atomicity#built-in-vms.1"
+NONCE = f"nonce/{ALICE.hex()}"
+SEND = op("send", BETA, "usd", BOB, 1)
 
 
 def add(suite: Suite, name: str, rules: str, outcome: str, *legs: Leg) -> None:
@@ -169,7 +174,8 @@ for name, rules, outcome, *legs in (
 ):
     add(CONDITIONS, name, rules, outcome, *legs)
 
-MISSING, OWN = ref(0, "missing"), balance(ALICE)
+MISSING = ref(0, "missing")
+OWN = balance(ALICE)
 POOL = {"pool/eth-usd/eth": WRITE, "pool/eth-usd/usd": WRITE}
 for first, second, where, *legs in (
     ("UNKNOWN_OPERATION", "NO_OUTPUT", "an operation", put(ALPHA), leg(BETA, op("nothing", MISSING))),

@@ -6,7 +6,9 @@ from sequencer_spec.generators.execution.network import ALICE, ALPHA, BETA, BOB,
 from sequencer_spec.generators.execution.scenario import DIFFER, READ, WRITE, Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.types.bundle import Equals, HeightWindow, TimeWindow
 
-EMBEDDED, EXTERNAL, CERTIFICATES = Suite(), Suite(has_executors=True), Suite(has_executors=True)
+EMBEDDED = Suite()
+EXTERNAL = Suite(has_executors=True)
+CERTIFICATES = Suite(has_executors=True)
 UNKNOWN = b"\xee" * 32
 
 
@@ -76,7 +78,8 @@ def _(s: Scenario) -> None:
 
 @EMBEDDED.case("DEP names the first failed dep in the order of the list", "A8.8 A41.1")
 def _(s: Scenario) -> None:
-    committed, aborted = s.bundle(put(ALPHA)), s.bundle(fail(ALPHA), expect="NO:*")
+    committed = s.bundle(put(ALPHA))
+    aborted = s.bundle(fail(ALPHA), expect="NO:*")
     s.bundle(put(BETA), deps=[committed, UNKNOWN, aborted], expect=f"DEP:{UNKNOWN.hex()}")
     s.bundle(put(BETA), deps=[aborted, UNKNOWN], expect=f"DEP:{aborted.hex()}")
 
@@ -329,7 +332,8 @@ def _(s: Scenario) -> None:
 
 @CERTIFICATES.case("the outcome of the ancestor selects among stored verdicts", "A9.5 A8.7")
 def _(s: Scenario) -> None:
-    first, second = s.bundle(put(DELTA)), s.bundle(leg(DELTA, Equals("kv/a", 1)))
+    first = s.bundle(put(DELTA))
+    second = s.bundle(leg(DELTA, Equals("kv/a", 1)))
     s.no(second, reason="NOT_EQUAL@legs[0].conditions[0]", aborted=[first])
     s.yes(second)
     s.advance()

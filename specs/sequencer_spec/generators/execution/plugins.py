@@ -13,16 +13,18 @@ from sequencer_spec.types.genesis import Genesis, Plugin
 
 def make_plugin_genesis(plugin: Plugin | None = None, **options: Any) -> Genesis:
     """Give alpha and delta their plug-ins. `plugin` is what the genesis records about that of alpha."""
-    genesis, installed = make_genesis(has_executors=True, **options), Plugin("1", has_balances=True)
+    genesis = make_genesis(has_executors=True, **options)
+    installed = Plugin("1", has_balances=True)
     changed = {
         ALPHA: replace(genesis.get_rollup(ALPHA), vm="probe", plugin=plugin or installed),
         DELTA: replace(genesis.get_rollup(DELTA), vm="private", plugin=installed),
     }
-    return replace(genesis, rollups=tuple(changed.get(each.id, each) for each in genesis.rollups))
+    return replace(genesis, rollups=tuple(changed.get(rollup.id, rollup) for rollup in genesis.rollups))
 
 
 PLUGINS = Suite(make_plugin_genesis)
-_IN_OPERATION, _IN_LEG = "NO:alpha:VM_ERROR@legs[1].operations[0]", "NO:alpha:VM_ERROR@legs[1]"
+_IN_OPERATION = "NO:alpha:VM_ERROR@legs[1].operations[0]"
+_IN_LEG = "NO:alpha:VM_ERROR@legs[1]"
 
 
 def _run(s: Scenario, *operations: Operation, expect: str = "COMMIT") -> None:

@@ -113,18 +113,23 @@ class Chain:
 
     def begin(self, skipped_views: int, is_lagging: bool, interval_ms: int) -> None:
         """Make the next header and begin its block."""
-        parent, height, epochs = self.header, self.header.height + 1, self.state.epochs
+        parent = self.header
+        height = self.header.height + 1
+        epochs = self.state.epochs
         if parent.is_closing:
             parent = make_base_header(parent, epochs.committees[epochs.current].size)
+        time_ms = parent.time_ms + interval_ms
+        flags = compute_flags(parent, time_ms, epochs.closing_time_ms)
+        if is_lagging:
+            flags |= FLAG_LAGGING
         self.header = replace(
             parent,
             view=parent.view + 1 + skipped_views,
             height=height,
             parent_digest=parent.digest,
             parent_view=parent.view,
-            time_ms=parent.time_ms + interval_ms,
-            flags=compute_flags(parent, parent.time_ms + interval_ms, epochs.closing_time_ms)
-            | FLAG_LAGGING * is_lagging,
+            time_ms=time_ms,
+            flags=flags,
         )
         header = self.header
         begin_block(
@@ -133,7 +138,7 @@ class Chain:
 
     def apply(self, items: list[bytes], get_shares: ShareSource) -> list[ItemResult]:
         """Apply the items of the block that has begun."""
-        checked = [(item, check_item(item, self.state.genesis)) for item in items]
+        checked = [(item, check_item(item, self.state.amended_genesis)) for item in items]
         decryption = admit_encrypted_bundles(self.state, checked)
         return apply_items(self.state, checked, decryption, get_shares(decryption))
 
@@ -143,7 +148,7 @@ class Chain:
         self.commitment = compute_commitment(self.state, self.header, self.commitment.digest)
         if self.executor is not None:
             admitted = [self.state.items[result.index][1] for result in results if result.status is Status.COMMIT]
-            self.executor.audit_block(each for each in admitted if isinstance(each, ExecutorCertificate))
+            self.executor.audit_block(item for item in admitted if isinstance(item, ExecutorCertificate))
         return results
 
     def render_states(self) -> dict[str, Json]:
@@ -154,7 +159,7 @@ class Chain:
 
     def render_roots(self) -> dict[str, Json]:
         """Return the roots under the exec root."""
-        return {self.names[each.namespace]: _render_roots(each) for each in list_execution_entries(self.state)}
+        return {self.names[entry.namespace]: _render_roots(entry) for entry in list_execution_entries(self.state)}
 
     def render_commitment(self) -> Json:
         """Return the roots and the digest of the commitment."""
@@ -185,24 +190,28 @@ def run_blocks(given: Json) -> Json:
 
 def run_until(chain: Chain, block: Json) -> Json:
     """Execute a listed block and the empty ones before it, and report on them."""
-    state, states, roots = chain.state, chain.render_states(), chain.render_roots()
-    decisions, published = [], []
+    state = chain.state
+    states = chain.render_states()
+    roots = chain.render_roots()
+    decisions = []
+    published = []
     for height in range(state.height + 1, block["height"] + 1):
-        items = [from_hex(item["bytes"]) for item in block["items"] if height == block["height"]]
-        if height == block["height"] and "continuation" in block:
+        is_listed = height == block["height"]
+        items = [from_hex(item["bytes"]) for item in block["items"]] if is_listed else []
+        if is_listed and "continuation" in block:
             resume(state, decode(from_hex(block["continuation"]), Genesis))
-            chain.header = state.genesis.header
+            chain.header = state.amended_genesis.header
         try:
             results = chain.execute(
                 items,
                 read_shares(block),
-                block.get("skipped_views", 0) if height == block["height"] else 0,
-                block.get("is_lagging", False),
-                block.get("interval_ms", BLOCK_INTERVAL_MS),
+                skipped_views=block.get("skipped_views", 0) if is_listed else 0,
+                is_lagging=block.get("is_lagging", False),
+                interval_ms=block.get("interval_ms", BLOCK_INTERVAL_MS),
             )
         except InvalidError:
             return {"height": height, "waiting": True}
-        decisions += [{"height": height, **_render_outcome(each)} for each in state.decisions]
+        decisions += [{"height": height, **_render_outcome(decision)} for decision in state.decisions]
         published += state.published
     return {
         "height": block["height"],
@@ -214,7 +223,7 @@ def run_until(chain: Chain, block: Json) -> Json:
         ],
         "published": [
             {"rollup": chain.names[rollup], "signer": to_hex(signer), "entry": to_hex(entry)}
-            for rollup, signer, entry in sorted(published, key=lambda each: each[0])
+            for rollup, signer, entry in sorted(published, key=lambda publication: publication[0])
         ],
         "changes": _find_changes(states, chain.render_states()),
         "resolved_heights": [entry.resolved_height for entry in list_execution_entries(state)],
@@ -224,11 +233,12 @@ def run_until(chain: Chain, block: Json) -> Json:
 
 
 def _find_changes(before: Mapping[str, Json], after: Mapping[str, Json]) -> Json:
-    return {
-        name: {key: new.get(key) for key in sorted(old | new) if old.get(key) != new.get(key)}
-        for name, new in after.items()
-        if new != (old := before.get(name, {}))
-    }
+    changes = {}
+    for name, new in after.items():
+        old = before.get(name, {})
+        if new != old:
+            changes[name] = {key: new.get(key) for key in sorted(old | new) if old.get(key) != new.get(key)}
+    return changes
 
 
 def _render_executor(state: ChainState, rollup: RollupId, certificates: list[ExecutorCertificate]) -> Json:

@@ -61,7 +61,8 @@ from sequencer_spec.types.item import CheckedItem, SignedBundle
 from sequencer_spec.types.outcome import ItemResult, Status
 from sequencer_spec.types.primitives import Digest, Height, RollupId
 
-READ, WRITE = AccessMode.READ, AccessMode.WRITE
+READ = AccessMode.READ
+WRITE = AccessMode.WRITE
 DIFFER = "VALUES_DIFFER@legs[0].operations[0]"
 """The reason for the NO on a bundle whose first leg comes from `fail`."""
 ref = OutputReference
@@ -83,12 +84,12 @@ def leg(
     conditions = tuple(step for step in steps if not isinstance(step, Operation))
     operations = tuple(step for step in steps if isinstance(step, Operation))
     return Leg(
-        rollup,
-        signer,
-        conditions,
-        operations,
-        None if access is None else tuple(sorted(access.items())),
-        tuple(entries),
+        rollup=rollup,
+        signer=signer,
+        conditions=conditions,
+        operations=operations,
+        access=None if access is None else tuple(sorted(access.items())),
+        entries=tuple(entries),
     )
 
 
@@ -110,7 +111,8 @@ class Scenario:
     """
 
     def __init__(self, genesis: Genesis) -> None:
-        self.genesis = self.first_genesis = genesis
+        self.first_genesis = genesis
+        self.genesis = genesis
         self.blocks: list[Json] = [{"height": 1, "items": []}]
         self.code_results: dict[Digest, CodeResult] = {}
         """By transaction hash. Those that a case does not state are the results of `evm_programs`."""
@@ -118,7 +120,7 @@ class Scenario:
             genesis, Environment(record_results(self.code_results, run_program), plugins=PLUGIN_VMS)
         )
         self.own_roots: dict[tuple[RollupId, Height], RootAttestation] = {}
-        """The roots that the executors of each geth rollup compute."""
+        """The roots that the executors of each rollup with a client compute."""
         self.expected_credits: dict[Height, list[int]] | None = None
         """If set, the amounts of all deliveries that commit, by height."""
         self._view = 0
@@ -141,17 +143,22 @@ class Scenario:
             self._end_block()
             height = self.state.height + 1
             self._begin_block(height, is_lagging=is_lagging, interval_ms=interval_ms)
-        self.blocks.append({"height": height, **({"restart": True} if restart else {}), "items": []})
+        block: Json = {"height": height}
+        if restart:
+            block["restart"] = True
+        block["items"] = []
         if is_lagging:
-            self.blocks[-1]["is_lagging"] = True
+            block["is_lagging"] = True
         if interval_ms != BLOCK_INTERVAL_MS:
-            self.blocks[-1]["interval_ms"] = interval_ms
+            block["interval_ms"] = interval_ms
+        self.blocks.append(block)
 
     def advance_without(self, *offline: str, blocks: int = 1) -> None:
         """Add blocks as `advance` does, but skip the views that the named validators lead."""
         for _ in range(blocks):
             self._end_block()
-            epochs, skipped = self.state.epochs, 0
+            epochs = self.state.epochs
+            skipped = 0
             committee = epochs.committees[epochs.current]
             while committee.validators[committee.get_leader(self._view + 1 + skipped)].name in offline:
                 skipped += 1
@@ -172,14 +179,15 @@ class Scenario:
         """End the block, and continue in the first one of a continuation."""
         self._end_block()
         resume(self.state, genesis)
-        self.genesis, self._view = genesis, 0
+        self.genesis = genesis
+        self._view = 0
         self._begin_block(self.state.height + 1)
         self.blocks.append({"height": self.state.height, "continuation": to_hex(encode(genesis)), "items": []})
 
     def list_elected(self) -> dict[str, int]:
         """Return the powers by name in the newest committee."""
         epochs = self.state.epochs
-        return {each.name: each.power for each in epochs.committees[epochs.current + 1].validators}
+        return {validator.name: validator.power for validator in epochs.committees[epochs.current + 1].validators}
 
     def _begin_block(
         self, height: Height, skipped_views: int = 0, is_lagging: bool = False, interval_ms: int = BLOCK_INTERVAL_MS
@@ -191,12 +199,14 @@ class Scenario:
         self._view = 0 if is_closing else view
 
     def _end_block(self) -> None:
-        state, height = self.state, self.state.height
+        state = self.state
+        height = self.state.height
         end_block(state)
-        self._outcomes |= {each.item_id: (each.reason or "COMMIT", height) for each in state.decisions}
-        if amounts := [each.transfer.amount for each in state.decided if each.transfer and not each.is_forced]:
+        self._outcomes |= {decision.item_id: (decision.reason or "COMMIT", height) for decision in state.decisions}
+        amounts = [entry.transfer.amount for entry in state.decided if entry.transfer and not entry.is_forced]
+        if amounts:
             self._credits[height] = amounts
-        for rollup in state.list_geth_rollups(state.base):
+        for rollup in state.list_rollups_with_clients(state.base):
             self.own_roots[rollup, height] = make_root_attestation(state, rollup)
         if DELTA in state.base:
             self._roots[height] = make_root_attestation(state, DELTA)
@@ -205,7 +215,8 @@ class Scenario:
         """Check the expectations, and return whether some item was refused or aborted."""
         self._end_block()
         for result, expect, at in self._expected:
-            outcome, height = result.reason or result.status.name, None
+            outcome = result.reason or result.status.name
+            height = None
             if result.status is not Status.INADMISSIBLE:
                 outcome, height = self._outcomes.get(result.item_id, (outcome, None))
             is_expected = fnmatchcase(outcome, expect.replace("[", "[[]")) and at in (None, height)
@@ -218,9 +229,9 @@ class Scenario:
         """Add any bytes as an item."""
         if self._range is not None:
             self._range.append((force(item), f"forced {text}"))
-            return self._apply(item, check_forced_item(item, self.state.genesis), text, expect, at)
+            return self._apply(item, check_forced_item(item, self.state.amended_genesis), text, expect, at)
         self.blocks[-1]["items"].append({"text": text, "bytes": to_hex(item)})
-        return self._apply(item, check_item(item, self.state.genesis), text, expect, at)
+        return self._apply(item, check_item(item, self.state.amended_genesis), text, expect, at)
 
     @contextmanager
     def inbox_range(self, **options: Any) -> Iterator[None]:
@@ -228,7 +239,8 @@ class Scenario:
 
         The options are those of `certify_range`.
         """
-        self._range = entries = list[tuple[bytes, str]]()
+        entries: list[tuple[bytes, str]] = []
+        self._range = entries
         yield
         self._range = None
         item = self.certify_range([entry for entry, _ in entries], **options)
@@ -287,22 +299,36 @@ class Scenario:
         One that touches an external rollup may wait for 20 heights, and its legs declare their implied access sets
         unless their rollups are `undeclared`.
         """
-        registered = self.state.rollups.external - {each.id for each in self.genesis.rollups}
-        is_external = any(DELTA <= each.rollup <= ZETA or each.rollup in registered for each in legs)
+        registered = self.state.rollups.external - {rollup.id for rollup in self.genesis.rollups}
+        is_external = any(DELTA <= part.rollup <= ZETA or part.rollup in registered for part in legs)
         if sequence is None:
             sequence = self.state.sequences.get((payer, nonce_key), 0)
-        within = 20 * is_external if within is None else within
+        if within is None:
+            within = 20 if is_external else 0
+        valid_from, valid_until = window
         bundle = Bundle(
-            self.genesis.network_id, payer, nonce_key, sequence, *window, within, tuple(deps), legs, no_wait, max_price
+            network_id=self.genesis.network_id,
+            payer=payer,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            valid_from=valid_from,
+            valid_until=valid_until,
+            decide_within=within,
+            deps=tuple(deps),
+            legs=legs,
+            no_wait=no_wait,
+            max_price=max_price,
         )
         if is_external:
-            legs = tuple(each if each.rollup in undeclared else self._declare(bundle, each) for each in legs)
+            legs = tuple(part if part.rollup in undeclared else self._declare(bundle, part) for part in legs)
             bundle = replace(bundle, legs=legs)
-        signatures = tuple(sign(get_seed(ACCOUNTS[each]), bundle.signing_bytes) for each in signers or bundle.signers)
+        signatures = tuple(
+            sign(get_seed(ACCOUNTS[signer]), bundle.signing_bytes) for signer in signers or bundle.signers
+        )
         bundle = replace(bundle, **changes or {})
         text = _describe_bundle(bundle) + "".join(f"; {field} changed after signing" for field in changes or ())
         if signers:
-            text += f"; signed by {', '.join(ACCOUNTS[each] for each in signers)}"
+            text += f"; signed by {', '.join(ACCOUNTS[signer] for signer in signers)}"
         return self.add(SignedBundle(bundle, signatures).item_bytes, text, expect, at)
 
     def _declare(self, bundle: Bundle, undeclared: Leg) -> Leg:
@@ -336,18 +362,23 @@ class Scenario:
         **options: Any,
     ) -> Digest:
         """Certify a NO. It assumes that undecided ancestors commit, except for those listed as `aborted`."""
-        text = f"verdict {f'NO {reason}' if reason else 'YES'} on {_shorten(bundle)}"
+        answer = f"NO {reason}" if reason else "YES"
+        text = f"verdict {answer} on {_shorten(bundle)}"
         if assumption is None:
             assumption = self._assume(self._entries[bundle], rollup, aborted, inputs)
         else:
             text += f", arbitrary assumption {_shorten(assumption)}"
-        text += "".join(f", assuming that {_shorten(each)} aborts" for each in aborted)
-        text += f", inputs {inputs}" * (inputs is not None) + f", outputs {outputs}" * bool(outputs)
+        text += "".join(f", assuming that {_shorten(ancestor)} aborts" for ancestor in aborted)
+        if inputs is not None:
+            text += f", inputs {inputs}"
+        if outputs:
+            text += f", outputs {outputs}"
         if is_false:
+            text = f"false {text}"
             self._false_verdicts.add((bundle, rollup))
         verdict = Verdict.NO if reason else Verdict.YES
         attestation = make_list(BundleVerdict(rollup, bundle, verdict, reason, tuple(outputs), assumption))
-        return self.certify(attestation, "false " * is_false + text, **options)
+        return self.certify(attestation, text, **options)
 
     def yes_to_all(self, *bundles: Digest, expect: str = "COMMIT") -> Digest:
         """Certify one list of delta with a YES on each bundle. It assumes that undecided ancestors commit."""
@@ -383,11 +414,11 @@ class Scenario:
         self, attestation: Attestation, text: str, signers: Mapping[int, int] | None = None, expect: str = "COMMIT"
     ) -> Digest:
         """Add a certificate. `signers` maps each executor in the bitmap to the one whose key signs in its place."""
-        rollup = self.state.genesis.get_rollup(attestation.rollup)
+        rollup = self.state.amended_genesis.get_rollup(attestation.rollup)
         signers = signers or {index: index for index in range(max(rollup.executor_threshold, 1))}
         message = compute_attestation_signing_bytes(self.genesis.hash, attestation)
         signatures = tuple(sign(get_seed(f"{rollup.name}-{'abcdefgh'[key]}"), message) for key in signers.values())
-        names = [str(index) + f" (with the key of {key})" * (key != index) for index, key in signers.items()]
+        names = [str(index) if key == index else f"{index} (with the key of {key})" for index, key in signers.items()]
         item = ExecutorCertificate(attestation, tuple(signers), signatures).item_bytes
         return self.add(item, f"{rollup.name} executors {', '.join(names)}: {text}", expect)
 
@@ -408,18 +439,21 @@ class Suite:
         """Build the cases."""
         for name, rules, options, build in self._cases:
             options = dict(options)
-            executes, is_negative = options.pop("executes", None), options.pop("is_negative", False)
-            scenario = Scenario(options.pop("make", self._make)(**options))
+            executes = options.pop("executes", None)
+            is_negative = options.pop("is_negative", False)
+            make = options.pop("make", self._make)
+            scenario = Scenario(make(**options))
             build(scenario)
             is_negative |= scenario.finish(name)
             given: Json = {"genesis": to_hex(encode(scenario.first_genesis))}
-            if text := _describe_options(options):
+            text = _describe_options(options)
+            if text:
                 given["text"] = text
             if executes is not None:
                 given["executes"] = executes
-            yield Case(
-                name, rules, given | {"blocks": scenario.blocks} | render_results(scenario.code_results), is_negative
-            )
+            given["blocks"] = scenario.blocks
+            given |= render_results(scenario.code_results)
+            yield Case(name, rules, given, is_negative)
 
 
 def _describe_options(options: Mapping[str, Any]) -> str:
@@ -430,17 +464,22 @@ def _describe_options(options: Mapping[str, Any]) -> str:
 
 def _describe_bundle(bundle: Bundle) -> str:
     terms = [f"{ACCOUNTS[bundle.payer]} pays, nonce key {bundle.nonce_key}, sequence {bundle.sequence}"]
-    terms += [f"valid {bundle.valid_from}..{bundle.valid_until}"] * (bundle.valid_until != 9999)
-    terms += [f"decide_within {bundle.decide_within}"] * bool(bundle.decide_within) + ["no_wait"] * bundle.no_wait
+    if bundle.valid_until != 9999:
+        terms.append(f"valid {bundle.valid_from}..{bundle.valid_until}")
+    if bundle.decide_within:
+        terms.append(f"decide_within {bundle.decide_within}")
+    if bundle.no_wait:
+        terms.append("no_wait")
     terms += [f"dep {_shorten(dep)}" for dep in bundle.deps]
     return "; ".join([f"bundle {_shorten(bundle.id)}: {', '.join(terms)}", *map(_describe_leg, bundle.legs)])
 
 
 def _describe_leg(described: Leg) -> str:
-    steps = [_describe_call(type(each).__name__, astuple(each)) for each in described.conditions]
+    steps = [_describe_call(type(condition).__name__, astuple(condition)) for condition in described.conditions]
     for operation, copies in groupby(described.operations):
         count = len(list(copies))
-        steps.append(f"{count} x " * (count > 1) + _describe_call(operation.name, operation.arguments))
+        call = _describe_call(operation.name, operation.arguments)
+        steps.append(f"{count} x {call}" if count > 1 else call)
     if described.entries:
         steps.append(_describe_call("entries", described.entries))
     if described.access is not None:

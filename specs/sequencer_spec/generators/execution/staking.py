@@ -40,10 +40,15 @@ def make_staking_genesis(
     """Return a genesis with validators of these powers and one empty rollup."""
     genesis = make_genesis(fee_balances=dict.fromkeys((ALICE, BOB, CAROL), 10**10), **options)
     validators = tuple(
-        replace(each, account={"v0": ALICE, "v1": BOB}.get(each.name), l1_address=get_address(get_seed(each.name)))
-        for each in list_validators(*powers)
+        replace(
+            validator,
+            account={"v0": ALICE, "v1": BOB}.get(validator.name),
+            l1_address=get_address(get_seed(validator.name)),
+        )
+        for validator in list_validators(*powers)
     )
-    rollups, l1 = (genesis.get_rollup(GAMMA),), L1 if has_l1 else None
+    rollups = (genesis.get_rollup(GAMMA),)
+    l1 = L1 if has_l1 else None
     return replace(genesis, validators=validators, rollups=rollups, l1=l1, allowed_validators=allowed)
 
 
@@ -63,7 +68,8 @@ def register(
     genesis: Genesis, account: bytes, name: str, key: str, l1: str = "", hosts: Sequence[str] = "abc"
 ) -> Registration:
     """Return a registration of the keys with these names. Each element of `hosts` names one."""
-    l1_key, encryption_key = get_seed(l1 or key), get_seed(f"{l1 or key} encryption")
+    l1_key = get_seed(l1 or key)
+    encryption_key = get_seed(f"{l1 or key} encryption")
     host_keys: Any = tuple(map(get_key, hosts))
     keys = (get_key(key), get_address(l1_key), PrivateKey(encryption_key).public_key.to_compressed_bytes())
     messages = list_possession_bytes(genesis.network_id, account, (*keys, *host_keys))
@@ -222,7 +228,8 @@ def _(s: Scenario) -> None:
 
 @STAKING.case("a registration without six valid proofs is inadmissible", "K2.1")
 def _(s: Scenario) -> None:
-    own, other = register(s.genesis, CAROL, "carol", "c1"), register(s.genesis, CAROL, "carol", "c2", hosts="abd")
+    own = register(s.genesis, CAROL, "carol", "c1")
+    other = register(s.genesis, CAROL, "carol", "c2", hosts="abd")
     for field in ("public_key", "l1_address", "encryption_key", "hosts"):
         run(s, CAROL, "set_keys", encode(replace(own, **{field: getattr(other, field)})), expect="BAD_SIGNATURE")
     run(s, BOB, "set_keys", encode(own), expect="BAD_SIGNATURE")
@@ -335,9 +342,9 @@ def _release_by(entry: bytes, s: Scenario) -> None:
     run(s, CAROL, "bond", UNIT)
     run(s, CAROL, "unbond", UNIT)
     s.advance(7)
-    for each, unbonding in ((checkpoint(0, 1), UNIT), (entry, 0)):
+    for inbox_entry, unbonding in ((checkpoint(0, 1), UNIT), (entry, 0)):
         with s.inbox_range():
-            s.entry(each, "freeze" if each == FREEZE else "checkpoint")
+            s.entry(inbox_entry, "freeze" if inbox_entry == FREEZE else "checkpoint")
         s.advance()
         assert s.state.staking.stakes[CAROL].unbonding == unbonding
 

@@ -31,7 +31,8 @@ def _continue(
     s: Scenario, *validators: GenesisValidator, downtime_ms: int = 0, is_recovery: bool = True, **changes: Any
 ) -> None:
     """End the block, and begin the first one of a continuation. `changes` are fields of a genesis or parameters."""
-    chain, old = s.replay(), s.genesis
+    chain = s.replay()
+    old = s.genesis
     export = VerifiedExport(old, chain.commitment, chain.state.epochs.current, chain.state.system_state)
     fields = {name: changes.pop(name) for name in list(changes) if hasattr(old, name)}
     founders = validators or (_make_validator(f"w{s.state.height}"),)
@@ -51,7 +52,7 @@ def _continue(
 def _(s: Scenario) -> None:
     s.advance(2)
     _continue(s, replace(_make_validator("w0", ALICE), name="v0"), _make_validator("w1", CAROL, 2))
-    assert [s.state.staking.stakes[each].bonded // staking.UNIT for each in (ALICE, BOB, CAROL)] == [3, 1, 2]
+    assert [s.state.staking.stakes[account].bonded // staking.UNIT for account in (ALICE, BOB, CAROL)] == [3, 1, 2]
     staking.run(s, BOB, "unbond", staking.UNIT)
     s.advance(6, restart=True)
     assert (set(s.list_elected()), s.state.staking.stakes[BOB].unbonding) == ({"v0", "w1"}, 0)
@@ -98,7 +99,8 @@ def _(s: Scenario) -> None:
 
 @UPGRADES.case("clients' signatures outlast an upgrade, but executors sign again", "U4.1 G2", has_executors=True)
 def _(s: Scenario) -> None:
-    done, waiting = s.bundle(put(GAMMA)), s.hold(at=2)
+    done = s.bundle(put(GAMMA))
+    waiting = s.hold(at=2)
     early = s.bundle(put(GAMMA, value=2), window=(2, 9), deps=[done], expect="NOT_YET_VALID")
     verdict = s.yes(s.bundle(put(DELTA, "kv/b"), payer=BOB))
     _continue(s)
@@ -116,7 +118,8 @@ def _(s: Scenario) -> None:
     fee_balances={ALICE: 10**9, BOB: 10**6},
 )
 def _(s: Scenario) -> None:
-    funded, unfunded = s.hold(), s.hold("kv/b", payer=BOB, expect="STATE_UNFUNDED")
+    funded = s.hold()
+    unfunded = s.hold("kv/b", payer=BOB, expect="STATE_UNFUNDED")
     s.hold("kv/c", within=6, expect="TIMEOUT:delta", at=7)
     s.advance(4)
     _continue(s, fee_base=10**9, fee_per_state_byte=10**5)
@@ -165,7 +168,8 @@ def _(s: Scenario) -> None:
     "an embedded EVM rollup continues with the new gas limit", "U4.1 A33", make=wrappers.make_ethereum_genesis
 )
 def _(s: Scenario) -> None:
-    rollup, evm = wrappers.ONE, s.state.evms[wrappers.ONE]
+    rollup = wrappers.ONE
+    evm = s.state.evms[wrappers.ONE]
     first = s.add(encode((7, EvmTerms(), [sign_as_sender(wrappers.pay(rollup)).raw])), "a payment")
     _continue(s, evm_gas_burst=2**25)
     s.repeat(first, "SEQUENCE_USED")

@@ -28,7 +28,8 @@ PROOF_DESCRIPTION = """
     These cases replace the verifier. A proof is valid exactly if it is the ASCII text `simulated` followed by its
     public inputs (Z5, Z7).
     """
-PAY, OVERDRAFT = leg(DELTA, op("transfer", "usd", BOB, 5)), leg(DELTA, op("send", ALPHA, "usd", BOB, 900), signer=BOB)
+PAY = leg(DELTA, op("transfer", "usd", BOB, 5))
+OVERDRAFT = leg(DELTA, op("send", ALPHA, "usd", BOB, 900), signer=BOB)
 SEND = leg(DELTA, op("send", EPSILON, "usd", CAROL, 7))
 
 
@@ -40,7 +41,7 @@ def make_validity_genesis(**options: Any) -> Genesis:
         state = ((balance(ALICE), 1000),) if rollup.id == DELTA else ()
         return replace(rollup, state=state, gas_per_second=4_000_000, security=Security.VALIDITY)
 
-    rollups = (convert(each) if each.id in (DELTA, EPSILON) else each for each in genesis.rollups)
+    rollups = (convert(rollup) if rollup.id in (DELTA, EPSILON) else rollup for rollup in genesis.rollups)
     return replace(genesis, rollups=tuple(rollups))
 
 
@@ -49,18 +50,20 @@ VALIDITY = Suite(make_validity_genesis, executes=DELTA)
 
 def _escape(s: Scenario, *legs: Leg) -> None:
     """Commit each leg as a step, and go to the first block in which their segment is closed."""
-    for each in legs:
-        s.bundle(each, within=0)
+    for payment in legs:
+        s.bundle(payment, within=0)
     s.advance(2)
 
 
 def prove(chain: ChainState, *rollups: RollupId, is_from_genesis: bool = False) -> ValidityProof:
     """Return the honest proof of all closed segments."""
-    parts, transitions = [], []
+    parts = []
+    transitions = []
     for number in rollups or (DELTA,):
         rollup = chain.proven[number]
-        state = ValidityState.from_genesis(chain.genesis.network_id, number, dict(rollup.rollup.state))
-        first_segment, first = 0 if is_from_genesis else rollup.final, state.compute_digest()
+        state = ValidityState.from_genesis(chain.amended_genesis.network_id, number, dict(rollup.rollup.state))
+        first_segment = 0 if is_from_genesis else rollup.final
+        first = state.compute_digest()
         for index, segment in enumerate(rollup.segments[: rollup.closed]):
             first = state.compute_digest() if index == first_segment else first
             for step in range(segment.first_step, segment.first_step + len(segment.signers)):
@@ -84,7 +87,7 @@ def _expect(s: Scenario, proof: ValidityProof, *final: int) -> None:
     """Upload a proof, end the block, and check the number of final segments of delta and of epsilon."""
     _upload(s, proof)
     s.advance()
-    assert tuple(each.final for each in s.state.proven.values())[: len(final)] == final
+    assert tuple(proven.final for proven in s.state.proven.values())[: len(final)] == final
 
 
 @VALIDITY.case("a bundle that is not one payment is inadmissible", "Z1.1")
@@ -141,7 +144,7 @@ def _(s: Scenario) -> None:
     s.advance(restart=True)
     s.expected_credits = {4: [7]}
     _upload(s, proof, "UPLOAD_STALE")
-    assert all(s.state.staking.stakes[each].is_slashed for each in (BOB, CAROL))
+    assert all(s.state.staking.stakes[account].is_slashed for account in (BOB, CAROL))
 
 
 @VALIDITY.case("a proof with a false statement or invalid bytes loses its deposit", "Z6.2 Z6.4", is_negative=True)
@@ -315,7 +318,8 @@ def _(s: Scenario) -> None:
 @VALIDITY.case("a void step just beyond the segments is refused even if the proof covers it", "Z6.2", is_negative=True)
 def _(s: Scenario) -> None:
     _escape(s, PAY)
-    rollup, proof = s.state.proven[DELTA], prove(s.state)
+    rollup = s.state.proven[DELTA]
+    proof = prove(s.state)
     last = rollup.compute_last_state(proof.rollups[0])
     assert last is not None
     last = last._replace(void_chain=hash_elements(*last.void_chain, 1))
@@ -349,5 +353,5 @@ def _make_four_rollups(**options: Any) -> Genesis:
 
 @VALIDITY.case("an aggregate can cover four rollups", "Z7.1", make=_make_four_rollups)
 def _(s: Scenario) -> None:
-    _escape(s, *(replace(PAY, rollup=each) for each in s.state.proven))
+    _escape(s, *(replace(PAY, rollup=rollup) for rollup in s.state.proven))
     _expect(s, prove(s.state, *s.state.proven), 1, 1, 1, 1)

@@ -10,7 +10,8 @@ from sequencer_spec.generators.execution.scenario import WRITE, Scenario, Suite,
 from sequencer_spec.types.bundle import Equals
 from sequencer_spec.types.primitives import Digest
 
-TIMEOUTS, BLOCKING = Suite(has_executors=True), Suite(has_executors=True)
+TIMEOUTS = Suite(has_executors=True)
+BLOCKING = Suite(has_executors=True)
 POOR_BOB = {ALICE: 10**9, BOB: 5000}
 """Fee balances with which Bob can pay a flat fee but no deposit."""
 
@@ -24,7 +25,8 @@ def _(s: Scenario) -> None:
 
 @TIMEOUTS.case("a verdict in the block of the deadline precedes TIMEOUT", "A8.9 A41.1")
 def _(s: Scenario) -> None:
-    accepted, refused = s.hold(within=6), s.bundle(fail(DELTA), within=6, expect="NO:*")
+    accepted = s.hold(within=6)
+    refused = s.bundle(fail(DELTA), within=6, expect="NO:*")
     s.advance(6)
     s.yes(accepted)
     s.no(refused)
@@ -314,7 +316,8 @@ def _(s: Scenario) -> None:
 
 @BLOCKING.case("keys are free for nine blocks", "A25.4 A25.5")
 def _(s: Scenario) -> None:
-    first, second = s.hold(), s.hold("kv/b")
+    first = s.hold()
+    second = s.hold("kv/b")
     s.advance(9)
     s.yes(first)
     s.advance()

@@ -41,8 +41,11 @@ from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS
 from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.wrappers import COURIER_KEY, PERMIT_GAS, compute_delivery_gas, compute_extra
 
-ONE, TWO, REMOTE, GETH = 8, 9, 10, 11
-"""Two embedded EVM rollups in a call group, an external one, and a geth rollup. Their chain ids are 900 more."""
+# Two embedded EVM rollups in a call group, an external one, and a geth rollup. Their chain ids are 900 more.
+ONE = 8
+TWO = 9
+REMOTE = 10
+GETH = 11
 RELEASE_GAS = 50_000
 RELEASE_COST = RELEASE_GAS * MIN_BASE_FEE
 DECLARED_PUT = leg(ALPHA, op("set", "kv/a", 1), access={"kv/a": WRITE})
@@ -58,7 +61,8 @@ def make_ethereum_genesis(
         state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
     if has_vault:  # Nodes do not interpret its code, so any program that succeeds can stand for it.
         state[f"a/{VAULT_ADDRESS.hex()}"] = Account(1, RELEASE_COST, keccak(PROGRAMS[MAILBOX_ADDRESS])).to_bytes()
-    entries, quota = tuple(sorted(state.items())), measure(dict(state)) + 10**6 * (not is_full)
+    entries = tuple(sorted(state.items()))
+    quota = measure(dict(state)) + (0 if is_full else 10**6)
     rollups = [
         Rollup(key, name, "evm", RollupKind.EMBEDDED, () if has_l1 else entries, (), 900 + key, None, b"", quota, 1)
         for key, name in ((ONE, "one"), (TWO, "two"))
@@ -111,8 +115,12 @@ def take_message(source: RollupId, message: Message, nonce: int = 0) -> Transact
 
 def make_plain_leg(*transactions: Transaction, rollup: RollupId = REMOTE) -> Leg:
     """Return the leg of a plain wrapper."""
-    signed = [each if each.r else sign_as_sender(each) for each in transactions]
-    return leg(rollup, op("transact", sum(each.gas for each in signed)), entries=[each.raw for each in signed])
+    signed = [transaction if transaction.r else sign_as_sender(transaction) for transaction in transactions]
+    return leg(
+        rollup,
+        op("transact", sum(transaction.gas for transaction in signed)),
+        entries=[transaction.raw for transaction in signed],
+    )
 
 
 def publish(s: Scenario, *transactions: Transaction, **options: Any) -> Digest:
@@ -131,7 +139,7 @@ def bind_legs(
     for index, part in enumerate(parts):
         if isinstance(part, Transaction):
             raw = sign_as_sender(replace(part, access_list=(marker,))).raw
-            (rollup,) = (each.id for each in genesis.rollups if each.chain_id == part.chain_id)
+            (rollup,) = (definition.id for definition in genesis.rollups if definition.chain_id == part.chain_id)
             steps = TimeWindow(0, 1_000 * until + 999), op("transact", part.gas)
             entries = [raw, *map(encode, messages.get(index, ()))]
             part = leg(rollup, *steps, access=None if genesis.get_rollup(rollup).executors else {}, entries=entries)
@@ -153,14 +161,14 @@ def add_courier_gas(genesis: Genesis, legs: list[Leg], declared: dict[int, list[
 
 
 def _add(s: Scenario, legs: Sequence[Leg], **options: Any) -> Digest:
-    is_external = any(s.state.genesis.get_rollup(each.rollup).executors for each in legs)
+    is_external = any(s.state.amended_genesis.get_rollup(part.rollup).executors for part in legs)
     return s.bundle(*legs, **{"within": 20 * is_external, "undeclared": range(12), **options})
 
 
 def wrap(s: Scenario, *parts: Leg | Transaction, **options: Any) -> Digest:
     """Add a wrapper that is not plain."""
     binding = {name: options.pop(name) for name in ("messages", "until") if name in options}
-    return _add(s, bind_legs(s.state.genesis, *parts, **binding), **options)
+    return _add(s, bind_legs(s.state.amended_genesis, *parts, **binding), **options)
 
 
 def _refuse(s: Scenario, legs: Sequence[Leg], reason: str = "INVALID_WRAPPER@legs[0]") -> None:
@@ -214,7 +222,7 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("the leg of a bundle does not run in an opaque wrapper, and its bundle still commits", "A36.9")
 def _(s: Scenario) -> None:
-    legs = bind_legs(s.state.genesis, pay(REMOTE), pay(GETH))
+    legs = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(GETH))
     s.bundle(replace(legs[0], conditions=()))
     s.advance()
     bundle = _add(s, legs)
@@ -248,7 +256,7 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("the form and the binding of a wrapper that needs verdicts", "A36.2")
 def _(s: Scenario) -> None:
-    first, second, third = bind_legs(s.state.genesis, pay(REMOTE), pay(ONE), DECLARED_PUT)
+    first, second, third = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(ONE), DECLARED_PUT)
     for changes in ({"signer": BOB}, {"access": ()}, {"conditions": (TimeWindow(0, 1_000_000),)}):
         _add(s, [replace(first, **changes), second, third], expect="MALFORMED")
     _add(s, [first, replace(second, access=None), third], expect="MALFORMED")
@@ -263,23 +271,24 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a geth rollup", "A36.2")
 def _(s: Scenario) -> None:
-    message, parts = make_message(GETH, payload=bytes(33)), (pay(REMOTE), pay(GETH))
+    message = make_message(GETH, payload=bytes(33))
+    parts = (pay(REMOTE), pay(GETH))
     many = [make_message(REMOTE, topic) for topic in range(17)]
     wrap(s, *reversed(parts), messages={0: many}, expect="MALFORMED")
     for messages in ({1: [message]}, {0: [make_message(ONE)]}, {0: [message]}):
-        _refuse(s, bind_legs(s.state.genesis, *parts, messages=messages))
+        _refuse(s, bind_legs(s.state.amended_genesis, *parts, messages=messages))
     repeated = [many[0], many[0]._replace(payload=b"y")]
-    _refuse(s, bind_legs(s.state.genesis, pay(REMOTE), pay(REMOTE, 1), messages={0: repeated}))
-    first, second = bind_legs(s.state.genesis, *parts, messages={0: [message]})
+    _refuse(s, bind_legs(s.state.amended_genesis, pay(REMOTE), pay(REMOTE, 1), messages={0: repeated}))
+    first, second = bind_legs(s.state.amended_genesis, *parts, messages={0: [message]})
     _refuse(s, [first, replace(second, operations=(op("transact", 170_000),))], "MESSAGE_MISMATCH@legs[0]")
-    first, second = bind_legs(s.state.genesis, *reversed(parts), messages={0: many[:16]})
+    first, second = bind_legs(s.state.amended_genesis, *reversed(parts), messages={0: many[:16]})
     _refuse(s, [first, second])
     _refuse(s, [replace(first, operations=(op("transact", 100_000),)), second], "UNTAKEN_MESSAGE@legs[0]")
 
 
 @WRAPPERS.case("every node checks the form of an opaque wrapper that needs verdicts", "A36.2")
 def _(s: Scenario) -> None:
-    first, second = bind_legs(s.state.genesis, pay(REMOTE), pay(GETH))
+    first, second = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(GETH))
     for changes in ({"signer": BOB}, {"access": ()}, {"conditions": ()}, {"entries": (bytes(12_501),)}):
         _add(s, [first, replace(second, **changes)], expect="MALFORMED")
     _refuse(s, [first, replace(second, entries=(bytes(12_500),))])
@@ -287,12 +296,12 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36.11")
 def _(s: Scenario) -> None:
-    first, second = bind_legs(s.state.genesis, pay(REMOTE), pay(GETH))
+    first, second = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(GETH))
     _refuse(s, [first])
     _refuse(s, [second, first])
     _refuse(s, [first, replace(second, entries=(*second.entries, b"junk"))])
     _refuse(s, [DECLARED_PUT, first, second], "INVALID_WRAPPER@legs[1]")
-    _refuse(s, bind_legs(s.state.genesis, pay(REMOTE, max_fee=1, priority_fee=1)))
+    _refuse(s, bind_legs(s.state.amended_genesis, pay(REMOTE, max_fee=1, priority_fee=1)))
     bundle = _add(s, [first, second])
     s.yes(bundle, GETH)
     s.yes(bundle, REMOTE)
@@ -337,8 +346,9 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("a committed wrapper is one block, and its transactions cannot commit again", "A47.1 A47.2")
 def _(s: Scenario) -> None:
-    legs = bind_legs(s.state.genesis, pay(REMOTE), pay(GETH), pay(REMOTE, 1))
-    first, second = _add(s, legs), _add(s, legs, expect="NO:remote:NONCE@legs[0]")
+    legs = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(GETH), pay(REMOTE, 1))
+    first = _add(s, legs)
+    second = _add(s, legs, expect="NO:remote:NONCE@legs[0]")
     s.advance(restart=True)
     s.yes(first, GETH)
     s.yes(first, REMOTE)
@@ -362,7 +372,8 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("a message makes a round trip in one round of verdicts", "A36.7 A36.8 A48.2")
 def _(s: Scenario) -> None:
-    there, back = make_message(REMOTE), make_message(ONE)
+    there = make_message(REMOTE)
+    back = make_message(ONE)
     parts = (
         send_message(ONE, there),
         take_message(ONE, there),
@@ -374,7 +385,8 @@ def _(s: Scenario) -> None:
 
 @WRAPPERS.case("a message that is forged, changed, omitted or left untaken aborts", "A36.7 A36.8")
 def _(s: Scenario) -> None:
-    message, incoming = make_message(ONE), make_message(REMOTE)
+    message = make_message(ONE)
+    incoming = make_message(REMOTE)
     for sender, declared in (
         (pay(REMOTE), [message]),
         (send_message(REMOTE, message), [message._replace(payload=b"y")]),
@@ -403,7 +415,8 @@ def _(s: Scenario) -> None:
     wrap(s, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
     s.no(wrap(s, pay(ONE), _revert(REMOTE), DECLARED_PUT, expect="NO:remote:*"), REMOTE, "REVERT@legs[1]")
     s.yes(wrap(s, _revert(ONE), pay(REMOTE), DECLARED_PUT, expect="NO:one:REVERT@legs[0]"), REMOTE)
-    burn, mint = leg(DELTA, op("burn", "usd", 5_000)), leg(ALPHA, op("mint", "usd", ALICE, 5_000), access={})
+    burn = leg(DELTA, op("burn", "usd", 5_000))
+    mint = leg(ALPHA, op("mint", "usd", ALICE, 5_000), access={})
     mint = replace(mint, access=((f"balance/usd/{ALICE.hex()}", WRITE),))
     s.yes(wrap(s, pay(ONE), burn, mint, expect="RESERVE:delta"), is_false=True)
     s.yes(wrap(s, pay(ONE), pay(REMOTE), DECLARED_PUT), REMOTE)

@@ -95,8 +95,11 @@ def _list_item_cases() -> list[Case]:
     def mint(*amounts: Any) -> Leg:
         return make_leg(BETA, *(Operation("mint", ("usd", BOB, amount)) for amount in amounts))
 
-    good, joint = _sign(), _sign(make_leg(), make_leg(BETA, signer=BOB))
-    outer, declared, output = make_leg(EXTERNAL), make_leg(access=()), OutputReference(0, "amount")
+    good = _sign()
+    joint = _sign(make_leg(), make_leg(BETA, signer=BOB))
+    outer = make_leg(EXTERNAL)
+    declared = make_leg(access=())
+    output = OutputReference(0, "amount")
     system = make_leg(0, Operation("pay", (BOB, 9)))
 
     def encrypted(*arguments: Any, **changes: Any) -> Leg:
@@ -105,7 +108,8 @@ def _list_item_cases() -> list[Case]:
     verdict = BundleVerdict(EXTERNAL, fill(1), Verdict.YES, "", (), fill(2))
     certificate = certify(samples.make_list(verdict))
     bare_signature = sign(samples.get_seed("alice"), good.bundle.id)
-    executors, bitmap = "objects#attestations.1", "objects#signer-bitmaps"
+    executors = "objects#attestations.1"
+    bitmap = "objects#signer-bitmaps"
     return _make_cases(
         {
             None: [
@@ -295,7 +299,8 @@ def _list_evm_position_cases() -> list[Case]:
     legs = tuple(map(make_transaction, ("alice", "bob", "carol")))
     bound = tuple(bind(TERMS, *legs))
     for i, position in name_positions(3).items():
-        leg, subject = bound[i], f"A bundle whose {position} transaction"
+        leg = bound[i]
+        subject = f"A bundle whose {position} transaction"
         for reason, text, rules, transactions in (
             ("MALFORMED", "has a high s", "A29.1", put(bound, [i], replace(leg, s=CURVE_ORDER - leg.s, v=1 - leg.v))),
             ("WRONG_CHAIN", "is for chain 1", "A29.1", bind(TERMS, *put(legs, [i], replace(legs[i], chain_id=1)))),
@@ -318,23 +323,29 @@ def _send(*legs: Transaction | bytes, **changes: Any) -> object:
 
 def _publish(leg: Transaction) -> object:
     """Return the plain wrapper of a transaction for the geth rollup. `execution_wrappers` has the other cases."""
-    signed, operation = sign_as_sender(replace(leg, chain_id=903)), Operation("transact", (leg.gas,))
+    signed = sign_as_sender(replace(leg, chain_id=903))
+    operation = Operation("transact", (leg.gas,))
     return _sign(Leg(GETH, samples.ALICE, (), (operation,), None, (signed.raw,)))
 
 
 def _list_evm_cases() -> list[Case]:
-    one, two = make_transaction(), make_transaction("bob", chain_id=902)
-    plain, (first, second) = sign_as_sender(one), bind(TERMS, one, two)
+    one = make_transaction()
+    two = make_transaction("bob", chain_id=902)
+    plain = sign_as_sender(one)
+    first, second = bind(TERMS, one, two)
     spliced = bind(TERMS, replace(one, value=8), two)[1]
     high_s = replace(plain, s=CURVE_ORDER - plain.s, v=1 - plain.v)
     condition = EvmCondition(902, 4, (1_900_000_000).to_bytes(32))
-    conditional, foreign = replace(TERMS, conditions=(condition,)), (condition._replace(chain_id=903),)
-    cheap, heavy = replace(one, max_fee=MIN_BASE_FEE - 1), replace(two, gas=2**24 - 49_999)
+    conditional = replace(TERMS, conditions=(condition,))
+    foreign = (condition._replace(chain_id=903),)
+    cheap = replace(one, max_fee=MIN_BASE_FEE - 1)
+    heavy = replace(two, gas=2**24 - 49_999)
     (marker,) = first.access_list
     client = make_transaction(chain_id=903)
     geth_plain = sign_as_sender(client)
     creation = {"to": b"", "data": b"\0\1" * 17}
-    authorization, calldata = samples.authorize(), b"\0\1" * 10
+    authorization = samples.authorize()
+    calldata = b"\0\1" * 10
 
     def delegate(*authorizations: Any, **changes: Any) -> object:
         return _send(sign_as_sender(samples.make_delegation(*authorizations, **changes)))

@@ -22,7 +22,8 @@ from sequencer_spec.types.bundle import Bundle, HeightWindow
 
 def _measure(given: Json) -> Json:
     state = make_genesis_state(samples.read_genesis(given), Environment())
-    bundle, uses = decode(from_hex(given["bundle"]), Bundle), Counter[str]()
+    bundle = decode(from_hex(given["bundle"]), Bundle)
+    uses = Counter[str]()
     for namespace, resource, amount in list_paid_uses(state, bundle):
         if resource != "state":
             uses[f"{namespace}/{resource}"] += amount
@@ -34,8 +35,9 @@ def _list_bundles() -> Iterator[Case]:
     unsecured = replace(GENESIS, rollups=GENESIS.rollups[:BETA])
     dear = replace(GENESIS, parameters=replace(GENESIS.parameters, fee_per_work=32_000))
     large = leg(ALPHA, HeightWindow(1, 9), *[op("set", "kv/a", bytes(1_024))] * 4, access={"kv/a": READ})
-    sends = leg(ALPHA, *(op("send", each, "usd", BOB, 1) for each in (BETA, OPTIMISTIC, VALIDITY)))
-    wrapped, withdrawal = leg(REMOTE, op("transact", 50_000), entries=[b"?"]), leg(ALPHA, op("withdraw", bytes(20), 1))
+    sends = leg(ALPHA, *(op("send", destination, "usd", BOB, 1) for destination in (BETA, OPTIMISTIC, VALIDITY)))
+    wrapped = leg(REMOTE, op("transact", 50_000), entries=[b"?"])
+    withdrawal = leg(ALPHA, op("withdraw", bytes(20), 1))
     for name, rules, genesis, legs in (
         ("Each element of a leg adds to the excess size", "A3", unsecured, [large]),
         ("An Ethereum leg uses gas at any position", "A54", unsecured, [leg(ALPHA), wrapped]),

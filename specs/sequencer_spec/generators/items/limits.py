@@ -49,19 +49,23 @@ GENESIS = replace(
         _make_external(VALIDITY, "transfer", security=Security.VALIDITY),
     ),
 )
-_DEVELOPMENT, _WITH_L1 = replace(GENESIS, is_development=True), inbox.add_l1(GENESIS)
+_DEVELOPMENT = replace(GENESIS, is_development=True)
+_WITH_L1 = inbox.add_l1(GENESIS)
 _SECURED = replace(GENESIS, rollups=(_make_external(REMOTE, "evm", chain_id=902, security=Security.OPTIMISTIC),))
 _DECLARED = leg(ALPHA, access={})
 
 
 def _check(given: Json) -> Json:
-    item, genesis = from_hex(given["item"]), samples.read_genesis(given)
+    item = from_hex(given["item"])
+    genesis = samples.read_genesis(given)
     if "encrypted" in given:
         checked = check_plaintext(item, decode(from_hex(given["encrypted"]), Bundle), genesis)
     else:
         checked = check_forced_item(item, genesis) if given.get("is_forced") else check_item(item, genesis)
     reason = checked.reason.value if isinstance(checked, Rejection) else None
-    senders = [to_hex(each.sender) for each in checked.transactions] if isinstance(checked, EvmBundle) else []
+    senders = (
+        [to_hex(transaction.sender) for transaction in checked.transactions] if isinstance(checked, EvmBundle) else []
+    )
     return {"reason": reason, "item_id": to_hex(compute_item_id(item, checked)), "senders": senders}
 
 
@@ -133,8 +137,10 @@ def _list_transaction_cases() -> Iterator[Case]:
 
 
 def _list_development_cases() -> Iterator[Case]:
-    signed, condition = sign_as_sender(make_transaction()), EvmCondition(901, 4, fill(0xFF))
-    unprotected, control = _raw(type=0, chain_id=None), encode(EditChain(EVM, gas_limit=2**24))
+    signed = sign_as_sender(make_transaction())
+    condition = EvmCondition(901, 4, fill(0xFF))
+    unprotected = _raw(type=0, chain_id=None)
+    control = encode(EditChain(EVM, gas_limit=2**24))
     cheap = bind_legs(_DEVELOPMENT, make_transaction(), make_transaction(chain_id=902, max_fee=1))
     for subject, reason, item in (
         ("an impersonated sender of 2^160", "MALFORMED", _plain(replace(signed, v=0, r=2**160, s=0).raw)),
@@ -162,7 +168,8 @@ def _list_bundle_cases() -> Iterator[Case]:
     yield _case("A map as the kind", "objects#stateless-checks.1", "MALFORMED", b"\x93\x80")
     yield _case("An unknown kind with one more element", "objects#stateless-checks.1", "MALFORMED", (99, ()))
     sends = leg(OPTIMISTIC, *[op("send", VALIDITY, "usd", BOB, 1)] * 6)
-    payment, burn = leg(VALIDITY, op("transfer", "usd", BOB, 1)), op("burn", "usd", 1)
+    payment = leg(VALIDITY, op("transfer", "usd", BOB, 1))
+    burn = op("burn", "usd", 1)
     for subject, rules, reason, legs in (
         ("An embedded cycle beside an external leg", "A15", None, (_DECLARED, use(BETA, 0), use(ALPHA, 1), payment)),
         ("A partly external bundle with six sends to a validity rollup", "W4", "OVERSIZE", (sends,)),
@@ -176,7 +183,8 @@ def _list_wrapper_cases() -> Iterator[Case]:
     def wrap(*parts: Leg | Transaction, messages: Any = (), **changes: Any) -> object:
         return _sign(*bind_legs(GENESIS, *parts, messages={0: messages}), **{"decide_within": 20, **changes})
 
-    near, far = make_transaction(), make_transaction(chain_id=902)
+    near = make_transaction()
+    far = make_transaction(chain_id=902)
     messages = [make_message(REMOTE, topic) for topic in range(17)]
     windowed = replace(make_plain_leg(far, rollup=REMOTE), conditions=(HeightWindow(1, 2),))
     for subject, reason, item in (

@@ -89,7 +89,8 @@ class _Block(NamedTuple):
 def run_queries(given: Json) -> Json:
     """Execute the blocks and answer their queries."""
     chain = Chain(samples.read_genesis(given), run_code=read_results(given))
-    node, answers = _Answers(chain.state, given.get("executes", 0)), []
+    node = _Answers(chain.state, given.get("executes", 0))
+    answers = []
     for block in given["blocks"]:
         run_until(chain, block)
         node.blocks[block["height"]] = _Block(
@@ -100,17 +101,18 @@ def run_queries(given: Json) -> Json:
 
 
 def _build_path(elements: Sequence[object], index: int) -> MerklePath:
-    return MerklePath.build([encode(each) for each in elements], index)
+    return MerklePath.build([encode(element) for element in elements], index)
 
 
 def _prove_entries(leaves: Mapping[RollupId, Sequence[bytes]]) -> dict[RollupId, EntryProof]:
     entries = list_namespace_entries(leaves)
-    return {each.namespace: EntryProof(*each, _build_path(entries, index)) for index, each in enumerate(entries)}
+    return {entry.namespace: EntryProof(*entry, _build_path(entries, index)) for index, entry in enumerate(entries)}
 
 
 class _Answers:
     def __init__(self, state: ChainState, executes: RollupId) -> None:
-        self._state, self._executes = state, executes
+        self._state = state
+        self._executes = executes
         self.blocks: dict[Height, _Block] = {}
         """The listed blocks, which must include all those in the chain of a proof."""
 
@@ -123,8 +125,9 @@ class _Answers:
 
     def _prove_item(self, height: Height, index: int) -> InclusionProof:
         items = self.blocks[height].items
-        (item, checked), leaves = items[index], list_leaves(items)
-        counts = Counter({namespace: len(each) for namespace, each in list_leaves(items[:index]).items()})
+        item, checked = items[index]
+        leaves = list_leaves(items)
+        counts = Counter({namespace: len(leaves) for namespace, leaves in list_leaves(items[:index]).items()})
 
         def locate_next(namespace: RollupId) -> Position:
             path = MerklePath.build(leaves[namespace], counts[namespace])
@@ -138,11 +141,11 @@ class _Answers:
 
     def _prove_roots(self, namespace: RollupId) -> tuple[ExecutionEntry, MerklePath]:
         entries = list_execution_entries(self._state)
-        index = [each.namespace for each in entries].index(namespace)
+        index = [entry.namespace for entry in entries].index(namespace)
         return entries[index], _build_path(entries, index)
 
     def _find_decision(self, item_id: str) -> tuple[LogEntry, Decision]:
-        index = [each.item_id for each in self._state.decided].index(from_hex(item_id))
+        index = [decided.item_id for decided in self._state.decided].index(from_hex(item_id))
         return self._state.decided[index], self._state.decisions[index]
 
     def answer_inclusion(self, index: int) -> Json:
@@ -150,9 +153,10 @@ class _Answers:
 
     def answer_outcome(self, item_id: str, height: Height) -> Json:
         outcomes = sorted(
-            OutcomeLeaf(each.item_id, each.status, each.reason, each.fee) for each in self._state.decisions
+            OutcomeLeaf(decision.item_id, decision.status, decision.reason, decision.fee)
+            for decision in self._state.decisions
         )
-        index = [each.bundle_id for each in outcomes].index(from_hex(item_id))
+        index = [outcome.bundle_id for outcome in outcomes].index(from_hex(item_id))
         item = self._prove_item(height, self._find_decision(item_id)[0].index)
         outcome = outcomes[index], _build_path(outcomes, index)
         return to_wire(Receipt(item.chain, self._state.height - height, item.kind, *outcome, item.envelope, item.legs))
@@ -168,7 +172,7 @@ class _Answers:
     def answer_state(self, namespace: RollupId, key: str) -> Json:
         entry, path = self._prove_roots(namespace)
         versions = (block.states[namespace] for block in reversed(self.blocks.values()))
-        state = next(each for each in versions if compute_state_root(each) == entry.state_root)
+        state = next(version for version in versions if compute_state_root(version) == entry.state_root)
         proof = KeyProof(
             namespace, key, state.get(key), TreeProof.build(state, key), entry.resolved_height, entry.receipt_root, path
         )
@@ -179,7 +183,7 @@ class _Answers:
         blocks = tuple(
             CommittedEvmBlock(
                 rlp.encode(block.header),
-                tuple(each.raw for each in block.receipts),
+                tuple(receipt.raw for receipt in block.receipts),
                 tuple(encode_receipts(block.receipts)),
             )
             for _, block in sorted(state.sealed.items())
@@ -198,7 +202,7 @@ class _Answers:
             if (bundle := entry.bundle) is None or rollup not in bundle.rollups:
                 continue
             if entry.status is Status.COMMIT:
-                terms = {each.name: getattr(bundle, each.name) for each in fields(CommittedBundle)}
+                terms = {field.name: getattr(bundle, field.name) for field in fields(CommittedBundle)}
                 terms["legs"] = tuple(leg if leg.rollup == rollup else leg.digest for leg in bundle.legs)
                 bundles.append(CommittedBundle(**terms))
             else:
@@ -207,7 +211,8 @@ class _Answers:
         return to_wire(DataProof(*self._prove_roots(rollup), tuple(bundles)))
 
     def answer_verdicts(self, item_id: str) -> Json:
-        (entry, decision), rollups = self._find_decision(item_id), self._state.rollups
+        entry, decision = self._find_decision(item_id)
+        rollups = self._state.rollups
         answer: list[Json] = []
         for rollup in sorted(
             {rollup for rollup, _ in list_legs(self.blocks[entry.block.height].items[entry.index][1])}
@@ -251,7 +256,7 @@ class _Answers:
     def answer_solvency(self) -> Json:
         assert self._state.claims is not None
         totals = {
-            asset: [str(sum(each.amount for each in claims if each.kind is kind)) for kind in ClaimKind]
+            asset: [str(sum(claim.amount for claim in claims if claim.kind is kind)) for kind in ClaimKind]
             for asset, claims in self._state.claims.claims.items()
         }
         return {"is_solvent": self._state.claims.is_solvent, "totals": totals}

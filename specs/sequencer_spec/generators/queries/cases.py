@@ -51,7 +51,7 @@ QUERIES = Suite(partial(make_genesis, has_executors=True))
 
 def _ask(s: Scenario, name: str, *arguments: int | str | bytes) -> None:
     """Add a query, which is answered at the end of the block."""
-    query = [name, *(to_hex(each) if isinstance(each, bytes) else each for each in arguments)]
+    query = [name, *(to_hex(argument) if isinstance(argument, bytes) else argument for argument in arguments)]
     s.blocks[-1].setdefault("queries", []).append(query)
 
 

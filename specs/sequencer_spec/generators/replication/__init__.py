@@ -12,6 +12,7 @@ from sequencer_spec.generators.replication import (
     followers,
     geth,
     members,
+    outcomes,
     relays,
     restarts,
     submissions,
@@ -28,12 +29,12 @@ from sequencer_spec.generators.replication.steps import (
 
 
 def _make_handler(name: str, description: str, *modules: ModuleType) -> Handler:
-    return Handler(name, description, run_steps, lambda: collect_cases(each.list_rows() for each in modules))
+    return Handler(name, description, run_steps, lambda: collect_cases(module.list_rows() for module in modules))
 
 
 HANDLERS = [
     _make_handler("sync_steps", DESCRIPTION, followers, catch_up, downloads),
-    _make_handler("member_steps", DESCRIPTION, members, evidence, restarts),
+    _make_handler("member_steps", DESCRIPTION, members, evidence, restarts, outcomes),
     _make_handler("relay_steps", DESCRIPTION, relays),
     _make_handler("submission_steps", DESCRIPTION + SUBMISSION_DESCRIPTION, submissions),
     _make_handler("executor_steps", DESCRIPTION + EXECUTOR_DESCRIPTION, executors, watchers, geth),

@@ -57,7 +57,8 @@ def _flood(s: RollupScenario, verdict: BundleVerdict, count: int, outputs: int =
 
 def _hold_votes() -> Rows:
     s = RollupScenario("lane exceeded")
-    bundle, block = add_ranked(s, 0), s.extend()
+    bundle = add_ranked(s, 0)
+    block = s.extend()
     yes = s.predict(bundle)
     _flood(s, yes, count=17, outputs=1_023).deliver(block).expect_lane()
     s.gossip(yes).expect_lane(s.certify(yes))
@@ -93,7 +94,8 @@ def _submit() -> Rows:
 def _certify() -> Rows:
     n = Network()
     n.grow(65)
-    votes, certificates = start_member(n, "exceeded"), start_member(n, "exceeded")
+    votes = start_member(n, "exceeded")
+    certificates = start_member(n, "exceeded")
     for height in range(1, 66):
         votes.receive(0, n.vote(0, height), merge=height < 65)
         certificates.receive(0, n.certify_height(height), merge=height < 65)
@@ -127,7 +129,8 @@ def _sync_shares() -> Rows:
 
 
 def _defer() -> Rows:
-    n, request = Network(retain_heights=4), GetEpochChanges(0)
+    n = Network(retain_heights=4)
+    request = GetEpochChanges(0)
     n.grow(4)
     offer, chunk = n.take_snapshot()
 
@@ -150,7 +153,8 @@ def _defer() -> Rows:
 
 def _push(s: Scenario, lane: int, *contents: Sequence[bytes]) -> None:
     """Deliver the first batches of a lane."""
-    n, batches = s.network, list[Batch]()
+    n = s.network
+    batches = list[Batch]()
     for items in contents:
         batches.append(n.make_batch(n.make_block(n.genesis.header, *batches).header, items, lane=lane))
         s.receive(lane, batches[-1], merge=True)
@@ -158,7 +162,8 @@ def _push(s: Scenario, lane: int, *contents: Sequence[bytes]) -> None:
 
 def _check_batches() -> Rows:
     s = RollupScenario("lane")
-    bundle, junk = add_ranked(s, 1), [b"x"] * 4_096
+    bundle = add_ranked(s, 1)
+    junk = [b"x"] * 4_096
     yes = s.block().predict(bundle)
     _push(s, 2, *[junk] * 16)
     _push(s, 1, [*junk[1:], s.certify(yes)])

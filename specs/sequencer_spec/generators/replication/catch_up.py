@@ -200,7 +200,8 @@ def _walk_backwards() -> Rows:
     def alter(height: int) -> FinalizedBlock:
         return replace(run[height], header=replace(run[height].header, time_ms=1))
 
-    s, last = start_follower(n), finalize(520)
+    s = start_follower(n)
+    last = finalize(520)
     for blocks, start, is_valid in (
         ([*run[1:513], last], 8, True),
         ([run[518], alter(519)], 8, False),
@@ -332,7 +333,8 @@ def _serve() -> Rows:
     s.receive(1, SyncRequest(1, 32)).expect("sync_response shares to 1", height=1)
     yield "A closing block with neither a finalization nor an epoch change is not served", "E6.9", s
 
-    n, batches = Network(max_lane_advance=9), list[Batch]()
+    n = Network(max_lane_advance=9)
+    batches = list[Batch]()
     s = start_member(n, "sync_response batches details")
     for _ in range(9):
         batches.append(n.make_batch(n.make_block(n.genesis.header, *batches).header, [bytes(60_000)] * 8))

@@ -181,7 +181,7 @@ def _download() -> Rows:
 
     chunks = bytes(262_144), b"x"
     manifest = replace(
-        n.make_manifest(b"".join(chunks), 2), chunks=tuple(hash_tagged(Tag.SNAPSHOT_CHUNK, each) for each in chunks)
+        n.make_manifest(b"".join(chunks), 2), chunks=tuple(hash_tagged(Tag.SNAPSHOT_CHUNK, chunk) for chunk in chunks)
     )
     s = Scenario(n, OBSERVED, offline=[1, 2, 3]).wait(1_000).receive(0, replace(offer, manifest=manifest))
     s.receive(0, SnapshotChunk(2, 0, chunks[0])).expect("get_snapshot_chunk 2 1 to 0").receive(
@@ -214,7 +214,7 @@ def _limit_rounds() -> Rows:
     yield "The exclusion of a peer doubles up to an hour", "R2", s
 
     first = bytes(262_144)
-    chunks = tuple(hash_tagged(Tag.SNAPSHOT_CHUNK, each) for each in (first, b"x"))
+    chunks = tuple(hash_tagged(Tag.SNAPSHOT_CHUNK, chunk) for chunk in (first, b"x"))
     s = _fall_behind().receive((1, 2), NO_OFFER)
     s.receive(0, replace(offer, manifest=replace(n.make_manifest(first + b"x", 2), chunks=chunks)))
     s.wait(5_000).receive(0, SnapshotChunk(2, 0, first)).wait(4_000).expect("get_snapshot_chunk 2 1 to 0")

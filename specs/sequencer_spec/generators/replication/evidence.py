@@ -22,7 +22,8 @@ def list_rows() -> Rows:
 
 
 def _certify() -> Rows:
-    n, observe = Network(commitment_interval_ms=2_000), "commitment_vote commitment_certificate"
+    n = Network(commitment_interval_ms=2_000)
+    observe = "commitment_vote commitment_certificate"
     blocks = n.grow(4)
     s = (
         start_member(n, observe)
@@ -110,10 +111,14 @@ def _certify() -> Rows:
 
 
 def _detect() -> Rows:
-    n, found = Network(), "evidence * to 0 1 2"
+    n = Network()
+    found = "evidence * to 0 1 2"
     blocks = n.grow(6)
-    true, false, certificate = n.vote(1, 1), n.vote(1, 1, exec_root=fill(9)), n.certify_height(1)
-    reported, forged = n.sign_digest(1, COMMITMENT, 1, false.digest), replace(false, signature=true.signature)
+    true = n.vote(1, 1)
+    false = n.vote(1, 1, exec_root=fill(9))
+    certificate = n.certify_height(1)
+    reported = n.sign_digest(1, COMMITMENT, 1, false.digest)
+    forged = replace(false, signature=true.signature)
     batch = n.make_batch(n.genesis.header, [b"item"], lane=1)
     for name, rule, first, second in (
         ("Two commitment votes", "X6", true, false),

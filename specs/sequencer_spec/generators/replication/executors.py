@@ -79,7 +79,9 @@ def _read(rollup: int, key: str = "kv/n") -> Leg:
 def _predict() -> Rows:
     for name, own in (("an external", {}), ("a secured", OPTIMISTIC)):
         s = RollupScenario("verdict", own)
-        first, second, third = s.add(_spend(OWN)), s.add(_spend(OWN, 30), _spend(OWN)), s.add(_spend(OWN, 40))
+        first = s.add(_spend(OWN))
+        second = s.add(_spend(OWN, 30), _spend(OWN))
+        third = s.add(_spend(OWN, 40))
         s.add(put(OTHER))
         s.block().expect_verdicts(first, third, no=[second]).block(s.predict(first)).expect_verdicts()
         s.restart().expect_verdicts(third, no=[second])
@@ -92,7 +94,8 @@ def _predict() -> Rows:
     for source in ("votes", "the log"):
         s = RollupScenario("verdict")
         s.add(put(OTHER))
-        first, second = s.add(_spend(OWN), put(OTHER), fail(OTHER)), s.add(_spend(OWN))
+        first = s.add(_spend(OWN), put(OTHER), fail(OTHER))
+        second = s.add(_spend(OWN))
         no = s.block().expect_verdicts(first, no=[second]).predict(first, OTHER)
         learn = s.gossip if source == "votes" else s.block
         learn(replace(no, assumption=fill(9))).expect_verdicts(second)
@@ -100,25 +103,30 @@ def _predict() -> Rows:
         yield f"A NO from {source} changes later verdicts whatever it assumes", "A14.1 A14.2 A14.6", s
 
     s = RollupScenario("verdict", key="other-a", executes=OTHER)
-    first, second = s.add(_spend(OTHER), fail(OWN)), s.add(_spend(OTHER))
+    first = s.add(_spend(OTHER), fail(OWN))
+    second = s.add(_spend(OTHER))
     one, two = s.sign(s.block().predict(first))
     s.gossip(one, one).block().expect_verdicts().gossip(two).expect_verdicts(second)
     yield "A NO changes no prediction until a threshold has signed it", "A14.1", s
 
     s = RollupScenario("verdict")
-    first, second = s.add(_spend(ALPHA), put(OTHER), fail(OTHER)), s.add(_spend(ALPHA), _spend(OWN))
+    first = s.add(_spend(ALPHA), put(OTHER), fail(OTHER))
+    second = s.add(_spend(ALPHA), _spend(OWN))
     third = s.add(_spend(OWN))
     s.block().expect_verdicts(second, third).gossip(s.predict(first, OTHER)).expect_verdicts(no=[third])
     yield "A predicted NO of an embedded rollup makes a bundle abort", "A14.1 A14.6", s
 
     s = RollupScenario("verdict")
     first = s.add(fail(OTHER))
-    second, third = s.add(_spend(OWN), deps=(first,)), s.add(_spend(OWN))
+    second = s.add(_spend(OWN), deps=(first,))
+    third = s.add(_spend(OWN))
     s.block().expect_verdicts(second, no=[third]).gossip(s.predict(first, OTHER)).expect_verdicts(third)
     yield "A bundle is predicted to abort with its dep", "A14.1 A14.6", s
 
     s = RollupScenario("verdict")
-    first, second, third = s.add(_spend(OWN, 1)), s.add(_spend(OWN), fail(OTHER)), s.add(_spend(OWN))
+    first = s.add(_spend(OWN, 1))
+    second = s.add(_spend(OWN), fail(OTHER))
+    third = s.add(_spend(OWN))
     s.block().block(s.predict(second, OTHER)).expect_verdicts(third).restart().expect_verdicts(first, third)
     s.deliver(s.extend(s.predict(first)), merge=True).restart().expect_verdicts(third)
     yield "An aborted ancestor gets no verdict, and stays in later assumptions", "A9.4 A14.6", s
@@ -126,7 +134,8 @@ def _predict() -> Rows:
     s = RollupScenario("verdict")
     s.add(put(OTHER, "kv/b"), within=6)
     s.skip(4)
-    first, second = s.add(_spend(OWN), put(OTHER)), s.add(_spend(OWN))
+    first = s.add(_spend(OWN), put(OTHER))
+    second = s.add(_spend(OWN))
     s.idle(3).expect_verdicts(second).gossip(s.predict(first, OTHER), merge=True).block()
     s.expect_verdicts(no=[second])
     yield "A bundle is predicted to abort only while it awaits the verdict of a suspended rollup", "A14.1 A14.6", s
@@ -149,7 +158,8 @@ def _predict() -> Rows:
     yield "A verdict sees a delivery that waits before it", "A14.1", s.block().expect_verdicts(second)
 
     s = RollupScenario("verdict")
-    chain, last = [s.add(put(OWN), fail(OTHER)) for _ in range(9)], s.add(put(OWN))
+    chain = [s.add(put(OWN), fail(OTHER)) for _ in range(9)]
+    last = s.add(put(OWN))
     s.block()
     s.gossip(s.make_list(*(s.predict(bundle, OTHER) for bundle in chain))).expect_verdicts(*chain[1:], last)
     yield "One list reveals all failures of another rollup", "A14.2 A14.6", s
@@ -225,7 +235,8 @@ def _pass_values() -> Rows:
     s = RollupScenario("verdict")
     first = s.add(_read(OTHER), _spend(ALPHA, ref(0, "value")), _spend(OWN, ref(1, "amount")))
     s.add(leg(ALPHA, op("send", OWN, "usd", ALICE, 1)), within=0)
-    second, third = s.block().add(_spend(OWN, 94)), s.add(put(OWN))
+    second = s.block().add(_spend(OWN, 94))
+    third = s.add(put(OWN))
     s.block().expect_verdicts(third).gossip(s.predict(first, OTHER)).expect_verdicts(first, no=[second])
     yield "A verdict and its descendants wait for inputs that pass through an embedded rollup", "A14.1 A14.4", s
 
@@ -237,7 +248,8 @@ def _pass_values() -> Rows:
     yield "No verdict follows a delivery whose ancestor lacks its inputs", "A14.1", s
 
     s = RollupScenario("verdict")
-    first, second = s.add(_read(OTHER), fail(OTHER), put(OWN, value=ref(0, "value"))), s.add(put(OWN))
+    first = s.add(_read(OTHER), fail(OTHER), put(OWN, value=ref(0, "value")))
+    second = s.add(put(OWN))
     s.block().expect_verdicts().gossip(s.predict(first, OTHER)).expect_verdicts(second)
     yield "An ancestor that is predicted to abort needs no inputs", "A14.1", s
 
@@ -247,16 +259,15 @@ def _pass_values() -> Rows:
     yield "A YES that lacks a referenced output gives a NO", "A14.4 A14.6", s
 
     s = RollupScenario("verdict")
-    first, second = s.add(fail(OWN), _read(OTHER), put(OWN, value=ref(1, "value"))), s.add(put(OWN))
+    first = s.add(fail(OWN), _read(OTHER), put(OWN, value=ref(1, "value")))
+    second = s.add(put(OWN))
     s.block().expect_verdicts().gossip(s.predict(first, OTHER)).expect_verdicts(second, no=[first])
     yield "A NO waits for the inputs that its assumption covers", "A9.3 A14.1", s
 
     s = RollupScenario("verdict")
     s.add(_spend(ALPHA), put(OTHER))
-    first, second = (
-        s.add(_spend(ALPHA), _read(OTHER), put(ALPHA, value=ref(1, "value")), _spend(OWN)),
-        s.add(_spend(OWN)),
-    )
+    first = s.add(_spend(ALPHA), _read(OTHER), put(ALPHA, value=ref(1, "value")), _spend(OWN))
+    second = s.add(_spend(OWN))
     yield "An embedded rollup's NO does not wait for inputs", "A14.1", s.block().expect_verdicts(first, second)
 
     s = RollupScenario("verdict")
@@ -269,14 +280,16 @@ def _pass_values() -> Rows:
 
     s = RollupScenario("verdict")
     first = s.add(put(ALPHA, "kv/n", 200), fail(OTHER))
-    second, third = s.add(_read(ALPHA), put(OWN, value=ref(0, "value")), put(OTHER)), s.add(put(OWN))
+    second = s.add(_read(ALPHA), put(OWN, value=ref(0, "value")), put(OTHER))
+    third = s.add(put(OWN))
     s.block().expect_verdicts(second, third).gossip(s.predict(second, OTHER)).block().expect_verdicts()
     s.gossip(s.predict(first, OTHER)).expect_verdicts(second, third)
     yield "Another input changes the assumptions of a bundle and of its descendants", "A14.6", s
 
     s = RollupScenario("verdict")
     s.add(_read(OTHER), put(ALPHA, "kv/n", ref(0, "value")))
-    first, second = s.add(_read(ALPHA), put(OTHER, value=ref(0, "value")), put(OWN)), s.add(put(OTHER), put(OWN))
+    first = s.add(_read(ALPHA), put(OTHER, value=ref(0, "value")), put(OWN))
+    second = s.add(put(OTHER), put(OWN))
     yield (
         "A verdict does not wait for the inputs of other rollups",
         "A14.1 A14.4",
@@ -285,7 +298,8 @@ def _pass_values() -> Rows:
 
     s = RollupScenario("verdict")
     first = s.add(put(ALPHA, "kv/n", 200), fail(OTHER))
-    second, third = s.add(_read(ALPHA), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER)), s.add(_spend(OWN))
+    second = s.add(_read(ALPHA), _spend(OWN), put(OTHER, value=ref(0, "value")), fail(OTHER))
+    third = s.add(_spend(OWN))
     no = s.block().predict(first, OTHER)
     s.gossip(no).expect_verdicts().gossip(s.make_list(no, s.predict(second, OTHER, no))).expect_verdicts(third)
     yield "A revision of another rollup adds a NO that follows from its first one", "A14.1 A14.6", s
@@ -293,7 +307,9 @@ def _pass_values() -> Rows:
 
 def _publish() -> Rows:
     s = RollupScenario("verdict")
-    first, second, third = s.add(put(OWN, "kv/a")), s.add(put(OWN, "kv/b"), put(OTHER)), s.add(put(OWN, "kv/c"))
+    first = s.add(put(OWN, "kv/a"))
+    second = s.add(put(OWN, "kv/b"), put(OTHER))
+    third = s.add(put(OWN, "kv/c"))
     s.block().block(s.predict(second), s.predict(third)).idle(3).expect_verdicts(first, second)
     s.idle(4).expect_verdicts(first, second).block(s.predict(first)).idle(3).expect_verdicts()
     yield "A list is signed again every 4 heights while the log lacks one of its verdicts", "A14.7", s
@@ -344,7 +360,8 @@ def _publish() -> Rows:
         yield f"{name} the end of the epoch", "A52.3", s
 
     s = RollupScenario("verdict", epoch_ms=2_000)
-    first, second = s.add(_spend(OWN), fail(OTHER)), s.add(_spend(OWN))
+    first = s.add(_spend(OWN), fail(OTHER))
+    second = s.add(_spend(OWN))
     s.set_key(OTHER, "new key")
     s.block().gossip(s.predict(first, OTHER)).block().expect_verdicts(no=[second])
     yield "A prediction forgets the votes of a replaced key", "A52.3 A14.6", s
@@ -358,12 +375,14 @@ def _publish() -> Rows:
     yield "The roots of a registered rollup are signed after a change, and again while they are outdated", "A13.8", s
 
     s = _register()
-    bundle, block = s.add(put(NEW)), s.extend()
+    bundle = s.add(put(NEW))
+    block = s.extend()
     s.deliver(block).block().block(decode_payload(block.batches[0].payload)[-1]).expect_verdicts(no=[bundle])
     yield "An item that is ordered again is checked with the directory of its new epoch", "A50.1", s
 
     s = RollupScenario("verdict roots", max_delivery_lag=2, snapshot_interval_heights=1)
-    bundle, block = _deliver_to(s).add(fail(OWN)), s.extend()
+    bundle = _deliver_to(s).add(fail(OWN))
+    block = s.extend()
     false = s.extend(replace(s.predict(bundle), verdict=Verdict.YES, reason=""))
     s.network.grow(2)
     s.deliver(block, certified=4).deliver(false).expect_published().restart().is_negative = True
@@ -434,7 +453,8 @@ def _recover() -> Rows:
         if not is_seen:
             s.install_snapshot().expect(height=1, needs_state=[2, to_hex(roots.state_root) if is_certified else None])
         (s.install_snapshot() if is_seen else s.wait(11_000).send_state()).expect(height=3)
-        second, third = s.add(_spend(OWN, 30), fail(OTHER)), s.add(_spend(OWN, 30))
+        second = s.add(_spend(OWN, 30), fail(OTHER))
+        third = s.add(_spend(OWN, 30))
         s.block().expect_verdicts(second, no=[third]).gossip(s.predict(second, OTHER)).expect_verdicts(third)
         yield f"After a snapshot, an executor {name}", "A49.2", s
 

@@ -68,7 +68,8 @@ def _forge(certificate: Any) -> Any:
 
 def _make_run(n: Network, fault: str = "", position: int = 0) -> list[FinalizedBlock]:
     """Return three blocks with two batches each. A quorum has finalized the last, whatever the fault."""
-    parent, blocks = n.genesis.header, []
+    parent = n.genesis.header
+    blocks = []
     for index in range(3):
         own = fault if index == position else ""
         first = n.make_batch(parent, [b"a"], **({"position": 9} if own == "a batch of another position" else {}))
@@ -204,12 +205,13 @@ def _verify_snapshots() -> Rows:
         for above in range(1, index + 1):
             commitments[above] = replace(commitments[above], parent=commitments[above - 1].digest)
         invalid[f"a broken {position} link"] = replace(manifest, chain=replace(chain, commitments=tuple(commitments)))
-    for fault, each in invalid.items():
-        s = _offer(Scenario(n, "get_snapshot_chunk"), each, 1).expect(banned=[1])
+    for fault, faulty in invalid.items():
+        s = _offer(Scenario(n, "get_snapshot_chunk"), faulty, 1).expect(banned=[1])
         yield f"A manifest with {fault} bans its sender before any chunk is requested", "R2.6", s
 
     def alter_state(index: int) -> Snapshot:
-        namespaces, state = list(snapshot.namespaces), snapshot.namespaces[index].state
+        namespaces = list(snapshot.namespaces)
+        state = snapshot.namespaces[index].state
         assert isinstance(state, tuple)
         entries = tuple((key, 10**6 if ALICE.hex() in key and type(value) is int else value) for key, value in state[0])
         namespaces[index] = replace(namespaces[index], state=(entries,))
@@ -232,6 +234,7 @@ def _verify_snapshots() -> Rows:
         ),
     ):
         s = download(encode(altered), encode(altered), 1, 3).expect(banned=[1, 3], height=0)
+        s.forbid("R2.8", height=2)
         yield f"A snapshot with {fault} bans all of its providers", "R2.7 R2.8 messages#snapshotmanifest.1", s
 
     s = download(encode(alter_state(1)), data, 1).expect(banned=[1], height=0)
@@ -245,13 +248,16 @@ def _fetch_large_states() -> Rows:
     n.grow(1)
     snapshot = n.ledger.take_snapshot()
     n.grow(3)
-    roots = tuple(replace(each, state=each.entry.state_root) for each in snapshot.namespaces)
-    preimages = {sha256(each).digest(): each for state in snapshot.states.values() for each in list_preimages(state)}
-    received, responses = dict[bytes, bytes](), []
-    for each in roots:
-        while missing := read_tree(received, b"", each.entry.state_root, {}):
+    roots = tuple(replace(stored, state=stored.entry.state_root) for stored in snapshot.namespaces)
+    preimages = {
+        sha256(preimage).digest(): preimage for state in snapshot.states.values() for preimage in list_preimages(state)
+    }
+    received = dict[bytes, bytes]()
+    responses = []
+    for root in roots:
+        while missing := read_tree(received, b"", root.entry.state_root, {}):
             nodes = {digest: preimages[digest] for _, digest in missing}
-            request = GetStateNodes(2, each.namespace, tuple(missing))
+            request = GetStateNodes(2, root.namespace, tuple(missing))
             responses.append(StateNodes(sha256(encode(request)).digest(), tuple(nodes.values())))
             received |= nodes
 
@@ -262,7 +268,8 @@ def _fetch_large_states() -> Rows:
             s.receive(1, response)
         return s
 
-    large, (*others, last) = replace(snapshot, namespaces=roots), responses
+    large = replace(snapshot, namespaces=roots)
+    *others, last = responses
     yield (
         "A snapshot is installed once its large states have arrived",
         "R2.12",
@@ -271,7 +278,8 @@ def _fetch_large_states() -> Rows:
     for fault, wrong in ("an altered", (*last.preimages[:-1], b"node")), ("an additional", (*last.preimages, b"node")):
         s = download(large, *others, replace(last, preimages=wrong)).expect(banned=[1], height=0)
         yield f"A response with {fault} node bans its sender", "R2.11", s
-    s = download(large, *others, responses[0]).expect(height=0).receive(1, last).expect(height=2)
+    s = download(large, *others, responses[0]).expect(height=0).forbid("R2.12", height=2)
+    s.receive(1, last).expect(height=2)
     yield "A response to an earlier request for nodes is ignored", "R2.12", s
     s = download(large).receive(2, responses[0]).receive(1, SnapshotChunk(2, 0, b"x")).expect()
     s.receive(1, replace(responses[0], preimages=())).expect().receive(1, responses[0])
@@ -290,7 +298,8 @@ def _fetch_large_states() -> Rows:
     s = download(replace(snapshot, namespaces=(snapshot.namespaces[0], *roots[1:])), max_inline_bytes=1 << 20)
     yield "A snapshot with only the root of a small state bans its providers", "R2", s.expect(banned=[1])
 
-    manifest, chunk = n.make_manifest(data, 2), SnapshotChunk(2, 0, data)
+    manifest = n.make_manifest(data, 2)
+    chunk = SnapshotChunk(2, 0, data)
     s = _offer(Scenario(n, "get_state_nodes", max_inline_bytes=0), manifest, 1, 2)
     s.receive(1, replace(chunk, data=b"x")).step(connect=1).receive(2, chunk).expect("get_state_nodes 0 1 to 2")
     yield "An excluded provider that reconnects is not asked for nodes", "R2", s
@@ -345,8 +354,9 @@ def _fetch_changes() -> Rows:
     unbond = Operation("unbond", (STAKE_UNIT,))
     n.extend(*(n.make_item(make_leg(0, unbond, signer=owner), payer=owner) for owner in (ALICE, BOB)))
     n.grow(4)
-    assert sorted(each.power for each in n.ledger.get_committee(2).validators) == [1, 1, 2, 2]
-    data, changes = encode(n.ledger.take_snapshot()), (n.end_epoch(0), n.end_epoch(1))
+    assert sorted(validator.power for validator in n.ledger.get_committee(2).validators) == [1, 1, 2, 2]
+    data = encode(n.ledger.take_snapshot())
+    changes = (n.end_epoch(0), n.end_epoch(1))
     manifest = n.make_manifest(data, 5, (0, 2, 3))
 
     def offer(manifest: SnapshotManifest, *providers: int) -> Scenario:
@@ -383,7 +393,7 @@ def _trust() -> Rows:
     new = encode(n.ledger.take_snapshot())
     n.grow(1)
     changes = (n.end_epoch(0), n.end_epoch(1))
-    trusts = [{"epoch": epoch, "digest": to_hex(each.commitment.digest)} for epoch, each in enumerate(changes)]
+    trusts = [{"epoch": epoch, "digest": to_hex(change.commitment.digest)} for epoch, change in enumerate(changes)]
 
     s = Scenario(n, "get_epoch_changes", trust=trusts[0]).expect("get_epoch_changes 0 to 0")
     s.receive(0, EpochChanges((n.end_epoch(0, exec_root=fill(9)),)))
@@ -392,6 +402,7 @@ def _trust() -> Rows:
 
     s = Scenario(n, "sync_request get_snapshot", trust=trusts[1]).expect().wait(1_100).expect()
     s.receive(2, EpochChanges(changes[:1])).expect(changes=1).wait(1_100).expect()
+    s.forbid("E13.2", sent={"sync_request *": "*"}).forbid("E13.2", sent={"get_snapshot": "*"})
     s.receive(2, EpochChanges(changes[1:])).expect("get_snapshot to 0 1 2 3").receive(ALL, NO_OFFER)
     yield "Nothing is requested before the end of the trusted epoch", "E13.2", s.expect("sync_request 1 to 0")
 
@@ -403,12 +414,14 @@ def _trust() -> Rows:
         ("of the expired trusted epoch itself", 5_000, trusts[0], 1, False),
         ("after the trusting period of the trusted epoch's successor", 6_000, trusts[0], 3, False),
     ):
-        s, data = Scenario(n, "", start_ms=start_ms, trust=trust), old if height == 1 else new
+        s = Scenario(n, "", start_ms=start_ms, trust=trust)
+        data = old if height == 1 else new
         _offer(s.receive(0, EpochChanges(changes[:1])), n.make_manifest(data, height), 1)
         s.receive(1, SnapshotChunk(height, 0, data)).expect(height=height * is_installed).is_negative = not is_installed
         yield f"A snapshot {subject} is {'installed' if is_installed else 'ignored'}", "E13.3", s
 
     s = Scenario(n, "sync_request", start_ms=4_000).expect().receive(0, EpochChanges(changes[:1])).wait(1_100)
+    s.forbid("E13.4", sent={"sync_request *": "*"})
     yield "No block is requested after the trusting period of the genesis committee", "E13.4", s.expect()
 
     s = Scenario(n, "sync_request", start_ms=4_000, trust=trusts[0]).receive(0, EpochChanges(changes[:1]))

@@ -52,15 +52,20 @@ def _add_plain(s: RollupScenario, nonce: int, data: bytes = b"") -> RollupScenar
 
 def _simulate() -> Rows:
     s = _add_plain(_start("verdict"), 0, b"a")
-    reverted, refused, first = _wrap(s, 1, b"a"), _wrap(s, 2), _wrap(s, 1, b"b")
-    second, third = _wrap(_add_plain(_add_plain(s, 2, b"a"), 9), 3, b"c"), _wrap(s, 0, b"c", "bob")
+    reverted = _wrap(s, 1, b"a")
+    refused = _wrap(s, 2)
+    first = _wrap(s, 1, b"b")
+    second = _wrap(_add_plain(_add_plain(s, 2, b"a"), 9), 3, b"c")
+    third = _wrap(s, 0, b"c", "bob")
     s.block().expect_verdicts(first, second, no=[reverted, refused, third])
     s.block(s.predict(reverted)).restart().expect_verdicts(first, second, no=[refused, third])
-    yield "A simulation has the plain transactions and the bundles that get a YES", "A38.2 A14.1", s
+    yield "A simulation has the plain transactions and the bundles that get a YES", "A38.7 A14.1", s
 
     s = _start("verdict")
     dep = s.add(fail(OTHER))
-    first, second, third = _wrap(s, 0), _wrap(s, 1, b"a", deps=(dep,)), _wrap(s, 1, b"a")
+    first = _wrap(s, 0)
+    second = _wrap(s, 1, b"a", deps=(dep,))
+    third = _wrap(s, 1, b"a")
     s.block().expect_verdicts(first, second, no=[third]).gossip(s.predict(dep, OTHER)).expect_verdicts(third)
     s.step(client="slow").restart().gossip(s.predict(dep, OTHER)).step(client="ready").expect_verdicts(
         first, second, third
@@ -70,9 +75,10 @@ def _simulate() -> Rows:
     first = _wrap(s := _start("verdict"), 0)
     second = _wrap(s.block(), 1)
     s.block().expect_verdicts().block(s.predict(first)).expect_verdicts(second)
-    third, yes = _wrap(s, 2), s.predict(second)
+    third = _wrap(s, 2)
+    yes = s.predict(second)
     s.step(client="slow").block(yes).block().expect_verdicts().step(client="ready").expect_verdicts(third)
-    yield "A verdict waits until a block has taken the bundle and the client has built its parent", "A38.4", s
+    yield "A verdict waits until a block has taken the bundle and the client has built its parent", "A38.2", s
 
     s = _start("verdict")
     s.add(put(OTHER), within=6)
@@ -81,12 +87,12 @@ def _simulate() -> Rows:
     first = _wrap(s, 0)
     second = _wrap(_add_plain(s, 1), 2)
     s.idle(2).expect_verdicts(first, second)
-    yield "The bundles that were pending at a suspension get their verdicts", "A38.4 A14.1", s
+    yield "The bundles that were pending at a suspension get their verdicts", "A38.2 A14.1", s
 
     s = _add_plain(_start("verdict roots"), 0).idle(2).step(client="failed")
     _wrap(s, 1)
     s.block().expect_published().step(client="failed").step(client="ready").expect_published("roots 3", "verdict")
-    yield "An executor signs nothing from an error of its client until that works again", "A38.4", s
+    yield "An executor signs nothing from an error of its client until that works again", "A38.2", s
 
     _wrap(s := _start("verdict", key="other-a", executes=OTHER), 0, within=6)
     _wrap(s.skip(4), 1)
@@ -97,13 +103,14 @@ def _simulate() -> Rows:
 
 def _seal() -> Rows:
     s = _add_plain(_add_plain(_start("roots"), 0, b"a"), 1, b"a")
-    first, second = _wrap(s, 2, b"a"), _wrap(s, 2)
+    first = _wrap(s, 2, b"a")
+    second = _wrap(s, 2)
     s.block().block(s.predict(first), s.predict(second)).expect_published("roots 2")
     _add_plain(s, 3).block().block(_get_roots(s)).expect_published("roots 4").block(_get_roots(s))
     _add_plain(s, 4).block().step(client="slow")
     _add_plain(s, 5).block().expect_published().step(restart=True).block().expect_published()
     s.step(client="ready").expect_published("roots 8")
-    yield "Roots carry the hash of the last sealed block, and wait until the client has built it", "A38.5 A13.8", s
+    yield "Roots carry the hash of the last sealed block, and wait until the client has built it", "A38.3 A13.8", s
 
     s = _start("roots")
     s.network.block_interval_ms = 250
@@ -120,7 +127,7 @@ def _seal() -> Rows:
     s = _add_plain(_start("roots"), 0).block().step(client="slow").block().expect_published()
     yield (
         "Roots are signed as soon as their block is built",
-        "A38.5",
+        "A38.3",
         s.step(client="ready").expect_published("roots 2"),
     )
 
@@ -129,18 +136,18 @@ def _seal() -> Rows:
         _wrap(s.block(), 0, sender="bob")
         s.block(replace(s.predict(first), verdict=Verdict.YES, reason="")).block().expect_published()
         s.step(restart=True).block().expect_published().is_negative = True
-        yield f"A committed bundle that {name} freezes the rollup", "A38.7 A12.2", s
+        yield f"A committed bundle that {name} freezes the rollup", "A38.5 A12.2", s
 
     s = _add_plain(_start("roots"), 0).idle(2)
     s.block(replace(_get_roots(s), receipt_root=fill(9)), b"item").expect_published().is_negative = True
-    yield "Another certified hash freezes the rollup", "A38.8", s
+    yield "Another certified hash freezes the rollup", "A38.6", s
 
     first = _wrap(s := _start("verdict"), 0)
     second = _wrap(s.block(), 1)
     s.block(s.predict(first)).step(restart="without_blocks").deliver(s.network.blocks[0]).expect_verdicts()
     yield (
         "A client that is ahead of the node gives no verdict",
-        "A38.4",
+        "A38.2",
         s.deliver(s.network.blocks[1]).expect_verdicts(second),
     )
 
@@ -148,7 +155,7 @@ def _seal() -> Rows:
     for _ in range(2):
         s.deliver(*(_add_plain(s, 0).extend() for _ in range(17)), observe=[])
     s.step(client="ready", observe=[]).block().expect_published("roots 35")
-    yield "A client that lacks 33 blocks builds them all", "A38.5", s
+    yield "A client that lacks 33 blocks builds them all", "A38.3", s
 
 
 def _get_roots(s: RollupScenario) -> RootAttestation:
@@ -179,7 +186,7 @@ def _lose_blocks() -> Rows:
     first = _wrap(s := _add_plain(_start("roots"), 0, b"a"), 1, b"a")
     s.block().block(replace(s.predict(first), verdict=Verdict.YES, reason="")).step(restart="without_blocks")
     s.deliver(*s.network.blocks, observe=[]).block().expect_published().is_negative = True
-    yield "A false YES freezes the rollup again after the node has lost its blocks", "A38.7 A12.2", s
+    yield "A false YES freezes the rollup again after the node has lost its blocks", "A38.5 A12.2", s
 
 
 def _forget_results() -> Rows:
@@ -209,6 +216,6 @@ def _build_many() -> Rows:
         s.deliver(*(_add_plain(s, 0).extend() for _ in range(32)), observe=[]).block(_get_roots(s))
     yield (
         "An executor still signs roots after its client's block 256",
-        "A38.5",
+        "A38.3",
         s.block(b"item").expect_published("roots"),
     )

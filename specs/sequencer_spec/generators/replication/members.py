@@ -33,7 +33,8 @@ def _connect() -> Rows:
     yield "A HELLO with another network id bans its sender", "messages#hello.2", s
 
     first, second = ((fill(i), sign_digest(2, SignatureKind.NOTARIZE, 7, fill(i), 0, n.genesis)) for i in (1, 2))
-    evidence, rules = Equivocation(1, 0, 2, 7, first, second), "messages#evidencemessage.1"
+    evidence = Equivocation(1, 0, 2, 7, first, second)
+    rules = "messages#evidencemessage.1"
     s = start_member(n).receive(1, messages.EvidenceMessage(evidence))
     yield "Valid evidence is stored", rules, s.expect(evidence=[to_hex(compute_evidence_id(evidence))])
     for subject, invalid in (
@@ -72,7 +73,8 @@ def _change_epochs() -> Rows:
 
 def _sign_for_l1() -> Rows:
     n = Network(has_l1=True, epoch_ms=2_000)
-    blocks, observe = n.grow(2), "l1_vote commitment_certificate"
+    blocks = n.grow(2)
+    observe = "l1_vote commitment_certificate"
 
     s = start_member(n, observe).finalize(*blocks).expect().receive(0, n.certify_height(1)).expect()
     s.receive(0, n.make_l1_vote(0)).expect().receive(0, n.certify_height(2))
@@ -104,8 +106,10 @@ def send_shares(s: Scenario, n: Network, height: int, *peers: int) -> Scenario:
 
 
 def _release_shares() -> Rows:
-    n, observe = Network(), "decryption_shares"
-    first, second = n.extend_encrypted(), n.extend_encrypted()
+    n = Network()
+    observe = "decryption_shares"
+    first = n.extend_encrypted()
+    second = n.extend_encrypted()
     released = [f"decryption_shares {height} 97 to 0 1 2" for height in range(10)]
 
     s = (
@@ -150,8 +154,10 @@ def _release_shares() -> Rows:
 
 def _sync_shares() -> Rows:
     n = Network()
-    first, second = n.extend_encrypted(), n.extend_encrypted()
-    valid, invalid = tuple(n.shares[1]), (n.shares[1][0], n.shares[2][1])
+    first = n.extend_encrypted()
+    second = n.extend_encrypted()
+    valid = tuple(n.shares[1])
+    invalid = (n.shares[1][0], n.shares[2][1])
 
     s = start_member(n, "sync_request").finalize(first).expect_after(1_000, "sync_request 1 to 0")
     s.expect_after(2_000, "sync_request 1 to 1").respond(1, replace(first, shares=valid)).expect(height=1)
@@ -167,11 +173,12 @@ def _sync_shares() -> Rows:
     yield "A peer that serves invalid first_shares is banned", "H10.5", s.expect(banned=[0], height=0)
 
     s = start_member(n, "sync_response").finalize(first, second).receive(2, messages.SyncRequest(1, 32))
-    s.expect("sync_response 1 2 shares to 2", height=0)
+    s.expect("sync_response 1 2 shares to 2", height=0).require("H10.4", sent={"sync_response 1 2 shares*": [2]})
     yield "A block that lacks shares is served with the headers up to its finalization", "H10.4", s
 
     s = send_shares(start_member(n, "sync_response").finalize(first, second), n, 1, 0, 1)
     s.receive(2, messages.SyncRequest(1, 32)).expect("sync_response 1 2 shares 1 to 2", height=1)
+    s.require("H10.3", sent={"sync_response *shares 1*": [2]})
     yield "A stored block whose finalization is that of a waiting one is served with its shares", "H10.3 H10.4", s
 
     s = start_member(n, "get_snapshot").finalize(first).wait(1_000).respond(0, oldest=5).expect().wait(500)
@@ -183,16 +190,18 @@ def read_l1(s: Scenario, entries: Sequence[bytes], start: int = 0) -> Scenario:
     """Let the node read the entries from `start` on, each in an L1 block of its own."""
     hashes = [to_hex(extend_hash(ZERO_DIGEST, entries[:index])) for index in range(len(entries))]
     blocks = [
-        {"first_index": i, "previous_hash": hashes[i], "entries": [to_hex(each)]} for i, each in enumerate(entries)
+        {"first_index": i, "previous_hash": hashes[i], "entries": [to_hex(entry)]} for i, entry in enumerate(entries)
     ]
     return s.step(l1=blocks[start:])
 
 
 def _sign_ranges() -> Rows:
-    n, observe = Network(has_l1=True, epoch_ms=2_000), "range_vote"
+    n = Network(has_l1=True, epoch_ms=2_000)
+    observe = "range_vote"
     entries, others = ([checkpoint(epoch, height) for epoch in range(33)] for height in (1, 2))
     body = InboxBody(0, 0, ZERO_DIGEST, (entries[0],), ())
-    first, closing = n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2"))), n.extend()
+    first = n.extend(certify(n.genesis.hash, body, ("v0", "v1", "v2")))
+    closing = n.extend()
 
     s = read_l1(start_member(n, observe), entries[:2]).expect("range_vote 0 1 * to 0 1 2", "range_vote 0 2 * to 0 1 2")
     s.finalize(first).step(connect=2).expect("range_vote 0 2 * to 2").hello(2).finalize(closing)
@@ -222,6 +231,7 @@ def _sign_ranges() -> Rows:
         yield name, "B4.6", read_l1(s, entries[:1]).expect(banned=banned)
 
     s = read_l1(read_l1(start_member(n, observe), entries[:1]), others[:2], 1).expect()
+    s.forbid("B4.1", sent={"range_vote 0 2 *": "*"})
     read_l1(s, entries[:2], 1).expect().is_negative = True
     yield "A validator that sees a finalized L1 block change signs no further range", "B7.2", s
 

@@ -63,12 +63,12 @@ class Network:
     ) -> None:
         validators = tuple(
             replace(
-                each,
+                validator,
                 account={0: ALICE, 1: BOB}.get(index),
                 l1_address=get_address(get_l1_key(index)),
                 encryption_key=get_encryption_key(index),
             )
-            for index, each in enumerate(samples.list_validators(*[2] * size))
+            for index, validator in enumerate(samples.list_validators(*[2] * size))
         )
         self.genesis = replace(
             samples.GENESIS,
@@ -93,27 +93,38 @@ class Network:
     ) -> tuple[bytes, tuple[bytes, ...]]:
         """Return the bitmap and the signatures of the validators with these ids."""
         members = self.ledger.get_committee(epoch).validators
-        indices = [index for index, each in enumerate(members) if each.id in signers]
+        indices = [index for index, member in enumerate(members) if member.id in signers]
         message = compute_signing_bytes(self.genesis.hash, epoch, kind, number, digest)
         return encode_signers(indices), tuple(sign(get_seed(members[index].name), message) for index in indices)
 
     def finalize(
         self, header: BlockHeader, signers: Sequence[int] = SIGNERS, kind: VoteKind = VoteKind.FINALIZE
     ) -> Certificate:
+        """Return a certificate for a header, by default its finalization."""
         subject = header.epoch, header.view, header.digest
         return Certificate(kind, *subject, *self.sign_quorum(kind, *subject, signers))
 
     def make_batch(self, parent: BlockHeader, items: Sequence[bytes], /, **changes: Any) -> Batch:
         """Return the batch that follows the parent's tip."""
-        payload, tip = encode(items), parent.cut[changes.get("lane", 0)]
-        content = compute_payload_hash(payload), len(payload), len(items)
-        header = replace(BatchHeader(parent.epoch, 0, tip.position + 1, tip.digest, *content), **changes)
+        payload = encode(items)
+        tip = parent.cut[changes.get("lane", 0)]
+        header = BatchHeader(
+            epoch=parent.epoch,
+            lane=0,
+            position=tip.position + 1,
+            parent=tip.digest,
+            payload_hash=compute_payload_hash(payload),
+            payload_bytes=len(payload),
+            item_count=len(items),
+        )
+        header = replace(header, **changes)
         owner = self.ledger.get_committee(parent.epoch).validators[header.lane].name
         return Batch(header, sign(get_seed(owner), header.compute_signing_bytes(self.genesis.hash)), payload)
 
     def make_block(self, parent: BlockHeader, *batches: Batch, **changes: Any) -> FinalizedBlock:
         """Return a finalized child, which is `block_interval_ms` younger."""
-        committee, time_ms = self.ledger.get_committee(parent.epoch), parent.time_ms + self.block_interval_ms
+        committee = self.ledger.get_committee(parent.epoch)
+        time_ms = parent.time_ms + self.block_interval_ms
         view = next(
             view
             for view in range(parent.view + 1, parent.view + 9)
@@ -123,15 +134,26 @@ class Network:
         cut = list(parent.cut)
         for batch in batches:
             cut[batch.header.lane] = Tip(cut[batch.header.lane].position + 1, batch.digest)
-        fields = parent.view, parent.digest, time_ms, compute_flags(parent, time_ms, closing_ms), tuple(cut)
-        header = replace(BlockHeader(parent.epoch, view, parent.height + 1, *fields), **changes)
+        header = BlockHeader(
+            epoch=parent.epoch,
+            view=view,
+            height=parent.height + 1,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=time_ms,
+            flags=compute_flags(parent, time_ms, closing_ms),
+            cut=tuple(cut),
+        )
+        header = replace(header, **changes)
         return FinalizedBlock(header, self.finalize(header), batches)
 
     def extend(self, *items: bytes, lane: int = 0) -> FinalizedBlock:
         """Finalize and execute a block."""
         parent = self.headers[-1]
-        parent = make_base_header(parent, self.ledger.state.committee.size) if parent.is_closing else parent
-        block = self.make_block(parent, *([self.make_batch(parent, items, lane=lane)] if items else []))
+        if parent.is_closing:
+            parent = make_base_header(parent, self.ledger.state.committee.size)
+        batches = [self.make_batch(parent, items, lane=lane)] if items else []
+        block = self.make_block(parent, *batches)
         decryption = self.ledger.begin(block)
         self.shares[block.header.height] = release_shares(decryption, PEERS)
         self.ledger.finish(decryption, self.shares[block.header.height])
@@ -149,12 +171,14 @@ class Network:
 
     def extend_encrypted(self, *earlier: bytes) -> FinalizedBlock:
         """Add a block with one encrypted transfer after other items, which uses the height as its nonce key."""
-        nonce_key, recipients = len(self.headers), get_recipients(self.genesis.committee)
+        nonce_key = len(self.headers)
+        recipients = get_recipients(self.genesis.committee)
         outer = make_outer(self.genesis, nonce_key=nonce_key)
         bundle = encrypt_message(pad(self.make_item(nonce_key=nonce_key)), outer, recipients)
         return self.extend(*earlier, samples.sign_bundle(bundle).item_bytes)
 
     def certify(self, commitment: Commitment, signers: Sequence[int] = SIGNERS) -> CommitmentCertificate:
+        """Return a commitment's certificate from the validators with these ids."""
         subject = commitment.epoch, commitment.height, commitment.digest
         return CommitmentCertificate(*subject, *self.sign_quorum(SignatureKind.COMMITMENT, *subject, signers))
 
@@ -165,7 +189,9 @@ class Network:
     def sign_digest(self, signer: int, kind: int, number: int, digest: bytes, epoch: int = 0) -> SignedDigest:
         """Return the signature of the validator with this id."""
         bitmap, (signature,) = self.sign_quorum(kind, epoch, number, digest, [signer])
-        return SignedDigest(kind, epoch, decode_signers(bitmap)[0], number, digest, signature)
+        return SignedDigest(
+            kind=kind, epoch=epoch, signer=decode_signers(bitmap)[0], number=number, digest=digest, signature=signature
+        )
 
     def vote(self, signer: int, height: int, **changes: Any) -> CommitmentVote:
         """Return a vote on the commitment of a height, to which `changes` apply."""
@@ -173,17 +199,23 @@ class Network:
         return CommitmentVote(signed.epoch, height, signed.digest, signed.signatures[0])
 
     def equivocate(self, signer: int, number: int = 7, rule: int = 1, epoch: int = 0) -> Equivocation:
-        first, second = (self.sign_digest(signer, EQUIVOCATIONS[rule][0], number, fill(i), epoch) for i in (1, 2))
+        """Return evidence that the validator with this id has signed two digests for one number."""
+        kind = EQUIVOCATIONS[rule][0]
+        first = self.sign_digest(signer, kind, number, fill(1), epoch)
+        second = self.sign_digest(signer, kind, number, fill(2), epoch)
         return Equivocation(rule, epoch, first.signer, number, (fill(1), first.signature), (fill(2), second.signature))
 
     def take_snapshot(self) -> tuple[SnapshotOffer, SnapshotChunk]:
         """Return the offer and the only chunk of the newest block's snapshot."""
-        data, height = encode(self.ledger.take_snapshot()), len(self.blocks)
+        data = encode(self.ledger.take_snapshot())
+        height = len(self.blocks)
         return SnapshotOffer(height, height, self.make_manifest(data, height)), SnapshotChunk(height, 0, data)
 
     def end_epoch(self, epoch: int, signers: Sequence[int] = SIGNERS, **changes: Any) -> EpochChange:
         """Return an epoch change without an L1 certificate. `changes` apply to its commitment."""
-        closing = next(each for each in self.ledger.commitments if each.is_closing and each.epoch == epoch)
+        closing = next(
+            commitment for commitment in self.ledger.commitments if commitment.is_closing and commitment.epoch == epoch
+        )
         closing = replace(closing, **changes)
         return EpochChange(closing, self.certify(closing, signers), self.ledger.get_committee(epoch + 1).validators)
 
@@ -198,6 +230,8 @@ class Network:
     def make_manifest(self, data: bytes, height: int, signers: Sequence[int] = SIGNERS) -> SnapshotManifest:
         """Return a manifest whose chain leads to the newest block of the snapshot's epoch."""
         header = self.headers[height]
-        commitments = tuple(each for each in self.ledger.commitments[height:] if each.epoch == header.epoch)
+        commitments = tuple(
+            commitment for commitment in self.ledger.commitments[height:] if commitment.epoch == header.epoch
+        )
         chain = CertifiedChain(commitments, self.certify(commitments[-1], signers))
         return SnapshotManifest(header, len(data), (hash_tagged(Tag.SNAPSHOT_CHUNK, data),), chain)

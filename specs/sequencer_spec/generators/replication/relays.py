@@ -14,10 +14,12 @@ from sequencer_spec.evidence import Equivocation
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import DIFFER, leg, op, put
 from sequencer_spec.generators.inbox import certify, checkpoint, deposit
+from sequencer_spec.generators.obligations import GRACE_MS, containing
 from sequencer_spec.generators.replication.members import read_l1
 from sequencer_spec.generators.replication.network import ME
 from sequencer_spec.generators.replication.rollups import ALPHA, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
 from sequencer_spec.generators.replication.scenario import ALL, Rows, Scenario
+from sequencer_spec.generators.replication.steps import describe_item
 from sequencer_spec.generators.samples import CAROL, fill, get_key, make_transaction, sign_as_sender
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import EvidenceMessage
@@ -205,7 +207,7 @@ def _take_turns() -> Rows:
 
     s = RollupScenario("lane").skip(3)
     candidates = [RootAttestation(OWN, height, 1, fill(byte), fill(1)) for height in range(1, 6) for byte in range(30)]
-    roots = {each.height: each for each in candidates if _get_rank(each.digest) == 1}
+    roots = {candidate.height: candidate for candidate in candidates if _get_rank(candidate.digest) == 1}
     s.gossip(roots[1], roots[3], roots[2]).idle(2).expect_lane(s.certify(roots[3]))
     yield "Only the latest roots are added", "A13.9", s
     s = RollupScenario("lane").skip(3).gossip(roots[4]).idle(3).expect_lane(s.certify(roots[4]))
@@ -280,7 +282,7 @@ def _start_inbox(rank: int) -> tuple[RollupScenario, list[bytes]]:
     """Return a validator that has executed the first of some entries, a deposit, and has this rank for the next."""
     evm = {"vm": "evm", "kind": RollupKind.EMBEDDED, "state": (), "executors": (), "chain_id": 901}
     deposits = (deposit(OWN, make_transaction().sender, 10**9 + number) for number in range(99))
-    first = next(each for each in deposits if _get_rank(extend_hash(ZERO_DIGEST, [each])) == rank)
+    first = next(entry for entry in deposits if _get_rank(extend_hash(ZERO_DIGEST, [entry])) == rank)
     s = RollupScenario("lane", evm, has_l1=True)
     return s.block(_make_inbox_item(s, [first])), [first, *(checkpoint(epoch, 1) for epoch in range(65))]
 
@@ -331,6 +333,7 @@ def _relay_inbox() -> Rows:
             *[payment] * (not lags)
         )
         if lags:
+            s.forbid("B4.12", lane=containing(describe_item(payment)))
             s.step(l1_changed=True, merge=True) if count == 1 else s.deliver(
                 s.extend(_make_inbox_item(s, entries[:33], 1)), merge=True
             )
@@ -355,12 +358,15 @@ def _accuse() -> Rows:
 
     for signer in ALL:
         s = RollupScenario("lane", epoch_ms=5_000)
-        evidence, account = s.network.equivocate(signer), s.genesis.committee.validators[signer].account
+        evidence = s.network.equivocate(signer)
+        account = s.genesis.committee.validators[signer].account
         items = [accuse(s, evidence)] * (signer != ME)
         s.receive(0, EvidenceMessage(s.network.equivocate(ME, 8))).receive(0, EvidenceMessage(evidence), wait=STEP_MS)
         s.idle(_get_rank(account)).expect_lane(*items).idle(
             5 - _get_rank(account) + max(1, _get_rank(account, 1))
         ).expect_lane(*items)
+        if items:
+            s.wait(GRACE_MS).require("K3.6", lane=containing(describe_item(items[0])))
         name = f"Validator {signer} is accused by rank in each epoch" if items else "A validator does not accuse itself"
         yield name, "K3.6", s
 

@@ -74,7 +74,7 @@ def _replay() -> Rows:
         blocks = [*n.grow(4), n.extend(b"item")]
         s = start_follower(n, "").respond(0, *blocks[:3], epoch_change=n.end_epoch(0)).wait(10)
         s.respond(0, *strip_batches(blocks[3:])).step(restart=True).expect(height=4)
-        final = [[each.view, to_hex(each.digest)] for each in (make_base_header(n.headers[3], 4), *n.headers[4:])]
+        final = [[header.view, to_hex(header.digest)] for header in (make_base_header(n.headers[3], 4), *n.headers[4:])]
         s.step(connect=3, final=final).expect(is_final=True).receive(ALL, NO_OFFER)
         yield (
             f"A node that has stored no finalization of its epoch restarts from {subject}",
@@ -114,7 +114,9 @@ def _replay() -> Rows:
 
 def _confirm_lane() -> Rows:
     n = Network(epoch_ms=2_000)
-    item, blocks, ahead = n.make_item(), n.grow(3), Have(((ME, 1, fill(9)),), (0,) * 4, ())
+    item = n.make_item()
+    blocks = n.grow(3)
+    ahead = Have(((ME, 1, fill(9)),), (0,) * 4, ())
     s = _submit(start_member(n, "lane").step(restart=True), item).hello(0).hello(1, have=ahead).wait(200).expect_lane()
     yield "No batch is created until a quorum has reported no unknown one", "D3.3", s.greet(2).expect_lane(item)
 
@@ -151,7 +153,8 @@ def _confirm_lane() -> Rows:
     yield "A validator signs nothing in an epoch below that of its vote log", "E6.8", s.expect("commitment_vote 3 *")
 
     n = Network()
-    first, second = n.make_item(), n.make_item(sequence=1)
+    first = n.make_item()
+    second = n.make_item(sequence=1)
     s = _submit(start_member(n), first).receive(1, n.make_batch(n.genesis.header, [b"item"], lane=1)).step(restart=True)
     s.hello(0, finalized_height=8).respond(0, n.extend(first, lane=ME)).expect_voting(True).step(restart=True).greet(
         0, 1
@@ -160,7 +163,8 @@ def _confirm_lane() -> Rows:
     yield "A validator continues its lane after restarts before and after its batch is ordered", "R1.3", s
 
     n = Network(epoch_ms=2_000)
-    first, second = n.make_item(), n.make_item(sequence=1)
+    first = n.make_item()
+    second = n.make_item(sequence=1)
     s = _submit(start_member(n), first).finalize(n.extend(first, lane=ME))
     _submit(s, second).step(restart=True).finalize(n.extend()).receive(0, n.certify_height(2)).greet(0, 1)
     s.expect_voting(True).finalize(n.extend(second, lane=ME)).expect(height=3)
@@ -201,7 +205,8 @@ def _stop_signing() -> Rows:
             n = Network(epoch_ms=epoch_ms, retain_heights=4)
             n.grow(3)
             n.extend(b"item", lane=lane)
-            (offer, chunk), s = n.take_snapshot(), start_member(n, "commitment_vote").reveal_history()
+            offer, chunk = n.take_snapshot()
+            s = start_member(n, "commitment_vote").reveal_history()
             if epoch_ms == 3_000:
                 s.receive(0, EpochChanges((n.end_epoch(0),)))
             s.hello((0, 1), finalized_height=4).receive(PEERS, offer).receive(0, chunk).expect(height=4)
@@ -335,7 +340,8 @@ def _outlast_members() -> Rows:
     yield "A validator replays the items of a lane that the next committee lacks", "R1", s.expect(height=3)
 
     n = Network(epoch_ms=1_000)
-    first, second = n.extend(), n.extend(b"item")
+    first = n.extend()
+    second = n.extend(b"item")
     s = start_member(n).receive(0, EpochChanges((n.end_epoch(0), n.end_epoch(1))))
     s.finalize(first).finalize(*strip_batches([second]))
     for peer in PEERS:
@@ -385,7 +391,8 @@ def _lag_by_many_epochs() -> Rows:
     blocks = n.grow(2)
     changes = [n.end_epoch(0), n.end_epoch(1)]
     for epoch in range(2, 514):
-        last, validators = changes[-1].commitment, changes[-1].next_validators
+        last = changes[-1].commitment
+        validators = changes[-1].next_validators
         following = make_committee(n.genesis.hash, epoch + 1, validators).digest
         closing = replace(last, epoch=epoch, height=epoch + 1, parent=last.digest, time_ms=last.time_ms + 1_000)
         closing = replace(closing, validators_hash=last.next_validators_hash, next_validators_hash=following)

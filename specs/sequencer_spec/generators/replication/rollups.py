@@ -9,7 +9,7 @@ from typing import Any, Self
 
 from sequencer_spec.attestation.attester import Seat
 from sequencer_spec.attestation.lists import ListId, group_undecided
-from sequencer_spec.attestation.prediction import Walk
+from sequencer_spec.attestation.prediction import predict_verdicts
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
 from sequencer_spec.generators.case import to_hex
@@ -43,7 +43,10 @@ from sequencer_spec.types.directory import ExecutorKey, compute_possession_bytes
 from sequencer_spec.types.genesis import Rollup, RollupKind, Security
 from sequencer_spec.types.primitives import Digest
 
-ALPHA, OWN, OTHER, NEW = 1, 2, 3, 4
+ALPHA = 1
+OWN = 2
+OTHER = 3
+NEW = 4
 OPTIMISTIC = {"gas_per_second": 4_000_000, "security": Security.OPTIMISTIC}
 STEP_MS = 50
 """The time after each step, in which a node sends its next request or batch."""
@@ -82,7 +85,9 @@ class RollupScenario(Scenario):
             observe,
             **(MEMBER if self._is_member else seat),
         )
-        self.state, self._items, self._sequences = self.network.ledger.state, list[bytes](), Counter[bytes]()
+        self.state = self.network.ledger.state
+        self._items = list[bytes]()
+        self._sequences = Counter[bytes]()
         self._list_ids: dict[tuple[int, Digest], ListId] = {}
         self._revisions: dict[ListId, dict[tuple[BundleVerdict, ...], int]] = {}
         self._known: set[str] = set()
@@ -119,16 +124,16 @@ class RollupScenario(Scenario):
         )
         self._sequences[payer] += 1
         if within:
-            bundle = replace(bundle, legs=tuple(each if each.gas else self._declare(bundle, each) for each in legs))
+            bundle = replace(bundle, legs=tuple(part if part.gas else self._declare(bundle, part) for part in legs))
         self._items.append(sign_bundle(bundle).item_bytes)
         return bundle.id
 
-    def _declare(self, bundle: Bundle, each: Leg) -> Leg:
+    def _declare(self, bundle: Bundle, part: Leg) -> Leg:
         keys = (
-            read_access(replace(bundle, legs=(each,)), replace(self.state.rollups, external=frozenset()))[each.rollup]
+            read_access(replace(bundle, legs=(part,)), replace(self.state.rollups, external=frozenset()))[part.rollup]
             or {}
         )
-        return replace(each, access=tuple((key, WRITE if keys[key] else READ) for key in sorted(keys)))
+        return replace(part, access=tuple((key, WRITE if keys[key] else READ) for key in sorted(keys)))
 
     def set_key(self, rollup: int, key: str) -> None:
         """Put an item in the next block that gives seat 0 a new key."""
@@ -139,7 +144,8 @@ class RollupScenario(Scenario):
 
     def extend(self, *items: bytes | Attestation | BundleVerdict) -> FinalizedBlock:
         """Return the next block, which has the added bundles and then these items or certificates."""
-        added, self._items = self._items, []
+        added = self._items
+        self._items = []
         block = self.network.extend(
             *added, *(item if isinstance(item, bytes) else self.certify(item) for item in items)
         )
@@ -151,7 +157,8 @@ class RollupScenario(Scenario):
         self, *blocks: FinalizedBlock, certified: int = 0, head: HeadProof | None = None, **options: Any
     ) -> Self:
         """Pass blocks to the node, with the end of their epoch and perhaps the certificate of a height."""
-        n, last = self.network, blocks[-1].header
+        n = self.network
+        last = blocks[-1].header
         change = n.end_epoch(last.epoch) if last.is_closing else None
         if not self._is_member:
             response = SyncResponse(
@@ -208,8 +215,8 @@ class RollupScenario(Scenario):
 
     def predict(self, bundle: Digest, rollup: int = OWN, *known: BundleVerdict) -> BundleVerdict:
         """Return the verdict of an executor that believes these verdicts."""
-        verdicts = Walk(self.state, rollup, known, self.node.client).verdicts
-        return next(each for each in verdicts if each.bundle_id == bundle)
+        verdicts = predict_verdicts(self.state, rollup, known, self.node.client)
+        return next(verdict for verdict in verdicts if verdict.bundle_id == bundle)
 
     def make_list(self, *verdicts: BundleVerdict) -> VerdictList:
         """Return the list of some verdicts. It has the next revision of their part, unless it was made before."""
@@ -221,7 +228,7 @@ class RollupScenario(Scenario):
         """Return the votes of some seats, by default those of the last ones that form a threshold."""
         if isinstance(attestation, BundleVerdict):
             attestation = self.make_list(attestation)
-        rollup = self.state.genesis.get_rollup(attestation.rollup)
+        rollup = self.state.amended_genesis.get_rollup(attestation.rollup)
         chosen = seats or range(len(rollup.executors))[-rollup.executor_threshold :]
         return [
             Seat(rollup.id, seat, get_seed(f"{rollup.name}-{'abc'[seat]}")).sign(self.genesis.hash, attestation)
@@ -233,7 +240,9 @@ class RollupScenario(Scenario):
 
     def gossip(self, *entries: ExecutorVote | Attestation | BundleVerdict, **options: Any) -> Self:
         """Deliver one message. An attestation or a verdict stands for the votes of its certificate."""
-        votes = [vote for each in entries for vote in ([each] if isinstance(each, ExecutorVote) else self.sign(each))]
+        votes = [
+            vote for entry in entries for vote in ([entry] if isinstance(entry, ExecutorVote) else self.sign(entry))
+        ]
         return self.step(votes=[*map(to_wire, votes)], wait=STEP_MS, **options)
 
     def expect_verdicts(self, *yes: Digest, no: Sequence[Digest] = ()) -> Self:

@@ -10,6 +10,7 @@ from typing import Any, Self, TypeAlias
 
 from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello, write_message
+from sequencer_spec.generators.obligations import ObligationRecorder
 from sequencer_spec.generators.replication.network import ME, Network, get_l1_key
 from sequencer_spec.generators.replication.steps import Run, describe_item
 from sequencer_spec.generators.samples import get_decryption_key, get_seed, to_wire
@@ -28,23 +29,30 @@ MEMBER = {
 """The input that makes the node a validator."""
 
 
-class Scenario:
+class Scenario(ObligationRecorder):
     """One case. The options are further fields of its input."""
 
     def __init__(self, network: Network, observe: str, **options: Any) -> None:
-        self.network, self.genesis = network, network.genesis
+        super().__init__()
+        self.network = network
+        self.genesis = network.genesis
         self.input: Json = {"genesis": to_wire(self.genesis), "start_ms": 0, "observe": observe.split(), **options}
         self.input["steps"] = []
         self._run = Run(self.input)
-        self._result, self.is_negative = self._run.start, False
+        self._result = self._run.start
+        self.is_negative = False
 
     def step(self, **step: Any) -> Self:
+        """Add a step with these fields and perform it."""
         self.input["steps"].append(step)
         self._result = self._run.step(step) or {}
+        if self._result:
+            self._last_result += 1
         self.is_negative |= "banned" in self._result or "alarm" in self._result
         return self
 
     def receive(self, peers: int | Sequence[int], message: Any, **options: Any) -> Self:
+        """Deliver a message from one peer or from several."""
         text = abbreviate(write_message(message))
         senders = [peers] if isinstance(peers, int) else list(peers)
         if len(senders) == 1 and self._run.take_request(senders[0], message):
@@ -52,6 +60,7 @@ class Scenario:
         return self.step(comment=type(message).__name__, message=text, **{"from": senders}, **options)
 
     def hello(self, peer: int | Sequence[int], **changes: Any) -> Self:
+        """Deliver the HELLO of a peer at the genesis, to which `changes` apply."""
         return self.receive(peer, replace(make_first_hello(self.genesis), **changes))
 
     def greet(self, *peers: int, **options: Any) -> Self:
@@ -77,14 +86,15 @@ class Scenario:
         return self.step(wait=3_000, observe=["voting"]).expect(voting=is_voting)
 
     def expect_lane(self, *items: bytes) -> Self:
+        """Check the items that the last step added to the node's lane."""
         return self.expect(lane=sorted(map(describe_item, items)))
 
     def expect_published(self, *prefixes: str) -> Self:
+        """Check that the descriptions of what the last step published begin with these glob patterns."""
         actual = self._result.get("published", [])
         assert len(actual) == len(prefixes), (prefixes, actual)
-        assert all(fnmatchcase(each, f"{prefix}*") for each, prefix in zip(actual, sorted(prefixes), strict=True)), (
-            actual
-        )
+        for description, prefix in zip(actual, sorted(prefixes), strict=True):
+            assert fnmatchcase(description, f"{prefix}*"), actual
         return self
 
     def respond(self, peer: int, *blocks: FinalizedBlock, **fields: Any) -> Self:
@@ -97,6 +107,7 @@ class Scenario:
         return self.step(finalize=[*map(to_wire, prove_by_last(blocks))])
 
     def wait(self, duration_ms: int) -> Self:
+        """Let time pass."""
         return self.step(wait=duration_ms)
 
     def expect(self, *sent: str, **fields: Any) -> Self:
@@ -145,4 +156,8 @@ def prove_by_last(blocks: Sequence[FinalizedBlock]) -> list[FinalizedBlock]:
 
 def collect_cases(groups: Iterable[Rows]) -> list[Case]:
     """Return the cases of all groups."""
-    return [Case(name, rules, s.input, s.is_negative) for group in groups for name, rules, s in group]
+    cases = []
+    for group in groups:
+        for name, rules, scenario in group:
+            cases.append(Case(name, rules, scenario.input, scenario.is_negative, scenario.obligations))
+    return cases

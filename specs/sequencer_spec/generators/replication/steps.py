@@ -113,10 +113,9 @@ DESCRIPTION = """
     """
 
 SUBMISSION_DESCRIPTION = """
-    I13 requires only that a resent bundle is ordered eventually, which no finite case can test. These cases assume
-    that a validator whose lane has room batches an admissible item within 1 s of a resend. That bound is an assumption
-    of the test and not a rule of the protocol, so a slower node can fail `batched` and still conform.
-    The cases also assume two choices that the protocol leaves open. A validator batches an item whose predecessors are
+    I13 requires that a resent bundle is ordered eventually. The obligations of these cases give a validator whose lane
+    has room 5 s to batch an admissible item. The exact outputs assume that it needs at most 1 s.
+    They also assume two choices that the protocol leaves open. A validator batches an item whose predecessors are
     in its lane without waiting for their execution, and some cases finalize that batch. It also keeps a batched item in
     its mempool until the item has expired or its sequence number is used, so that O5 forbids a second copy.
     Finally, they assume that items which wait for a predecessor do not delay others through gas pacing (O10), and that
@@ -151,7 +150,8 @@ EXECUTOR_DESCRIPTION = """
 
 
 def _read_settings(given: Json) -> Settings:
-    trust, seat = given.get("trust"), given.get("executor")
+    trust = given.get("trust")
+    seat = given.get("executor")
     return Settings(
         from_hex(given.get("secret_key", "")),
         from_hex(given.get("l1_key", "")),
@@ -174,12 +174,16 @@ class Run:
     """A node that has started."""
 
     def __init__(self, given: Json) -> None:
-        genesis, self._settings = _decode(given["genesis"], Genesis), _read_settings(given)
+        genesis = _decode(given["genesis"], Genesis)
+        self._settings = _read_settings(given)
         settings = replace(self._settings, secret_key=b"") if given.get("late_keys") else self._settings
         self.node = Node(genesis, settings, genesis.time_ms + given["start_ms"])
         self._asked: dict[type, set[int]] = {}
-        self._requests, self._submitted = 0, list[bytes]()
-        self._observed, self._reported_items, self._reported_evidence = given["observe"], 0, 0
+        self._requests = 0
+        self._submitted = list[bytes]()
+        self._observed = given["observe"]
+        self._reported_items = 0
+        self._reported_evidence = 0
         for peer in sorted(set(range(genesis.committee.size)) - {given.get("validator"), *given.get("offline", ())}):
             events.connect(self.node, peer)
             if settings.secret_key:
@@ -188,7 +192,8 @@ class Run:
 
     def step(self, step: Json) -> Json:
         """Perform a step and return its result, if it has one."""
-        node, result = self.node, {}
+        node = self.node
+        result = {}
         for peer in step.get("from", ()):
             if "if_requested" not in step or (peer, messages.GetEpochChanges(step["if_requested"])) in node.sent:
                 events.receive(node, peer, _decode(step["message"], None))
@@ -200,7 +205,7 @@ class Run:
             if node.index is not None and not step.get("merge"):
                 result["first"] = _describe(node.sent[0][1])[0]
         if "final" in step:
-            hello = next(each for _, each in reversed(node.sent) if isinstance(each, messages.Hello))
+            hello = next(message for _, message in reversed(node.sent) if isinstance(message, messages.Hello))
             result["is_final"] = [hello.finalized_view, to_hex(hello.finalized_digest)] in step["final"]
         events.on_finalized(node, [_decode(block, FinalizedBlock) for block in step.get("finalize", ())])
         self._apply_local_events(step)
@@ -225,9 +230,10 @@ class Run:
         match step:
             case {"submit": items}:
                 self._requests += step.get("repeat", 1)
-                genesis, self._submitted = node.ledger.state.genesis, [*map(_expand, items)]
+                genesis = node.ledger.state.amended_genesis
+                self._submitted = [*map(_expand, items)]
                 node.submitted += (
-                    each for each in self._submitted if not isinstance(check_item(each, genesis), Rejection)
+                    item for item in self._submitted if not isinstance(check_item(item, genesis), Rejection)
                 )
             case {"l1_changed": _}:
                 inbox.stop_bridge(node)
@@ -257,12 +263,15 @@ class Run:
             case {"rollup_state": _}:
                 state_sync.install(node)
             case {"client": status}:
-                node.client_chain.is_responding, node.client_chain.is_open = status == "ready", status != "failed"
+                node.client_chain.is_responding = status == "ready"
+                node.client_chain.is_open = status != "failed"
             case _:
                 pass
 
     def _report(self, observed: list[str]) -> Json:
-        node, sent, needed = self.node, dict[str, set[int]](), self.node.state_sync.needed_state
+        node = self.node
+        sent = dict[str, set[int]]()
+        needed = self.node.state_sync.needed_state
         for peer, message in node.sent:
             if isinstance(message, messages.SyncRequest):
                 self._asked[messages.SyncResponse] = {peer}
@@ -275,7 +284,9 @@ class Run:
         optional = {
             "alarm": node.has_alarm,
             "banned": sorted(node.banned),
-            "evidence": [to_hex(compute_evidence_id(each)) for each in node.evidence[self._reported_evidence :]],
+            "evidence": [
+                to_hex(compute_evidence_id(evidence)) for evidence in node.evidence[self._reported_evidence :]
+            ],
             "published": sorted(text for text in published if text.split()[0] in observed),
             "needs_state": needed and [needed[0], needed[1] and to_hex(needed[1])],
         }
@@ -284,7 +295,7 @@ class Run:
             "exceeded": [],
             "batched": sum((node.epoch.number, item) in node.lane for item in self._submitted),
             "stopped": node.is_closed and node.epoch.number == node.settings.last_epoch,
-            "answers": sum(isinstance(each, messages.Batches) for _, each in node.sent),
+            "answers": sum(isinstance(message, messages.Batches) for _, message in node.sent),
             "asked": sorted(node.peers) if node.waiting and node.decryption is None else [],
             "chunks": state_sync.count_first_requests(node),
             "announced": [tip.position for tip in node.newest_header.cut],
@@ -293,8 +304,11 @@ class Run:
             "voting": node.may_sign and not node.is_paused,
             "connections": "connections" in observed and epochs.list_connections(node),
         }
-        node.sent, node.banned, node.published = [], set(), []
-        self._reported_items, self._reported_evidence = len(node.lane), len(node.evidence)
+        node.sent = []
+        node.banned = set()
+        node.published = []
+        self._reported_items = len(node.lane)
+        self._reported_evidence = len(node.evidence)
         return {
             "height": node.head.height,
             "commitment": to_hex(node.commitment.digest),
@@ -321,7 +335,8 @@ def describe_item(item: bytes) -> str:
 
 def _describe_entry(entry: ExecutorVote | Bundle) -> list[str]:
     if isinstance(entry, Bundle):
-        content, text = decode(entry.legs[0].entries[0], UploadContent), "announcement"
+        content = decode(entry.legs[0].entries[0], UploadContent)
+        text = "announcement"
         if not isinstance(content, Announcement):
             text = f"challenge {content.index}" if isinstance(content, Challenge) else "assertion"
             text += f" {_hash(encode(content.assertion))}"

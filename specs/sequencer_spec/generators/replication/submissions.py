@@ -16,6 +16,7 @@ from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.encrypted_bundles import encrypt_message, get_recipients, make_outer
 from sequencer_spec.generators.execution.scenario import leg, op, put
 from sequencer_spec.generators.inbox import certify, deposit
+from sequencer_spec.generators.obligations import GRACE_MS
 from sequencer_spec.generators.replication.members import send_shares
 from sequencer_spec.generators.replication.network import ME, Network
 from sequencer_spec.generators.replication.rollups import OPTIMISTIC, OWN, make_external
@@ -87,10 +88,18 @@ def _order(s: Scenario, *items: bytes, lane: int = 0) -> Scenario:
     return s.receive(0, s.network.certify_height(block.header.height)).expect(height=block.header.height)
 
 
-def _resend(s: Scenario, items: Sequence[bytes]) -> Scenario:
-    """Submit each item, require it in the lane, and order it."""
+def _resend(s: Scenario, items: Sequence[bytes], *, is_owed: bool = True) -> Scenario:
+    """Submit each item, expect it in the lane, and order it.
+
+    Every node owes that outcome, unless `is_owed` is false or the case has finalized a batch of this node's making.
+    """
+    has_own_batch = any(batch.header.lane == ME for block in s.network.blocks for batch in block.batches)
     for item in items:
-        _order(_submit(s, item, observe=["batched"]).expect(batched=1), item)
+        if is_owed and not has_own_batch:
+            _submit(s.begin_period(), item, observe=["batched"], wait=GRACE_MS).require(RULE, batched=1)
+        else:
+            _submit(s, item, observe=["batched"])
+        _order(s.expect(batched=1), item)
         assert s.network.ledger.state.decisions, "the item must be admissible"
     return s
 
@@ -139,13 +148,15 @@ def _resend_bundles() -> Rows:
 
     n = Network()
     block = n.extend_encrypted()
-    (encrypted,), plain = decode_payload(block.batches[0].payload), n.make_item(nonce_key=1, sequence=1)
+    (encrypted,) = decode_payload(block.batches[0].payload)
+    plain = n.make_item(nonce_key=1, sequence=1)
     s = _submit(_submit(_start(n), encrypted, observe=["batched"]).expect(batched=1), plain)
     send_shares(s.finalize(block), n, 1, 0, 1)
     yield "An encrypted bundle and its plain successor are batched", RULE, _resend(s, [plain])
 
     n = Network(epoch_ms=1_000, lane_window=1)
-    first, item = n.make_item(nonce_key=1), n.make_item()
+    first = n.make_item(nonce_key=1)
+    item = n.make_item()
     s = _order(_submit(_submit(start_member(n), first), item, n.make_item(sequence=2)), first).wait(100)
     yield (
         "A bundle that is resent in the next epoch enters the new lane",
@@ -154,7 +165,8 @@ def _resend_bundles() -> Rows:
     )
 
     n = Network(lane_window=1)
-    first, second = n.make_item(valid_until=n.genesis.time_ms // 1_000 + 1), n.make_item(sequence=1)
+    first = n.make_item(valid_until=n.genesis.time_ms // 1_000 + 1)
+    second = n.make_item(sequence=1)
     s = _submit(_submit(start_member(n), first), second).wait(1_000)
     _order(s, first, lane=ME).receive(0, Have((), (0, 0, 0, 1), ()))
     yield "A bundle that has found the lane full is batched later", RULE, _resend(s, [second])
@@ -170,17 +182,25 @@ def _resend_transactions() -> Rows:
         entries = tuple(deposit(OWN, make_transaction(name).sender, 10**12) for name in ("alice", "bob"))
         return _order(_start(n), certify(n.genesis.hash, InboxBody(0, 0, ZERO_DIGEST, entries, ()), ("v0", "v1", "v2")))
 
-    s, terms = start(), EvmTerms(2**32 - 1)
+    s = start()
+    terms = EvmTerms(2**32 - 1)
     legs = bind(terms, make_transaction(nonce=1), make_transaction("bob", nonce=1), network_id=s.genesis.network_id)
-    items = [_pay("alice", 0), _pay("bob", 0), encode((7, terms, [each.raw for each in legs])), _pay("bob", 2)]
+    items = [
+        _pay("alice", 0),
+        _pay("bob", 0),
+        encode((7, terms, [transaction.raw for transaction in legs])),
+        _pay("bob", 2),
+    ]
     _submit(s, *reversed(items[2:]))
-    yield "An Ethereum bundle is batched after the predecessors of all its legs", RULE, _resend(s, items)
+    yield "An Ethereum bundle is batched after the predecessors of all its legs", RULE, _resend(s, items, is_owed=False)
 
-    s, delegation = start(), sign_as_sender(make_delegation(authorize()))
+    s = start()
+    delegation = sign_as_sender(make_delegation(authorize()))
     items = [encode((7, EvmTerms(0), [delegation.raw])), _pay("bob", 1)]
     yield "A delegation and the next transaction of its account are batched", RULE, _resend(s, items)
 
-    s, dearer = start(), _pay("alice", 0, value=6 * 10**20)
+    s = start()
+    dearer = _pay("alice", 0, value=6 * 10**20)
     _order(
         _order(_submit(_submit(s, _pay("alice", 0)), later := _pay("alice", 1, value=6 * 10**20)), dearer),
         _pay("alice", 0),
@@ -216,7 +236,11 @@ def _gossip() -> Rows:
     yield "A full node does not publish gossiped bundles again", "p2p#items.7", s
 
     s = start_member(Network(), "gossiped exceeded").step(gossip=[*map(to_hex, [*items, *items, b"item"])])
-    yield "A gossiped bundle is batched once a client submits it", f"{RULE} p2p#items.7", _resend(s, items)
+    yield (
+        "A gossiped bundle is batched once a client submits it",
+        f"{RULE} p2p#items.7",
+        _resend(s, items, is_owed=False),
+    )
 
     s = start_member(Network(), "lane").step(gossip=[to_hex(items[0])], wait=5_000, observe=[])
     _submit(s, items[0], observe=[]).step(gossip=[to_hex(items[0])], wait=5_000).expect_lane()
@@ -284,7 +308,8 @@ def _edit_nonces() -> Rows:
 def _encrypt_for_many() -> Rows:
     n = Network(size=24)
     bundle = encrypt_message(pad(n.make_item()), make_outer(n.genesis), get_recipients(n.genesis.committee))
-    s = _submit(start_member(n, "batched"), sign_bundle(bundle).item_bytes).expect(batched=1)
+    s = _submit(start_member(n, "batched"), sign_bundle(bundle).item_bytes, wait=GRACE_MS)
+    s.expect(batched=1).require(RULE, batched=1)
     yield "An encrypted bundle is batched although a block admits fewer than one per validator", RULE, s
 
 
@@ -306,10 +331,15 @@ def _open_gaps() -> Rows:
 
     n = Network(has_l1=True, rollups=[DATA, replace(EVM, id=OWN + 1, name="other")])
     entries = tuple(deposit(OWN + 1, make_transaction(name).sender, 10**12) for name in ("alice", "bob"))
-    s, terms = Scenario(n, "exceeded responses", without_gossip=True).receive(ALL, NO_OFFER), EvmTerms(2**32 - 1)
+    s = Scenario(n, "exceeded responses", without_gossip=True).receive(ALL, NO_OFFER)
+    terms = EvmTerms(2**32 - 1)
     _fill_gapped(_sync(s, certify(n.genesis.hash, InboxBody(0, 0, ZERO_DIGEST, entries, ()), ("v0", "v1", "v2"))))
     legs = bind(terms, make_transaction(), make_transaction("bob"), network_id=n.genesis.network_id)
-    _submit(s, encode((7, terms, [each.raw for each in legs])), _pay("bob", 1, data=bytes(60_000), gas=700_000))
+    _submit(
+        s,
+        encode((7, terms, [transaction.raw for transaction in legs])),
+        _pay("bob", 1, data=bytes(60_000), gas=700_000),
+    )
     _submit(s, _pay("alice", 0, max_fee=2 * make_transaction().max_fee), wait=0)
     yield "Transactions stay within the bound on gaps when a replacement removes their predecessor", "I11.1", s
 

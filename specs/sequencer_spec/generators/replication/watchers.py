@@ -8,6 +8,7 @@ from typing import Any
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.security.execution import make_true_assertion
 from sequencer_spec.generators.execution.scenario import leg, op, put
+from sequencer_spec.generators.obligations import containing
 from sequencer_spec.generators.replication.rollups import OPTIMISTIC, OWN, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows
 from sequencer_spec.generators.samples import fill, get_key, get_seed, make_bundle
@@ -22,7 +23,7 @@ DEPOSIT = 5_000_000
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_assert, _challenge, _postpone, _bid, _skip_steps):
+    for group in (_assert, _challenge, _meet_obligations, _postpone, _bid, _skip_steps):
         yield from group()
 
 
@@ -43,7 +44,7 @@ def _start(observe: str, spare: int = 10**9, **parameters: Any) -> RollupScenari
 def _lie(s: RollupScenario, *indices: int, segment: int = 0) -> Assertion:
     true = make_true_assertion(s.state, OWN, segment)
     return replace(
-        true, results=tuple(Applied(fill(9)) if i in indices else each for i, each in enumerate(true.results))
+        true, results=tuple(Applied(fill(9)) if i in indices else result for i, result in enumerate(true.results))
     )
 
 
@@ -116,7 +117,8 @@ def _challenge() -> Rows:
 
     for lag, parts in ((8, ["upload 0 * announcement"]), (9, ["upload 0 * announcement", "upload 1 * challenge 0"])):
         s = _start("upload", max_delivery_lag=2)
-        block, _ = s.extend(_lie(s, 0)), s.network.grow(lag)
+        block = s.extend(_lie(s, 0))
+        s.network.grow(lag)
         name = f"A watcher that lags by {lag} blocks publishes {len(parts)} of its 2 parts"
         yield name, "W13.1", s.deliver(block, certified=3 + lag).expect_published(*parts)
 
@@ -138,6 +140,19 @@ def _challenge() -> Rows:
     s.extend()
     s.install_snapshot().block(_lie(s, 1)).expect_published("upload 0 * announcement")
     yield "A watcher keeps its steps across a snapshot that skips none", "W13.1 W13.2", s
+
+
+def _meet_obligations() -> Rows:
+    s = _start("upload", challenge_ms=4_000).idle(8)
+    s.require("W13.4", published=containing("upload * assertion *"))
+    yield "A watcher asserts for seats that stay silent", "W13.4", s
+
+    for subject, rules in (("", "W13.1"), (" after a restart", "W13.1 W13.2")):
+        s = _start("upload", challenge_ms=10_000)
+        if subject:
+            s.step(restart=True)
+        s.block(_lie(s, 1, 2)).idle(8).require(rules, published=containing("upload * challenge 1 *"))
+        yield f"A watcher challenges the first false result within the window{subject}", rules, s
 
 
 def _postpone() -> Rows:

@@ -58,7 +58,8 @@ class L1:
     """The contract, and the changes in balances that the current call has caused."""
 
     def __init__(self, given: Json) -> None:
-        address, committee_hash = from_hex(given["contract"]), from_hex(given["committee_hash"])
+        address = from_hex(given["contract"])
+        committee_hash = from_hex(given["committee_hash"])
         self.contract = model.Contract(given["chain_id"], address, committee_hash, given["freeze_delay"])
         self.rejection = ""
         """Why the latest call was rejected, if it was."""
@@ -67,7 +68,8 @@ class L1:
 
     def run(self, call: Json) -> Json:
         """Make a call and return its result."""
-        before, self._balances = self._read_views(), Counter()
+        before = self._read_views()
+        self._balances = Counter()
         for _ in range(call.get("count", 1)):
             callback = call.get("callback")
             self._callbacks = {from_hex(callback["address"]): from_hex(callback["data"])} if callback else {}
@@ -86,7 +88,7 @@ class L1:
             if recipient in self._callbacks:
                 self._call(recipient, 0, time, self._callbacks.pop(recipient))
 
-        function, types = next(each for name, each in _FUNCTIONS.items() if _get_selector(name) == data[:4])
+        function, types = next(entry for name, entry in _FUNCTIONS.items() if _get_selector(name) == data[:4])
         saved = deepcopy(vars(self.contract)), self._balances.copy()
         self._transfer(sender, self.contract.address, wei)
         try:

@@ -81,7 +81,8 @@ def _accept() -> Rows:
         s.anchor(count=3, ether_total=total, refused="wrong total")
     yield "The total must be the sum of the covered deposits", "B2.4", s.anchor(count=15)
 
-    s, following = Scenario(), Committee("w")
+    s = Scenario()
+    following = Committee("w")
     s.post(committee=following, refused="wrong committee").anchor(next_committee_hash=following.hash)
     s.post(refused="wrong committee").post(committee=following)
     yield "Each checkpoint names the committee that signs the next", "B2.5", s
@@ -150,9 +151,11 @@ def _pay() -> Rows:
         s.claim("withdraw", CLAIMS, 0, "wrong root", **{field: _change(getattr(CLAIMS[0], field))})
     yield "A claim with any altered field is rejected", "B6.1", s
 
-    leaf, path = Leaf(*astuple(CLAIMS[2])), ClaimProof.build(CLAIMS, 2).path
+    leaf = Leaf(*astuple(CLAIMS[2]))
+    path = ClaimProof.build(CLAIMS, 2).path
     for position, subject in enumerate(("first", "middle", "last")):
-        s, step = _fund(), path[position]
+        s = _fund()
+        step = path[position]
         for changed in (
             step._replace(digest=fill(7)),
             step._replace(total=step.total + 1),
@@ -166,7 +169,7 @@ def _pay() -> Rows:
 
     path = Sibling(fill(7), 2**127, False), Sibling(fill(8), 2**127 + 100 - leaf.amount, False)
     below = compute_root(leaf, path[:1])
-    root = sha256(b"\1" + below.digest + below.total.to_bytes(16) + fill(8) + path[1].total.to_bytes(16)).digest()
+    root = sha256(b"\1" + below.digest + below.sum.to_bytes(16) + fill(8) + path[1].total.to_bytes(16)).digest()
     s = Scenario().deposit(100).anchor(ether_root=root).call("withdraw", leaf, path, refused="sum overflow")
     yield "A path whose sum wraps around to the total is rejected", "B6.1", s
 
@@ -244,7 +247,7 @@ def _hand_over() -> Rows:
 
     s = _fund()
     changes: list[dict[str, Any]] = [{"chain_id": 1}, {"address": BOB}, {"epochs": 0}, {"epochs": 2}]
-    digests = [hash_approval(replace(s.contract, **each), fill(9), successor.hash) for each in changes]
+    digests = [hash_approval(replace(s.contract, **change), fill(9), successor.hash) for change in changes]
     digests += [hash_approval(s.contract, fill(8), successor.hash), hash_approval(s.contract, fill(9), fill(8))]
     for digest in digests:
         s.hand_over(successor, digest=digest, refused="wrong signature")

@@ -41,15 +41,17 @@ class Committee:
 
     def sign(self, digest: bytes, signers: Sequence[int], keys: Sequence[int] | None = None) -> tuple[Any, ...]:
         """Return the members, the bitmap of `signers`, and the signatures of `keys`, by default the same members."""
-        signatures = (sign_l1_digest(self.keys[each], digest) for each in (signers if keys is None else keys))
-        return self.members, sum(1 << each for each in signers), b"".join(signatures)
+        signatures = (sign_l1_digest(self.keys[signer], digest) for signer in (signers if keys is None else keys))
+        return self.members, sum(1 << signer for signer in signers), b"".join(signatures)
 
 
 class Scenario:
     """One case. The option `refused` of a call is the model's reason for rejecting it."""
 
     def __init__(self, powers: Sequence[int] = (1, 1, 1, 1)) -> None:
-        self.committee, self.time, self.is_negative = Committee("v", powers), 1_700_000_000, False
+        self.committee = Committee("v", powers)
+        self.time = 1_700_000_000
+        self.is_negative = False
         self.input: Json = {
             "chain_id": 31_337,
             "deployer": to_hex(DEPLOYER),
@@ -75,7 +77,9 @@ class Scenario:
         """Add a call. The account `reenters` repeats it when it is paid."""
         data = encode_call(name, *arguments)
         call: Json = {"text": f"{name}: {refused or 'accepted'}", "from": to_hex(sender), "value": str(wei)}
-        call |= {"time": self.time, "data": to_hex(data)} | ({"count": count} if count > 1 else {})
+        call |= {"time": self.time, "data": to_hex(data)}
+        if count > 1:
+            call["count"] = count
         if reenters:
             call["callback"] = {"address": to_hex(reenters), "data": to_hex(data), "code": to_hex(_assemble(data))}
         self.input["calls"].append(call)
@@ -85,6 +89,7 @@ class Scenario:
         return self
 
     def wait(self, seconds: int) -> Scenario:
+        """Let time pass before the next call."""
         self.time += seconds
         return self
 
@@ -100,10 +105,18 @@ class Scenario:
 
     def make_checkpoint(self, claims: Sequence[Claim] = (), count: int | None = None, **changes: Any) -> Checkpoint:
         """Return the next checkpoint, which covers `count` entries or all of them."""
-        contract, covered = self.contract, self.contract.entries[:count]
-        tree = compute_sum_root(claims).digest, sum_deposits(covered)
-        inbox = len(covered), extend_hash(ZERO_DIGEST, covered)
-        checkpoint = Checkpoint(contract.epochs, contract.height + 10, fill(1), *tree, *inbox, self.committee.hash)
+        contract = self.contract
+        covered = self.contract.entries[:count]
+        checkpoint = Checkpoint(
+            epoch=contract.epochs,
+            height=contract.height + 10,
+            commitment=fill(1),
+            ether_root=compute_sum_root(claims).digest,
+            ether_total=sum_deposits(covered),
+            inbox_count=len(covered),
+            inbox_hash=extend_hash(ZERO_DIGEST, covered),
+            next_committee_hash=self.committee.hash,
+        )
         return checkpoint._replace(**changes)
 
     def post(
@@ -134,6 +147,7 @@ class Scenario:
         return self.wait(FREEZE_DELAY).call("freeze")
 
     def refund(self, index: int, **options: Any) -> Scenario:
+        """Ask for the refund of the inbox entry with this index."""
         return self.call("refund", index, self.contract.entries[index], **options)
 
     def hand_over(
@@ -153,5 +167,7 @@ class Scenario:
 def _assemble(data: bytes) -> bytes:
     """Return EVM code that calls its caller with the data, but only once per transaction."""
     size = f"{len(data):04x}"
-    stop_if_flagged, set_flag, load_data = "5f 5c 601a 57", "6001 5f 5d", f"61{size} 601c 5f 39"
+    stop_if_flagged = "5f 5c 601a 57"
+    set_flag = "6001 5f 5d"
+    load_data = f"61{size} 601c 5f 39"
     return bytes.fromhex(f"{stop_if_flagged} {set_flag} {load_data} 5f 5f 61{size} 5f 5f 33 5a f1 5b 00") + data

@@ -1,5 +1,5 @@
 """Vectors for the rules of single VMs and their states."""
 
-from sequencer_spec.generators.vms import forks, geth, legs, offers
+from sequencer_spec.generators.vms import client_records, forks, geth, legs, offers
 
-HANDLERS = [*forks.HANDLERS, *geth.HANDLERS, *legs.HANDLERS, *offers.HANDLERS]
+HANDLERS = [*client_records.HANDLERS, *forks.HANDLERS, *geth.HANDLERS, *legs.HANDLERS, *offers.HANDLERS]

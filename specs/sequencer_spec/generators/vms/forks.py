@@ -12,14 +12,17 @@ from sequencer_spec.generators.samples import EVM, OTHER_EVM, fill, to_wire
 from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.genesis import Genesis, Pin
 
-_LOCAL, _REMOTE, _SLOT = "11" * 20, "22" * 20, "00" * 32
+_LOCAL = "11" * 20
+_REMOTE = "22" * 20
+_SLOT = "00" * 32
 
 
 @samples.report_validity
 def _run(given: Json) -> Json:
     genesis = samples.read_genesis(given)
-    evms = {each.id: make_evm_rollup(each, genesis) for each in genesis.rollups if each.chain_id}
-    heads, reads = [to_hex(evm.head_hash) for evm in evms.values()], []
+    evms = {rollup.id: make_evm_rollup(rollup, genesis) for rollup in genesis.rollups if rollup.chain_id}
+    heads = [to_hex(evm.head_hash) for evm in evms.values()]
+    reads = []
     for number, key, *written in given["steps"]:
         values = given["upstreams"][str(number)]
         if written:
@@ -31,7 +34,7 @@ def _run(given: Json) -> Json:
 
 def _fork(*pins: object, first: int = EVM) -> Genesis:
     account = f"a/{_LOCAL}", Account(1).to_bytes()
-    rollups = [samples.GENESIS.get_rollup(each) for each in (first, OTHER_EVM)]
+    rollups = [samples.GENESIS.get_rollup(rollup_id) for rollup_id in (first, OTHER_EVM)]
     for index, pin in enumerate(pins):
         rollups[index] = replace(
             rollups[index], state=(account, ("pin", encode(pin)), (f"s/{_REMOTE}/{'01' * 32}", b"\1"))
@@ -44,14 +47,18 @@ def _list_cases() -> list[Case]:
         1, 500, fill(1), 1_000, gas_limit=30_000, gas_used=21_000, base_fee=7, coinbase=b"\3" * 20, prev_randao=fill(4)
     )
     later = pin._replace(chain_id=10, number=2**53, hash=fill(2), timestamp=2**40)
-    accounts = [key for each in (_LOCAL, _REMOTE) for key in (f"a/{each}", f"s/{each}/{_SLOT}")]
-    keys, absent, slow = [*accounts, "h/3", f"c/{_SLOT}/0", "settings"], f"c/{_SLOT}/1", f"a/{'33' * 20}"
+    accounts = [key for address in (_LOCAL, _REMOTE) for key in (f"a/{address}", f"s/{address}/{_SLOT}")]
+    keys = [*accounts, "h/3", f"c/{_SLOT}/0", "settings"]
+    absent = f"c/{_SLOT}/1"
+    slow = f"a/{'33' * 20}"
 
     def give(genesis: Genesis, *steps: list[object]) -> Json:
         upstreams = {
-            str(each): {key: to_hex(Account(each).to_bytes() if key[0] == "a" else fill(each)) for key in keys}
+            str(rollup_id): {
+                key: to_hex(Account(rollup_id).to_bytes() if key[0] == "a" else fill(rollup_id)) for key in keys
+            }
             | {slow: None}
-            for each in (EVM, OTHER_EVM)
+            for rollup_id in (EVM, OTHER_EVM)
             if steps
         }
         return {"genesis": to_wire(genesis), "upstreams": upstreams, "steps": steps}

@@ -17,10 +17,12 @@ from sequencer_spec.item_checks import judge_entries
 from sequencer_spec.types.bundle import Bundle, Leg
 from sequencer_spec.wrappers import COURIER, get_valid_until, list_transactions
 
-_ROLLUPS = tuple(replace(each, state=()) for each in wrappers.make_ethereum_genesis().rollups[-2:])
+_ROLLUPS = tuple(replace(rollup, state=()) for rollup in wrappers.make_ethereum_genesis().rollups[-2:])
 _GENESIS = replace(samples.GENESIS, validators=samples.list_validators(1), rollups=_ROLLUPS)
-_REVERT, _HALT, _IMPOSTOR = b"\1" * 20, b"\2" * 20, b"\3" * 20
-"""The cases pretend that these contracts revert with their calldata, halt, and log like the mailbox."""
+# The cases pretend that these contracts revert with their calldata, halt, and log like the mailbox.
+_REVERT = b"\1" * 20
+_HALT = b"\2" * 20
+_IMPOSTOR = b"\3" * 20
 
 
 def _run(given: Json) -> Json:
@@ -31,31 +33,34 @@ def _run(given: Json) -> Json:
     block = OpenBlock(genesis.get_rollup(given["rollup"]), given["timestamp"], given["base_fee"], senders)
     results = {
         from_hex(key): Simulated(
-            each["is_success"],
-            each["output"] and from_hex(each["output"]),
+            result["is_success"],
+            result["output"] and from_hex(result["output"]),
             [
                 Log(from_hex(address), tuple(map(from_hex, topics)), from_hex(data))
-                for address, topics, data in each["logs"]
+                for address, topics, data in result["logs"]
             ],
         )
-        for key, each in given["results"].items()
+        for key, result in given["results"].items()
     }
-    reasons, judged = [], []
-    for bundle in (decode(from_hex(each), Bundle) for each in given["wrappers"]):
+    reasons = []
+    judged = []
+    for bundle in (decode(from_hex(encoded), Bundle) for encoded in given["wrappers"]):
         if reason := judge_entries(bundle, genesis):
             reasons.append(reason)
             continue
-        legs, valid_until = list_transactions(bundle, genesis), get_valid_until(bundle)
+        legs = list_transactions(bundle, genesis)
+        valid_until = get_valid_until(bundle)
         reasons.append(admit_wrapper(block, legs, valid_until))
         if valid_until and not reasons[-1]:
             reasons[-1] = judge_bundle(block.rollup, legs, results)
             judged.append(reasons[-1])
-    transactions = [to_hex(each.hash) for each in block.transactions]
+    transactions = [to_hex(transaction.hash) for transaction in block.transactions]
     return {"reasons": reasons, "transactions": transactions, "freezes": any(judged)}
 
 
 def _simulate(transaction: Transaction) -> Json:
-    to, data = transaction.to, transaction.data
+    to = transaction.to
+    data = transaction.data
     log = [to_hex(to), [to_hex(data[:32]), to_hex(data[32:64])], to_hex(data[64:])]
     logs = [log] if to in (MAILBOX_ADDRESS, _IMPOSTOR) else []
     return {"is_success": to not in (_REVERT, _HALT), "output": to_hex(data) if to == _REVERT else None, "logs": logs}
@@ -64,8 +69,8 @@ def _simulate(transaction: Transaction) -> Json:
 def _make_case(name: str, codes: str, *wrapped: Sequence[Leg], vault: Sender | None = None) -> Case:
     """`codes` has the code of each wrapper's NO, or a hyphen."""
     bundles = [samples.make_bundle(*legs) for legs in wrapped]
-    legs = [leg for each in bundles for leg in list_transactions(each, _GENESIS) if leg.rollup == GETH]
-    alice, carol = (to_hex(samples.make_transaction(each).sender) for each in ("alice", "carol"))
+    legs = [leg for wrapper in bundles for leg in list_transactions(wrapper, _GENESIS) if leg.rollup == GETH]
+    alice, carol = (to_hex(samples.make_transaction(user).sender) for user in ("alice", "carol"))
     funds = str(10**18)
     given: Json = {
         "genesis": samples.to_wire(_GENESIS),
@@ -76,12 +81,12 @@ def _make_case(name: str, codes: str, *wrapped: Sequence[Leg], vault: Sender | N
         "wrappers": [*map(samples.to_wire, bundles)],
         "results": {to_hex(leg.transaction.hash): _simulate(leg.transaction) for leg in legs},
     }
-    rules = "A38.2" if "NONCE" in codes else "A38"
+    rules = "A38.7" if "NONCE" in codes else "A38"
     if vault is not None:
         rules = "A57.1 A57.3"
         given["senders"][to_hex(VAULT_ADDRESS)] = [vault.nonce, str(vault.balance), vault.has_code]
         given["senders"][to_hex(samples.make_transaction("bob").sender)] = [0, "0", False]
-    assert [each.partition("@")[0] or "-" for each in _run(given)["reasons"]] == codes.split(), name
+    assert [reason.partition("@")[0] or "-" for reason in _run(given)["reasons"]] == codes.split(), name
     return Case(name, rules, given, bool(codes.strip("- ")))
 
 
@@ -91,15 +96,16 @@ def _list_cases() -> Iterator[Case]:
         wrappers.add_courier_gas(_GENESIS, bound, options.get("messages", {}))
         return bound
 
-    other, half = pay(REMOTE, sender="bob"), 5 * 10**17
+    other = pay(REMOTE, sender="bob")
+    half = 5 * 10**17
     invalid = pay(GETH, 9, sender="carol", max_fee=1), pay(GETH, 9, max_fee=1), pay(GETH, 9), pay(GETH, 1, value=half)
     plain = wrappers.make_plain_leg(pay(GETH, value=half), *invalid, pay(GETH, 1), rollup=GETH)
     yield _make_case("A plain wrapper skips its invalid transactions", "-", [plain])
     junk = [entry for _, _, entry in wrappers.list_bad_entries(GETH)]
     delegation = samples.make_delegation(samples.authorize(), chain_id=900 + GETH)
     below_floor = pay(GETH, data=b"\0\1" * 10, gas=21_200)
-    opaque = wrappers.make_opaque_leg(GETH, 3_000_000, *junk, delegation, below_floor)
-    yield _make_case("A plain wrapper skips the entries that fail the checks of Cancun", "-", [opaque])
+    opaque = wrappers.make_opaque_leg(GETH, 3_000_000, *junk, delegation, below_floor, pay(GETH))
+    yield _make_case("A plain wrapper skips malformed entries, type 4 and a gas limit below the floor", "-", [opaque])
     opaque = wrappers.make_opaque_leg(GETH, 99_999, pay(GETH), pay(GETH, 1))
     yield _make_case("A plain wrapper skips a transaction beyond its declared gas", "-", [opaque])
     yield _make_case(
@@ -115,7 +121,8 @@ def _list_cases() -> Iterator[Case]:
     yield _make_case("The leg of a bundle does not run alone", "INVALID_WRAPPER -", bound[:1], bound)
     timed = (wrap(other, pay(GETH), until=until) for until in (999, 1_000))
     yield _make_case("A bundle is valid until its last second", "OUTSIDE_TIMES -", *timed)
-    inward, outward = make_message(GETH, payload=bytes(33)), make_message(REMOTE)
+    inward = make_message(GETH, payload=bytes(33))
+    outward = make_message(REMOTE)
     take = take_message(REMOTE, inward)
     exchange = wrap(
         other,

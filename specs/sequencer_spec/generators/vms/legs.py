@@ -39,7 +39,8 @@ LEGS = Suite()
 
 
 def _make_unusual_genesis(**options: Any) -> Genesis:
-    genesis, state = make_genesis(**options), {"pool/eth-usd/eth": 5, balance(BOB, "a" * 16): 1}
+    genesis = make_genesis(**options)
+    state = {"pool/eth-usd/eth": 5, balance(BOB, "a" * 16): 1}
     return replace(genesis, rollups=(genesis.rollups[0], make_rollup(BETA, "beta", "amm", state)))
 
 
@@ -81,7 +82,8 @@ def _(s: Scenario) -> None:
 
 @LEGS.case("a failure does not stop a leg that refers to another rollup", "A15")
 def _(s: Scenario) -> None:
-    reader, user = leg(BETA, op("read", "kv/a")), leg(ALPHA, op("require_equal", ref(1, "value"), 1))
+    reader = leg(BETA, op("read", "kv/a"))
+    user = leg(ALPHA, op("require_equal", ref(1, "value"), 1))
     s.bundle(fail(GAMMA), reader, user, expect="NO:alpha:*")
 
 

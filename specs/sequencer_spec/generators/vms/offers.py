@@ -17,13 +17,14 @@ def _compute_message(genesis: Genesis, rollup: int, height: int, root: str) -> b
 
 def _select(given: Json) -> Json:
     genesis = samples.read_genesis(given)
-    rollup, signers = genesis.get_rollup(given["rollup"]), {root: set[bytes]() for _, root, _, _ in given["offers"]}
+    rollup = genesis.get_rollup(given["rollup"])
+    signers = {root: set[bytes]() for _, root, _, _ in given["offers"]}
     if given["certified_root"] is not None:
         return {"roots": [root for root in signers if root == given["certified_root"]]}
     for height, root, key, signature in given["offers"]:
         is_signed = verify(from_hex(key), _compute_message(genesis, rollup.id, height, root), from_hex(signature))
         if is_signed and given["last_change"] <= height <= given["height"]:
-            signers[root] |= {from_hex(key)} & {each.public_key for each in rollup.executors}
+            signers[root] |= {from_hex(key)} & {executor.public_key for executor in rollup.executors}
     return {"roots": sorted(root for root in signers if len(signers[root]) >= rollup.executor_threshold)}
 
 

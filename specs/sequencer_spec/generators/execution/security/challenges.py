@@ -71,7 +71,9 @@ def _(s: Scenario) -> None:
 )
 def _(s: Scenario) -> None:
     data = encode(make_challenge(s, steal(s)))
-    size, first, rest = len(data), data[:1_024], data[1_024:]
+    size = len(data)
+    first = data[:1_024]
+    rest = data[1_024:]
     send_part(s, size, 0, first, BOB, expect="DEPOSIT_UNFUNDED")
     send_part(s, size, 1_024, rest, expect="UPLOAD_GAP")
     send_part(s, 1, 0, b"x", expect="UPLOAD_MALFORMED")
@@ -171,7 +173,8 @@ def _(s: Scenario) -> None:
     s.advance(2)
     correct = make_challenge(s, add_assertion(s, get_truth(s)))
     other = make_challenge(s, correct.assertion, 1)
-    witness, altered = tuple({*correct.witness, *other.witness}), replace(correct.step, transfer=THEFT, bundle=None)
+    witness = tuple({*correct.witness, *other.witness})
+    altered = replace(correct.step, transfer=THEFT, bundle=None)
     for challenge in (
         correct,
         replace(correct, witness=correct.witness[:-1]),

@@ -103,17 +103,18 @@ def _(s: Scenario) -> None:
 
 @FINALITY.case("unchallenged transfers that cannot be true are dropped", "W7.4", is_negative=True, has_l1=True)
 def _(s: Scenario) -> None:
-    small, ether = replace(THEFT, amount=1), replace(THEFT, destination=0, asset="eth", amount=10**6)
+    small = replace(THEFT, amount=1)
+    ether = replace(THEFT, destination=0, asset="eth", amount=10**6)
     transfers = [replace(THEFT, amount=1_001), replace(small, source=BETA), small, replace(THEFT, amount=1_000)]
-    transfers += [replace(small, destination=each) for each in (0, BETA, GAMMA, 99)]
-    transfers += [replace(ether, amount=10**6 + each) for each in (-1, 1)]
+    transfers += [replace(small, destination=destination) for destination in (0, BETA, GAMMA, 99)]
+    transfers += [replace(ether, amount=10**6 + offset) for offset in (-1, 1)]
     transfers += [replace(ether, to=b"\1" * 12 + bytes(20))]
     with s.inbox_range():
         s.entry(deposit(DELTA, ALICE, 10**6), "deposit to alice on delta")
-    transfers = [replace(each, bundle_id=escape(s, SEND)) for each in transfers]
+    transfers = [replace(transfer, bundle_id=escape(s, SEND)) for transfer in transfers]
     transfers.append(replace(small, bundle_id=escape(s, PAY)))
     s.advance(2)
-    add_lie(s, *(Applied(fill(2), each) for each in (small, *transfers)))
+    add_lie(s, *(Applied(fill(2), transfer) for transfer in (small, *transfers)))
     s.advance(4)
     s.expected_credits = {7: [1]}
 
@@ -194,7 +195,7 @@ def _(s: Scenario) -> None:
         for to, amount in ((ZETA, 1), (GAMMA, 2), (0, 10**6))
     ]
     s.advance(2)
-    add_lie(s, *(Applied(fill(2), each) for each in transfers))
+    add_lie(s, *(Applied(fill(2), transfer) for transfer in transfers))
     s.advance(4)
     s.expected_credits = {7: [1]}
 

@@ -42,8 +42,12 @@ from sequencer_spec.types.steps import Applied, StepResult
 from sequencer_spec.types.transfer import Transfer
 from sequencer_spec.types.uploads import Challenge, UploadContent
 
-BOND, DEPOSIT, PAYEE, SEAT_KEY = 2_000_000, 500_000, b"\x77" * 20, get_key("delta-a")
-PAY, SEND = leg(DELTA, op("transfer", "usd", BOB, 5)), leg(DELTA, op("send", ALPHA, "usd", BOB, 5))
+BOND = 2_000_000
+DEPOSIT = 500_000
+PAYEE = b"\x77" * 20
+SEAT_KEY = get_key("delta-a")
+PAY = leg(DELTA, op("transfer", "usd", BOB, 5))
+SEND = leg(DELTA, op("send", ALPHA, "usd", BOB, 5))
 THEFT = Transfer(DELTA, ALPHA, "usd", ALICE, BOB, 900, fill(1), 0, 0)
 FAULTY = {BOB, CAROL}
 
@@ -70,7 +74,9 @@ def make_secured_genesis(has_evm: bool = False, is_secured: bool = True, **optio
         return replace(rollup, gas_per_second=4_000_000, security=Security.OPTIMISTIC)
 
     secured = (DELTA, ZETA, REMOTE) * is_secured
-    return replace(genesis, rollups=tuple(secure(each) if each.id in secured else each for each in genesis.rollups))
+    return replace(
+        genesis, rollups=tuple(secure(rollup) if rollup.id in secured else rollup for rollup in genesis.rollups)
+    )
 
 
 def escape(s: Scenario, *legs: Leg, **options: Any) -> Digest:
@@ -109,9 +115,10 @@ def steal(s: Scenario, step: Leg = PAY) -> Assertion:
 def make_challenge(s: Scenario, assertion: Assertion, index: int = 0, before: State | None = None) -> Challenge:
     """Return a challenge whose witness is taken from the true state, unless another is given."""
     executed = list_executed(s.state, DELTA, assertion.segment)
-    tree, step = PartialTree.from_state(before or executed[index].before), executed[index].step
+    tree = PartialTree.from_state(before or executed[index].before)
+    step = executed[index].step
     run_step(tree, step, DELTA, s.state.rollups)
-    return Challenge(assertion, tuple(each.step.digest for each in executed), index, step, tuple(tree.loaded))
+    return Challenge(assertion, tuple(run.step.digest for run in executed), index, step, tuple(tree.loaded))
 
 
 def send_part(s: Scenario, size: int, offset: int, part: bytes, payer: bytes = ALICE, **options: Any) -> Digest:

@@ -49,7 +49,8 @@ STEPS = Suite(make_secured_genesis, executes=DELTA)
 
 @STEPS.case("items with disjoint keys wait for each other, and become steps in order", "W2.1 W2.2 W2.3 W5.4 W6.1")
 def _(s: Scenario) -> None:
-    first, second = s.bundle(put(DELTA, "kv/a")), s.bundle(put(DELTA, "kv/b"))
+    first = s.bundle(put(DELTA, "kv/a"))
+    second = s.bundle(put(DELTA, "kv/b"))
     s.bundle(put(DELTA, "kv/c"), no_wait=True, expect="CONTENDED")
     aborted = s.bundle(fail(DELTA), expect="NO:*")
     escape(s, put(DELTA, "kv/d"), at=3)

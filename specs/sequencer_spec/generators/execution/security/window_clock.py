@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from sequencer_spec.execution.meters import MIN_PRICE, get_price
+from sequencer_spec.execution.layout import MIN_PRICE
+from sequencer_spec.execution.meters import get_price
 from sequencer_spec.generators.execution.network import ALICE, BOB, CAROL
 from sequencer_spec.generators.execution.scenario import Scenario, Suite
 from sequencer_spec.generators.execution.security.network import (
