@@ -10,9 +10,10 @@ import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-SOURCES, ARTIFACTS = ROOT / "sequencer/api/contracts/src", ROOT / "sequencer/api/contracts/artifacts"
+SOURCES = ROOT / "sequencer/api/contracts/src"
+ARTIFACTS = ROOT / "sequencer/api/contracts/artifacts"
 SETTINGS = {
-    "evmVersion": "cancun",
+    "evmVersion": "osaka",
     "optimizer": {"enabled": True, "runs": 200},
     "metadata": {"appendCBOR": False, "bytecodeHash": "none"},
     "outputSelection": {"*": {"*": ["abi", "evm.bytecode.object", "evm.deployedBytecode.object"]}},

@@ -53,7 +53,8 @@ def install(uv: str, wheel: Path, directory: Path) -> dict[str, str]:
 
 def run_on_devnet(bash: str, script: str, directory: Path, environment: dict[str, str]) -> str:
     """Start a devnet with the EVM chains on a free port, and return the script's output."""
-    ready, deadline = directory / "ready.json", time.monotonic() + TIMEOUT_SECONDS
+    ready = directory / "ready.json"
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     command = ["sequencer", "devnet", "--evm", "--port", "0", "--ready-file", str(ready)]
     with subprocess.Popen(command, cwd=directory, env=environment, stdout=subprocess.DEVNULL) as devnet:
         try:
@@ -74,7 +75,9 @@ def main() -> int:
         description="Run the README's cross-chain calls from a wheel, without any compiler."
     )
     parser.add_argument("wheel", type=Path)
-    wheel, uv, bash = parser.parse_args().wheel.resolve(), shutil.which("uv"), shutil.which("bash")
+    wheel = parser.parse_args().wheel.resolve()
+    uv = shutil.which("uv")
+    bash = shutil.which("bash")
     if uv is None or bash is None:
         parser.error("uv and bash must be on PATH")
     script, expected = read_commands()

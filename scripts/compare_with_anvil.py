@@ -18,7 +18,7 @@ import hashlib
 import json
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from random import Random
 from typing import Any, NamedTuple, TypeAlias
@@ -38,6 +38,8 @@ from sequencer.vm.evm.execution import Environment, Execution, Tracer, run_to_en
 
 Json: TypeAlias = dict[str, Any]
 CONTRACTS = 4
+ADDRESSES = range(TARGET, TARGET + CONTRACTS + 2)
+"""The addresses of the contracts, and then those of two accounts that do not exist."""
 SENDER = (0x5E4D0000).to_bytes(20)
 BALANCE = 10**6
 BATCH_SIZE = 50
@@ -53,7 +55,9 @@ ANVIL_ERRORS = {
     "out of gas: reach memory limit": "out of gas: out of memory",
 }
 
-CLZ, CALLCODE, RETURNDATACOPY = 0x1E, 0xF2, 0x3E
+CLZ = 0x1E
+CALLCODE = 0xF2
+RETURNDATACOPY = 0x3E
 NULLARY = (0x30, 0x32, 0x33, 0x34, 0x36, 0x38, 0x3D, 0x46, 0x47, 0x59, 0x5A)
 """The opcodes that describe the call. Those that describe the block would differ on anvil."""
 UNARY = (0x15, 0x19, CLZ, CLZ, 0x35)
@@ -70,7 +74,8 @@ PRECOMPILES = (*range(0x01, 0x12), 0x100)
 
 def apply(opcode: int, *arguments: int | bytes) -> bytes:
     """Like `op`, but with the number of the opcode."""
-    return b"".join(push(each) if isinstance(each, int) else each for each in arguments[::-1]) + bytes((opcode,))
+    operands = b"".join(push(argument) if isinstance(argument, int) else argument for argument in arguments[::-1])
+    return operands + bytes((opcode,))
 
 
 def join_words(*words: int) -> bytes:
@@ -80,8 +85,10 @@ def join_words(*words: int) -> bytes:
 class Generator:
     """Writes code whose stack is balanced, so that it usually runs to its end."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, addresses: Sequence[int] = ADDRESSES, nullary: Sequence[int] = NULLARY) -> None:
         self.random = Random(seed)
+        self._addresses = addresses
+        self._nullary = nullary
 
     def make_contract(self, index: int, depth: int = 0) -> bytes:
         """Return the code of a contract, which mostly calls those with a higher index."""
@@ -95,8 +102,10 @@ class Generator:
         return body + self.random.choices(list(endings), list(endings.values()))[0]
 
     def _make_statement(self, index: int, depth: int) -> bytes:
-        random, value = self.random, self._make_value
-        slot, offset = random.randrange(4), 32 * random.randrange(3)
+        random = self.random
+        value = self._make_value
+        slot = random.randrange(4)
+        offset = 32 * random.randrange(3)
         kinds: dict[Callable[[], bytes], float] = {
             lambda: op("MSTORE", offset, value()): 4,
             lambda: op("SSTORE", slot, random.choice((0, 1, value()))): 3,
@@ -118,18 +127,19 @@ class Generator:
             opcode = random.choice((UNARY, BINARY, TERNARY)[arity - 1])
             return apply(opcode, *(self._make_value(depth + 1) for _ in range(arity)))
         reads = [op(name, random.randrange(4)) for name in ("SLOAD", "TLOAD", "MLOAD")] + [op("KECCAK256", 0, 64)]
-        reads += [apply(random.choice(NULLARY)), apply(random.choice(ACCOUNT_QUERIES), self._make_address())]
+        reads += [apply(random.choice(self._nullary)), apply(random.choice(ACCOUNT_QUERIES), self._make_address())]
         return random.choice(reads)
 
     def _make_address(self) -> int:
-        return TARGET + self.random.randrange(CONTRACTS + 2)  # The last two accounts do not exist.
+        return self.random.choice(self._addresses)
 
     def _make_call(self, index: int) -> bytes:
         random = self.random
         is_forward = index < CONTRACTS - 1 and random.random() < 0.9
-        to = TARGET + random.randrange(index + 1, CONTRACTS) if is_forward else self._make_address()
+        to = random.choice(self._addresses[index + 1 : CONTRACTS]) if is_forward else self._make_address()
         gas = random.choice((GAS, GAS, 300_000, random.randrange(60_000))) if is_forward else 50_000
-        wei, areas = random.choice((0, 0, 0, 7, 2 * BALANCE)), (0, random.randrange(96), 0, 64)
+        wei = random.choice((0, 0, 0, 7, 2 * BALANCE))
+        areas = (0, random.randrange(96), 0, 64)
         calls = [op("CALL", gas, to, wei, *areas)] * 3 + [apply(CALLCODE, gas, to, wei, *areas)]
         return random.choice([*calls, op("DELEGATECALL", gas, to, *areas), op("STATICCALL", gas, to, *areas)])
 
@@ -144,13 +154,14 @@ class Generator:
 
     def _make_precompile_call(self) -> bytes:
         address = self.random.choice(PRECOMPILES)
-        data = self._make_input(address) if self.random.random() < 0.85 else self.random.randbytes(64)
+        data = self.make_input(address) if self.random.random() < 0.85 else self.random.randbytes(64)
         gas = self.random.choice((400_000, 400_000, 400_000, self.random.randrange(5_000)))
         return store_code(data) + op("MSTORE", 64, op("STATICCALL", gas, address, 0, len(data), 0, 64))
 
-    def _make_input(self, address: int) -> bytes:
+    def make_input(self, address: int) -> bytes:
         """Return a valid input. For most curves it has the point at infinity, which is all zeros."""
-        random, word = self.random, self.random.getrandbits(255)
+        random = self.random
+        word = self.random.getrandbits(255)
         if address == 0x01:
             signature = sign_digest(random.randbytes(32), word.to_bytes(32))
             return join_words(word, signature[64]) + signature[:64]
@@ -183,17 +194,19 @@ class Program(NamedTuple):
 def generate(seed: int) -> Program:
     generator = Generator(seed)
     codes = {(TARGET + index).to_bytes(20): generator.make_contract(index) for index in range(CONTRACTS)}
-    random, to = generator.random, TARGET.to_bytes(20)
+    random = generator.random
+    to = TARGET.to_bytes(20)
     data = random.randbytes(random.choice((0, 4, 68, 68, 2_000)))
     if random.random() < 0.1:
-        to, data = b"", generator.make_contract(0)
+        to = b""
+        data = generator.make_contract(0)
     gas = Transaction(gas=0, to=to, data=data).min_gas + random.choice((random.randrange(200_000), *[3_000_000] * 5))
     return Program(seed, codes, Transaction(sender=SENDER, to=to, gas=gas, value=random.choice((0, 5)), data=data))
 
 
 def run_on_engine(program: Program, tracer: Tracer | None) -> tuple[Execution, Journal]:
     journal = Journal(StateTree())
-    journal.set(layout.make_account_key(SENDER), layout.Account(balance=BALANCE).to_bytes())
+    journal.set(layout.make_account_key(SENDER), layout.EvmAccount(balance=BALANCE).to_bytes())
     for address, code in program.codes.items():
         for key, value in layout.list_account_entries(address, BALANCE, code):
             journal.set(key, value)
@@ -204,7 +217,8 @@ def run_on_engine(program: Program, tracer: Tracer | None) -> tuple[Execution, J
 
 def trace_on_anvil(url: str, programs: list[Program], options: Json) -> list[Json]:
     def make_parameters(program: Program) -> object:
-        one, transaction = to_hex(join_words(1)), program.transaction
+        one = to_hex(join_words(1))
+        transaction = program.transaction
         common = {"balance": hex(BALANCE), "nonce": "0x1", "stateDiff": {one: one}}
         overrides = {to_hex(address): common | {"code": to_hex(code)} for address, code in program.codes.items()}
         overrides[to_hex(SENDER)] = {"balance": hex(BALANCE)}
@@ -213,9 +227,9 @@ def trace_on_anvil(url: str, programs: list[Program], options: Json) -> list[Jso
         return [call, "latest", options | {"stateOverrides": overrides}]
 
     responses = call_batch(url, "debug_traceCall", list(map(make_parameters, programs)), max_seconds=300)
-    if errors := [each["error"] for each in responses if "error" in each]:
+    if errors := [response["error"] for response in responses if "error" in response]:
         raise RuntimeError(f"anvil refused a call: {errors[0]}")
-    return [each["result"] for each in responses]
+    return [response["result"] for response in responses]
 
 
 def walk(frame: Json, depth: int = 0) -> Iterator[tuple[Json, int]]:
@@ -238,11 +252,14 @@ def list_writes(difference: Json, parent: StateTree) -> dict[str, bytes]:
     """Return the accounts and slots that anvil changed, in our layout."""
     writes = {}
     for name in difference["pre"].keys() | difference["post"].keys():
-        address, before, after = bytes.fromhex(name[2:]), difference["pre"].get(name, {}), difference["post"].get(name)
-        old, new = layout.read_account(parent, address), layout.EMPTY_ACCOUNT
+        address = bytes.fromhex(name[2:])
+        before = difference["pre"].get(name, {})
+        after = difference["post"].get(name)
+        old = layout.read_account(parent, address)
+        new = layout.EMPTY_ACCOUNT
         if after is not None:
             code_hash = keccak(bytes.fromhex(after["code"][2:])) if "code" in after else old.code_hash
-            new = layout.Account(
+            new = layout.EvmAccount(
                 after.get("nonce", old.nonce), int(after.get("balance", hex(old.balance)), 16), code_hash
             )
         writes[layout.make_account_key(address)] = new.to_bytes()
@@ -293,7 +310,9 @@ def list_features(program: Program, calls: Json, state: Json) -> set[str]:
 
 def compare(seeds: range) -> tuple[dict[int, str], Counter[str]]:
     """Return the difference for each seed that has one, and the number of programs with each feature."""
-    differences, features, programs = {}, Counter[str](), map(generate, seeds)
+    differences = {}
+    features = Counter[str]()
+    programs = map(generate, seeds)
     with run_anvil(["--hardfork", "osaka"]) as anvil:
         while batch := list(islice(programs, BATCH_SIZE)):
             traces = (trace_on_anvil(anvil.url, batch, options) for options in (CALL_TRACER, STATE_TRACER))

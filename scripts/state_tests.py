@@ -1,11 +1,11 @@
-"""Run Ethereum's state tests for Cancun on the VM of the EVM rollups.
+"""Run Ethereum's state tests on the VM of the EVM rollups.
 
     uv run python scripts/state_tests.py PATH [--match TEXT]
 
 PATH is a file or a directory. A `.json` file has the format of `GeneralStateTests` in ethereum/tests. A `.jsonl.xz`
-file has one test per line, with its `name`, `env`, `pre`, and the Cancun entries of `post` as `cases`.
+file has one test per line, with its `name`, `env`, `pre`, and the entries of `post` for one fork as `cases`.
 
-Each transaction passes through the node's decoder, admission check and VM, under the Cancun rules. The limits
+Each transaction passes through the node's decoder, admission check and VM, under the Osaka rules. The limits
 that only the sequencer has do not apply. The script then compares the Patricia root of the state and the hash of the
 logs. Tests that need blob transactions, or an empty account in the initial state, fail.
 """
@@ -19,19 +19,19 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.evm_bundles import EvmRunner
 from sequencer.execution.staking.unbonding import StakingRules
 from sequencer.protocol.chain.genesis import Rollup, RollupKind
 from sequencer.protocol.chain.kinds import EVM_VM
+from sequencer.protocol.chain.rollup_table import RollupTable
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import (
-    Fork,
     InvalidTransactionError,
     Transaction,
     check_initcode,
@@ -50,7 +50,7 @@ from sequencer.vm.interface import BlockContext
 Json: TypeAlias = dict[str, Any]
 ROLLUP = Rollup(1, "mainnet", EVM_VM, RollupKind.EMBEDDED, (), chain_id=1)
 CONFIG = ExecutionConfig(
-    is_external={},
+    rollups=RollupTable(kinds={ROLLUP.id: ROLLUP.supports}, chain_ids={ROLLUP.id: ROLLUP.chain_id}),
     names={},
     vm_factories={},
     parameters=Parameters(),
@@ -58,9 +58,16 @@ CONFIG = ExecutionConfig(
     blocking_ticks=0,
     staking=StakingRules(1, 1, has_l1=False),
     state_quotas={ROLLUP.id: MAX_STATE_QUOTA},
-    evm_rollups=(ROLLUP.id,),
-    evm_chains={ROLLUP.chain_id: ROLLUP.id},
 )
+
+
+class CaseResult(NamedTuple):
+    """The outcome of one case."""
+
+    problem: str | None
+    """What is wrong, or None if the case passes."""
+    pays_floor: bool
+    """Whether the transaction has calldata, and its floor price (EIP-7623) was the gas used."""
 
 
 def main() -> int:
@@ -72,12 +79,15 @@ def main() -> int:
         parser.error(f"path: {options.path} does not exist")
     passed = failed = 0
     for test in (test for test in load_tests(options.path) if options.match in test["name"]):
-        for index, problem in enumerate(run_test(test)):
-            passed, failed = passed + (problem is None), failed + (problem is not None)
+        for index, (problem, _) in enumerate(run_test(test)):
+            if problem is None:
+                passed += 1
+            else:
+                failed += 1
             if problem:
                 print(f"{test['name']}[{index}]: {problem}")
     if not passed + failed:
-        parser.error(f"path: {options.path} has no matching Cancun case in a .json or .jsonl.xz file")
+        parser.error(f"path: {options.path} has no matching Osaka case in a .json or .jsonl.xz file")
     print(f"{passed} passed, {failed} failed")
     return int(failed > 0)
 
@@ -91,33 +101,37 @@ def load_tests(path: Path) -> Iterator[Json]:
         elif file.suffix == ".json":
             for name, test in json.loads(file.read_bytes()).items():
                 if "post" in test:
-                    yield {**test, "name": name, "cases": test["post"].get("Cancun", [])}
+                    yield {**test, "name": name, "cases": test["post"].get("Osaka", [])}
 
 
-def run_test(test: Json) -> Iterator[str | None]:
-    """Yield what is wrong with each case, or None if it passes."""
+def run_test(test: Json) -> Iterator[CaseResult]:
+    """Yield the result of each case."""
     environment = _parse_environment(test["env"])
     state = _build_state(test["pre"], environment.number)
     for case in test["cases"]:
-        vm = EvmVM(ROLLUP, CONFIG.parameters, Engine(Fork.CANCUN), state)
+        vm = EvmVM(ROLLUP, CONFIG.parameters, Engine(), state)
         logs: tuple[Log, ...] = ()
+        pays_floor = False
         try:
             transaction = _admit(_parse_hex(case["txbytes"]), vm, environment)
         except InvalidTransactionError as error:
             problem = None if "expectException" in case else f"rejected: {error}"
         else:
             problem = f"admitted despite {case['expectException']}" if "expectException" in case else None
-            logs = run_to_end(vm.execute_transaction(transaction, environment, {})).logs
+            execution = run_to_end(vm.execute_transaction(transaction, environment, {}))
+            logs = execution.logs
+            pays_floor = bool(transaction.data) and execution.gas_used == transaction.floor_gas
         assert isinstance(vm.state, Journal)
-        root, logs_hash = _compute_patricia_root(state.update(vm.state.writes)), keccak(rlp.encode(logs))
+        root = _compute_patricia_root(state.update(vm.state.writes))
+        logs_hash = keccak(rlp.encode(logs))
         for field, actual in (("hash", root), ("logs", logs_hash)):
             if actual != _parse_hex(case[field]):
                 problem = problem or f"{field}: expected {case[field]}, got 0x{actual.hex()}"
-        yield problem
+        yield CaseResult(problem, pays_floor)
 
 
 def _admit(raw: bytes, vm: EvmVM, environment: Environment) -> Transaction:
-    transaction = decode_transaction(raw, fork=Fork.CANCUN)
+    transaction = decode_transaction(raw)
     check_initcode(transaction)
     # The node's stateless checks compare these three fields with its own chain ids and constants.
     if transaction.chain_id not in (None, environment.chain_id):
@@ -150,10 +164,11 @@ def _parse_environment(env: Json) -> Environment:
 
 def _build_state(accounts: Json, number: int) -> StateTree:
     ancestors = range(max(0, number - layout.BLOCK_HASHES), number)
-    entries = {layout.make_block_hash_key(each): keccak(str(each).encode()) for each in ancestors}
+    entries = {layout.make_block_hash_key(ancestor): keccak(str(ancestor).encode()) for ancestor in ancestors}
     for text, fields in accounts.items():
-        address, code = _parse_hex(text), _parse_hex(fields["code"])
-        account = layout.Account(int(fields["nonce"], 16), int(fields["balance"], 16), keccak(code))
+        address = _parse_hex(text)
+        code = _parse_hex(fields["code"])
+        account = layout.EvmAccount(int(fields["nonce"], 16), int(fields["balance"], 16), keccak(code))
         entries[layout.make_account_key(address)] = account.to_bytes()
         entries.update(layout.list_code_entries(account.code_hash, code))
         for slot, value in fields["storage"].items():

@@ -49,7 +49,9 @@ def main() -> int:
     parser.add_argument("--workers", type=int, default=1, help="number of processes (default: 1)")
     parser.add_argument("--json", action="store_true", help="print the results as JSON")
     arguments = parser.parse_args()
-    rng, views, workers = random.Random(1), arguments.views, arguments.workers
+    rng = random.Random(1)
+    views = arguments.views
+    workers = arguments.workers
     enumerated = (
         ScenarioSpace(validators=4, twins=1, views=2),
         ScenarioSpace(validators=4, twins=1, views=4, leaders=1, sides=(FIRST_TWIN, SECOND_TWIN)),

@@ -25,12 +25,15 @@ from sequencer.node.cargo import NO_BUILD_VARIABLE, build_engine
 from sequencer.protocol import native
 from sequencer.protocol.errors import MissingEngineError
 from sequencer.testing.devnet.l1.anvil import Anvil, run_l1_anvil
+from sequencer.testing.devnet.virtual.world import World, open_world
 from sequencer.testing.simulation.runtime.scratch import remove_new_directories
 from tests.support.clock import run_test
 from tests.support.guides import list_steps
 from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
 from tests.support.tools import ENGINE_IS_MISSING, ETHEREUM_DATA_IS_MISSING, TOOL_PATH
+
+pytest_plugins = ["pytester", "tests.support.hangs"]
 
 RECURSION_LIMIT = sys.getrecursionlimit()
 
@@ -82,6 +85,7 @@ def pytest_sessionfinish() -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Give trio tests the clock that ignores stalls, and order the tests."""
     for item in items:
         if item.get_closest_marker("trio"):
             item.add_marker(pytest.mark.trio(run=run_test), append=False)
@@ -127,8 +131,24 @@ def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: s
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Explain the skips that a missing EVM engine causes, and list the slowest files."""
     if not native.IS_LOADED:
         terminalreporter.write_line(f"Each skipped test of an EVM rollup {ENGINE_IS_MISSING}.", yellow=True)
+    count = terminalreporter.config.option.durations
+    if count:
+        _print_slowest_files(terminalreporter, count)
+
+
+def _print_slowest_files(reporter: pytest.TerminalReporter, count: int) -> None:
+    """Add the totals of files to `--durations`, whose own list misses a file of many short tests."""
+    milliseconds = Counter[str]()
+    for reports in reporter.stats.values():
+        for report in reports:
+            if isinstance(report, pytest.TestReport):
+                milliseconds[report.fspath] += round(1_000 * report.duration)
+    reporter.write_sep("=", f"slowest {count} files")
+    for path, total in milliseconds.most_common(count):
+        reporter.write_line(f"{total / 1_000:.2f}s {path}")
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -162,6 +182,13 @@ def _safe_recursion_limit() -> None:
     sys.setrecursionlimit(RECURSION_LIMIT)  # eth-account raises it so far that deeply nested input overflows the stack.
 
 
+@pytest.fixture
+def world(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+    """Run the test in virtual time, with a fixed seed. The world ends before `tmp_path` is removed."""
+    with open_world(1, tmp_path_factory.mktemp("world")) as opened:
+        yield opened
+
+
 @pytest.fixture(scope="module")
 def l1_anvil() -> Iterator[Anvil]:
     """An anvil that is set up as an L1."""
@@ -169,6 +196,13 @@ def l1_anvil() -> Iterator[Anvil]:
         patch.setenv("PATH", TOOL_PATH)
         with run_l1_anvil() as running:
             yield running
+
+
+@pytest.fixture
+def virtual_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run the devnet that an example starts in virtual time, with a fixed seed."""
+    monkeypatch.setenv("SEQUENCER_TIME", "virtual")
+    monkeypatch.setenv("SEQUENCER_SEED", "1")
 
 
 @pytest.fixture
@@ -187,12 +221,14 @@ def terminal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> Iterator[Terminal]:
     """A terminal with the commands of the test's `guide` markers. The working directory is `tmp_path`."""
-    markers, scratch = reversed(list(request.node.iter_markers("guide"))), tmp_path_factory.mktemp("terminal")
+    markers = reversed(list(request.node.iter_markers("guide")))
+    scratch = tmp_path_factory.mktemp("terminal")
     (tmp_path / "docs").symlink_to(ROOT / "docs")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}{os.pathsep}{TOOL_PATH}")
     monkeypatch.setenv("NO_COLOR", "1")
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(scratch))
     monkeypatch.setenv("SEQUENCER_KEYRING", str(scratch / "keys"))
-    with closing(Terminal([step for each in markers for step in list_steps(*each.args)], scratch)) as opened:
+    steps = [step for marker in markers for step in list_steps(*marker.args)]
+    with closing(Terminal(steps, scratch)) as opened:
         yield opened

@@ -20,23 +20,30 @@ from sequencer.testing.bench.network import measure_verify_us
 from sequencer.testing.devnet.l1.anvil import run_l1_anvil
 from sequencer.testing.rpc import call, call_batch
 
-BLOCKS, BLOCK_SIZE = 30, 100
+BLOCKS = 30
+BLOCK_SIZE = 100
 
 
 def measure_anvil(rollup: Rollup, keys: Sequence[bytes]) -> float:
     """Return anvil's CPU time per transfer, in Ed25519 verifications."""
-    traffic, token = erc20.TokenTraffic(rollup, keys), f"0x{erc20.TOKEN_ADDRESS.hex()}"
+    traffic = erc20.TokenTraffic(rollup, keys)
+    token = f"0x{erc20.TOKEN_ADDRESS.hex()}"
     items = (traffic.make(number, 1).item_bytes for number in range(BLOCKS * BLOCK_SIZE))
     transactions = [[f"0x{decode(item, EvmItem, 'item').transactions[0].hex()}"] for item in items]
     with run_l1_anvil() as (url, pid):
         call(url, "evm_setIntervalMining", 0)
         call(url, "anvil_setChainId", rollup.chain_id)
         call(url, "anvil_setCode", token, f"0x{load_contract('Token').deployed_bytecode.hex()}")
-        call_batch(url, "anvil_setBalance", [[f"0x{each.hex()}", hex(erc20.BALANCE)] for each in traffic.addresses], 60)
-        slots = [[token, hex(erc20.get_balance_slot(each)), f"0x{erc20.BALANCE:064x}"] for each in traffic.addresses]
+        call_batch(
+            url, "anvil_setBalance", [[f"0x{address.hex()}", hex(erc20.BALANCE)] for address in traffic.addresses], 60
+        )
+        slots = [
+            [token, hex(erc20.get_balance_slot(address)), f"0x{erc20.BALANCE:064x}"] for address in traffic.addresses
+        ]
         call_batch(url, "anvil_setStorageAt", slots, 60)
         call(url, "evm_mine")
-        start, verify_us = read_cpu_seconds(pid), []
+        start = read_cpu_seconds(pid)
+        verify_us = []
         for first in range(0, len(transactions), BLOCK_SIZE):
             sent = call_batch(url, "eth_sendRawTransaction", transactions[first : first + BLOCK_SIZE], 60)
             call(url, "evm_mine")
@@ -49,4 +56,4 @@ def measure_anvil(rollup: Rollup, keys: Sequence[bytes]) -> float:
 def read_cpu_seconds(pid: int) -> float:
     """Return the CPU time of a process and its children."""
     parent = psutil.Process(pid)
-    return float(sum(sum(each.cpu_times()[:2]) for each in (parent, *parent.children(recursive=True))))
+    return float(sum(sum(process.cpu_times()[:2]) for process in (parent, *parent.children(recursive=True))))

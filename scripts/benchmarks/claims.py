@@ -29,7 +29,9 @@ from sequencer.replica.pipeline import MAX_WORK_PER_SLICE
 
 
 def _end_epoch(label: str, genesis: Genesis, baseline: Baseline, states: Mapping[RollupId, StateTree]) -> Baseline:
-    computation, step_ends, work = assign_claims(genesis, baseline, states, (), ()), [thread_time()], 0
+    computation = assign_claims(genesis, baseline, states, (), ())
+    step_ends = [thread_time()]
+    work = 0
     try:
         while True:
             work += next(computation)

@@ -71,7 +71,7 @@ def main() -> None:
         deploy_readers(upstream.url, slots)
         others = psutil.Process().children(recursive=True)
         options = ["--fork", f"a={proxy.url}"]
-        with Devnet(validators=1, rollups="a:evm", profile="development", options=options) as devnet:
+        with Devnet(validators=1, rollups="a:evm", profile="development", options=options, strict=False) as devnet:
             url = devnet.ready["rollups"][0]["eth_rpc"]
             processes = [child for child in psutil.Process().children(recursive=True) if child not in others]
             cases = {

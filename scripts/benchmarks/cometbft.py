@@ -55,7 +55,8 @@ SETTINGS: dict[str, dict[str, object]] = {
     "tx_index": {"indexer": "null"},
 }
 """The defaults suit a public network and wait a second after each block, which would hide its speed."""
-_START_SECONDS, _STOP_SECONDS = 60, 10
+_START_SECONDS = 60
+_STOP_SECONDS = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,8 +75,12 @@ class CometNetwork:
         report = LoadReport(phase.rate, phase.seconds, trio.current_time() + CONNECT_SECONDS)
         weight = min(phase.max_tx_weight, MAX_ENTRIES_PER_TX)
         transactions = [b64encode(os.urandom(weight * ENTRY_BYTES)).decode() for _ in range(phase.count // weight)]
-        due_at = {each: report.started_at + number * weight / phase.rate for number, each in enumerate(transactions)}
-        verify_us, rss_mb = [], []
+        due_at = {
+            transaction: report.started_at + number * weight / phase.rate
+            for number, transaction in enumerate(transactions)
+        }
+        verify_us = []
+        rss_mb = []
 
         async def sample() -> None:
             while True:
@@ -90,8 +95,8 @@ class CometNetwork:
                 if "error" in message or message["result"].get("code"):
                     report.rejections["REJECTED"] += weight
                 elif "query" in message["result"]:
-                    for each in due_at.keys() & message["result"]["data"]["value"]["block"]["data"]["txs"]:
-                        report.latencies_ms[round(1_000 * (now - due_at.pop(each)), 1)] += weight
+                    for included in due_at.keys() & message["result"]["data"]["value"]["block"]["data"]["txs"]:
+                        report.latencies_ms[round(1_000 * (now - due_at.pop(included)), 1)] += weight
                         report.final += weight
                         report.samples += 1
                         report.final_in_time += weight * (now <= report.started_at + phase.seconds)
@@ -102,7 +107,8 @@ class CometNetwork:
             for socket in (blocks, *sockets):
                 nursery.start_soon(receive, socket)
             nursery.start_soon(sample)
-            cpu, client_cpu = statistics.fmean(map(read_cpu_seconds, self.pids)), time.process_time()
+            cpu = statistics.fmean(map(read_cpu_seconds, self.pids))
+            client_cpu = time.process_time()
             for number, transaction in enumerate(transactions):
                 await trio.sleep_until(due_at[transaction])
                 await _request(sockets[number % len(sockets)], "broadcast_tx_async", tx=transaction)

@@ -177,7 +177,8 @@ def sign_item(harness: ExecutionHarness, item: Item) -> SignedBundle:
 
 
 def make_leg(item: Item, index: int) -> Leg:
-    transfer, marker = item.legs[index], make_marker(item)
+    transfer = item.legs[index]
+    marker = make_marker(item)
     access = dict.fromkeys(
         (make_balance_key(item.signer), make_balance_key(transfer.receiver), marker), AccessMode.WRITE
     )

@@ -18,7 +18,8 @@ from scripts.benchmarks.upstream import Exchange, Proxy, deploy_exchange, run_pr
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.l1.anvil import run_anvil
 
-MAX_REQUEST_RATIO, MAX_TIME_RATIO = 1.2, 2
+MAX_REQUEST_RATIO = 1.2
+MAX_TIME_RATIO = 2
 
 
 class Costs(NamedTuple):
@@ -47,15 +48,19 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument("--latency-ms", type=float, default=30)
     parser.add_argument("--runs", type=int, default=3)
-    options, runs = parser.parse_args(), {name: list[Costs]() for name in ("anvil", "devnet")}
+    options = parser.parse_args()
+    runs = {name: list[Costs]() for name in ("anvil", "devnet")}
     with run_anvil([]) as upstream, run_proxy(upstream.url, options.latency_ms / 1_000) as proxy:
         exchange = deploy_exchange(upstream.url)
         for _ in range(options.runs):
             with run_anvil(["--fork-url", proxy.url, "--no-storage-caching"]) as anvil:
                 runs["anvil"].append(measure(anvil.url, exchange, proxy))
-            with Devnet(rollups="a:evm", profile="development", options=["--fork", f"a={proxy.url}"]) as devnet:
+            with Devnet(
+                rollups="a:evm", profile="development", options=["--fork", f"a={proxy.url}"], strict=False
+            ) as devnet:
                 runs["devnet"].append(measure(devnet.ready["rollups"][0]["eth_rpc"], exchange, proxy))
-    theirs, ours = medians = [Costs(*map(median, zip(*each, strict=True))) for each in runs.values()]
+    medians = [Costs(*map(median, zip(*measured, strict=True))) for measured in runs.values()]
+    theirs, ours = medians
     for name, costs in zip(runs, medians, strict=True):
         print("{:6}  cold: {:.0f} requests, {:.0f} ms  warm: {:.0f} requests, {:.0f} ms".format(name, *costs))
     is_frugal = ours.cold_requests <= MAX_REQUEST_RATIO * theirs.cold_requests and ours.warm_requests == 0

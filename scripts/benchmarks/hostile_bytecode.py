@@ -68,7 +68,9 @@ def measure(contracts: Mapping[bytes, bytes], gas_limits: Sequence[int]) -> Meas
     for address, code in contracts.items():
         state.update(list_account_entries(address, code=code))
     rollup = Rollup(1, "evm", EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state.items())), chain_id=CHAIN_ID)
-    genesis, key, to = replace(BASE_GENESIS, rollups=(rollup,)), derive_key(0), TARGET.to_bytes(20)
+    genesis = replace(BASE_GENESIS, rollups=(rollup,))
+    key = derive_key(0)
+    to = TARGET.to_bytes(20)
     items = []
     for nonce, gas in enumerate(gas_limits):
         transaction = Transaction(chain_id=CHAIN_ID, nonce=nonce, max_fee_per_gas=MIN_BASE_FEE, gas=gas, to=to)
@@ -76,7 +78,8 @@ def measure(contracts: Mapping[bytes, bytes], gas_limits: Sequence[int]) -> Meas
         items.append((item, check_item(item, genesis.item_rules, VERIFY)))
     engine = ExecutionEngine(genesis)
     engine.begin(make_child(engine.header), items)
-    slices, is_done = [], False
+    slices = []
+    is_done = False
     while not is_done:
         start = process_time()
         is_done = engine.step(1)

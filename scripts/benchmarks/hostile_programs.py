@@ -17,8 +17,10 @@ OPCODES = {
 # fmt: on
 MAX_WORD = 2**256 - 1
 MAX_CODE_BYTES = 24_576
-TARGET, HELPER = 0xC0DE0000, 0xC0DE0001
-"""The addresses of a program and of its first helper contract."""
+TARGET = 0xC0DE0000
+"""The address of a program."""
+HELPER = 0xC0DE0001
+"""The address of its first helper contract."""
 LARGE = 1_000_000
 """Memory of this many bytes costs 2 million gas."""
 
@@ -30,7 +32,8 @@ def push(value: int) -> bytes:
 
 def op(name: str, *arguments: int | bytes) -> bytes:
     """Return the code of `name(arguments)` as in Yul. An argument is a constant, or code that pushes one value."""
-    return b"".join(push(each) if isinstance(each, int) else each for each in arguments[::-1]) + bytes((OPCODES[name],))
+    operands = b"".join(push(argument) if isinstance(argument, int) else argument for argument in arguments[::-1])
+    return operands + bytes((OPCODES[name],))
 
 
 GAS = op("GAS")

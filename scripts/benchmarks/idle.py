@@ -20,7 +20,8 @@ def main() -> None:
 
     with bench_network(validators=options.validators) as network:
         time.sleep(SETTLE_SECONDS)
-        cpu, start = network.read_cpu_seconds(), time.monotonic()
+        cpu = network.read_cpu_seconds()
+        start = time.monotonic()
         time.sleep(options.seconds)
         share = (network.read_cpu_seconds() - cpu) / (time.monotonic() - start)
         result = {"cpu_pct": round(100 * share, 2), "verify_us": measure_verify_us(), "rss_mb": network.read_rss_mb()}

@@ -27,7 +27,8 @@ from sequencer.testing.bench import erc20
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.l1.anvil import run_anvil
 
-TOKEN, RECIPIENT = f"0x{erc20.TOKEN_ADDRESS.hex()}", b"\xbb" * 20
+TOKEN = f"0x{erc20.TOKEN_ADDRESS.hex()}"
+RECIPIENT = b"\xbb" * 20
 TRANSFER = {
     "to": TOKEN,
     "data": f"0x{encode_call('transfer(address,uint256)', RECIPIENT, 1).hex()}",
@@ -48,7 +49,9 @@ class TokenTests:
     """The steps of a token's tests. Each raises `LocalError` after a wrong answer."""
 
     def __init__(self, connection: http.client.HTTPConnection, path: str) -> None:
-        self._connection, self._path, self._balance = connection, path, 0
+        self._connection = connection
+        self._path = path
+        self._balance = 0
         self._gas = count(100_000)  # anvil can lose a transaction that has the hash of one that was just reverted.
         self._sender = self._call("eth_accounts")[0]
         self._first_nonce = int(self._call("eth_getTransactionCount", self._sender, "latest"), 16)
@@ -101,12 +104,15 @@ STEPS: dict[str, Callable[[TokenTests], None]] = {
 
 def measure_server(url: str, pid: int, seconds: float) -> dict[str, Cost]:
     """Repeat each step for `seconds`."""
-    costs, parts = {}, urlsplit(url)
+    costs = {}
+    parts = urlsplit(url)
     with closing(http.client.HTTPConnection(parts.netloc, timeout=TIMEOUT_SECONDS)) as connection:
         tests = TokenTests(connection, parts.path or "/")
         for name, step in STEPS.items():
             step(tests)
-            times, cpu, end = list[float](), read_cpu_seconds(pid), time.perf_counter() + seconds
+            times = list[float]()
+            cpu = read_cpu_seconds(pid)
+            end = time.perf_counter() + seconds
             while (start := time.perf_counter()) < end or not times:
                 step(tests)
                 times.append(time.perf_counter() - start)
@@ -119,8 +125,8 @@ def compare_with_anvil(sizes: Sequence[int], seconds: float) -> list[Row]:
     with run_anvil(()) as anvil:
         servers = {"anvil": measure_server(anvil.url, anvil.pid, seconds)}
     for size in sizes:
-        with Devnet(size, profile="development", evm=True) as devnet:
-            url = next(each["eth_rpc"] for each in devnet.ready["rollups"] if "eth_rpc" in each)
+        with Devnet(size, profile="development", evm=True, strict=False) as devnet:
+            url = next(rollup["eth_rpc"] for rollup in devnet.ready["rollups"] if "eth_rpc" in rollup)
             supervisor = psutil.Process(devnet.get_pid("val0")).ppid()
             servers[f"{size} validator{'s' * (size > 1)}"] = measure_server(url, supervisor, seconds)
     return [

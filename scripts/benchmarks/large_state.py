@@ -44,7 +44,9 @@ def report(stage: str, node: NodeProcess, earlier_cpu: float = 0, **results: flo
 
 @contextmanager
 def measure(stage: str, node: NodeProcess) -> Iterator[dict[str, float]]:
-    cpu, started, results = read_cpu_seconds(node), time.monotonic(), dict[str, float]()
+    cpu = read_cpu_seconds(node)
+    started = time.monotonic()
+    results = dict[str, float]()
     yield results
     report(stage, node, cpu, wall_s=round(time.monotonic() - started, 2), **results)
 
@@ -78,7 +80,9 @@ async def run_stages(network: LargeNetwork, validator: NodeProcess, phase: Phase
             await network.send(validator, range(start, start + WRITTEN_SLOTS), 2)
             await network.wait_for_sent(validator)
     await network.wait_for_status(validator, "oldest_height", 2)
-    follower, slowest, height = await network.start(network.follower), 0.0, 0
+    follower = await network.start(network.follower)
+    slowest = 0.0
+    height = 0
     with measure("serving state sync", validator), measure("state sync", follower) as results:
         while not height:
             await trio.sleep(0.1)

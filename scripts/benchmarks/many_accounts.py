@@ -30,7 +30,7 @@ from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.process import fork_node, stop_nodes, wait_until_ready
 from sequencer.testing.devnet.temporary import temporary_directory
 from sequencer.testing.devnet.traffic.legs import Legs
-from sequencer.testing.devnet.traffic.signer import Payer, Signer
+from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.generator import LoadGenerator, Phase
 from sequencer.testing.load.traffic import LoadTx
 
@@ -47,7 +47,7 @@ class ScatteredTransfers:
 
     def __init__(self, genesis: Genesis, senders: Sequence[Account], recipients: Sequence[Address]) -> None:
         self._legs = Legs(genesis)
-        self._signer = Signer(genesis)
+        self._signer = TrafficSigner(genesis)
         self._senders = senders
         self._recipients = recipients
 
@@ -55,7 +55,7 @@ class ScatteredTransfers:
         sequence, index = divmod(number, len(self._senders))
         sender = self._senders[index]
         leg = self._legs.make_plain(self._legs.rollups[0], sender.address, random.choice(self._recipients), number)
-        return LoadTx.from_signed(number, self._signer.sign([leg], Payer(sender, 0, sequence)).item)
+        return LoadTx.from_signed(number, self._signer.sign([leg], TrafficPayer(sender, 0, sequence)).item)
 
 
 def fund(home: Home, addresses: Sequence[Address]) -> None:

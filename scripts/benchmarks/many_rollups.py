@@ -57,7 +57,7 @@ from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_ve
 from sequencer.testing.bench.replicas import list_replica_configs
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import Legs
-from sequencer.testing.devnet.traffic.signer import Payer, Signer
+from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx, Traffic
 
 DRAIN_SECONDS = 8.0
@@ -169,7 +169,7 @@ class _BuiltinTraffic:
         self._rollups = rollups
         self._accounts = accounts
         self._legs = Legs(genesis)
-        self._signer = Signer(genesis)
+        self._signer = TrafficSigner(genesis)
         self._rng = random.Random(0)
 
     def make(self, number: int, max_weight: int) -> LoadTx:
@@ -180,7 +180,7 @@ class _BuiltinTraffic:
         failing_leg = next(self._failing_legs) if len(drafts) > 1 else None
         if failing_leg is not None:
             drafts[failing_leg] = self._legs.make_failing(self._rollups[failing_leg], payer.address)
-        item = self._signer.sign(drafts, Payer(payer, 0, sequence)).item
+        item = self._signer.sign(drafts, TrafficPayer(payer, 0, sequence)).item
         return LoadTx.from_signed(number, item, expected=Status.COMMIT if failing_leg is None else Status.ABORT)
 
 

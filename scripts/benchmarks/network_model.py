@@ -21,17 +21,18 @@ import trio
 
 from p2p.rate_limit import TokenBucket
 from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.node.executor.block_store import RollupBlockStore
 from sequencer.node.executor.execution_client import ExecutionClient
-from sequencer.node.executor.geth import Geth
-from sequencer.node.executor.geth_genesis import compute_first_block_hash, make_geth_genesis
-from sequencer.node.executor.geth_process import GethProcess
-from sequencer.node.executor.payloads import PayloadStore
+from sequencer.node.executor.geth.adapter import GethAdapter
+from sequencer.node.executor.geth.connection import Geth
+from sequencer.node.executor.geth.genesis import compute_first_block_hash, get_block_gas_limit, make_geth_genesis
+from sequencer.node.executor.geth.process import GethProcess
 from sequencer.node.peers import follower_server, gossip
 from sequencer.protocol.chain.block import FinalizedBlock
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.host import effects, events
-from sequencer.protocol.host.execution_api import ExecutionCall
+from sequencer.protocol.host.execution_api import ExecutionCall, FetchBlocks
 from sequencer.protocol.host.peer_messages import PeerMessage, SyncRequest, SyncResponse, encode_message
 from sequencer.protocol.host.stored_data import StoreRequest, load_requested
 from sequencer.protocol.items.attestation import ExecutorVote, compute_attestation_signing_bytes
@@ -46,7 +47,6 @@ from sequencer.replica.replica import Replica
 from sequencer.replica.sync.recent_chain import RecentChain
 from sequencer.replica.sync.servers import make_response
 from sequencer.testing.simulation.runtime.store import StoreHarness
-from sequencer.vm.geth.vm import get_block_gas_limit
 
 SYNC_SECONDS = 0.001
 """The duration of a disk sync."""
@@ -130,7 +130,7 @@ class ModelNetwork:
             action()
             while self.geth_calls:
                 node, call = self.geth_calls.popleft()
-                await node.call_geth(call)
+                await node.call_client(call)
 
 
 class Node:
@@ -158,7 +158,7 @@ class Node:
     async def start(self, nursery: trio.Nursery, directory: Path) -> None:
         """Start the replica and, if it needs one, a geth that stores its data under `directory`."""
         self._store.start()
-        if self.replica.geth is not None:
+        if self.replica.session is not None:
             await self._start_geth(nursery, directory / str(self.index))
         self._finish_job(self.replica.start(self._network.instant))
         self._report_load()
@@ -174,16 +174,20 @@ class Node:
         rollup = self._network.genesis.get_rollup(self.replica.config.executor.rollup)
         geth_genesis = make_geth_genesis(self._network.genesis, rollup)
         geth = Geth(get_block_gas_limit(rollup))
-        payloads = PayloadStore(directory.with_suffix(".db"), compute_first_block_hash(geth_genesis))
+        first_hash = compute_first_block_hash(geth_genesis)
         process = GethProcess(nursery, directory, geth_genesis, geth)
         await process.start()
         log = structlog.wrap_logger(structlog.ReturnLogger())
-        self._client = ExecutionClient(geth, rollup.chain_id, payloads, process, _refuse_download, log)
+        rules = self._network.genesis.item_rules
+        adapter = GethAdapter(geth=geth, rollup=rollup, first_hash=first_hash, get_rules=lambda: rules, process=process)
+        self._client = ExecutionClient(adapter, RollupBlockStore(directory.with_suffix(".db"), first_hash), {}, log)
         pid = int((directory / "pid").read_text())
         self._geth_clock = ~pid << 3 | 2  # This is what clock_getcpuclockid returns on Linux.
 
-    async def call_geth(self, call: ExecutionCall) -> None:
+    async def call_client(self, call: ExecutionCall) -> None:
         """Make a real call, and deliver its result after the CPU time that geth has used."""
+        if isinstance(call, FetchBlocks):
+            raise RuntimeError("a geth has fallen behind, and the model has no downloads; lower the rate")
         own_start = time.thread_time()
         geth_start = time.clock_gettime(self._geth_clock)
         result = await self._client.perform(call)
@@ -216,7 +220,7 @@ class Node:
         job, charge = self._jobs.popleft()
         start = time.thread_time()
         if isinstance(job, effects.CheckItems):
-            rules = self.replica.engine.genesis.item_rules
+            rules = self.replica.engine.amended_genesis.item_rules
             job = events.ItemsChecked(job.request, check_items(job.items, rules, verify_ed25519))
         produced = self.replica.handle(job, self._network.instant)
         cpu_seconds = time.thread_time() - start
@@ -308,10 +312,6 @@ class Node:
                 raise RuntimeError(f"node {self.index} reports {effect}")
             case _:
                 pass
-
-
-async def _refuse_download(number: int, block_hash: bytes) -> None:
-    raise RuntimeError(f"a geth has fallen behind block {number}, and the model has no downloads; lower the rate")
 
 
 class VoteOutbox:

@@ -50,7 +50,8 @@ def measure_overload(
         report = network.run(normal, Phase(3 * idle_peak, seconds), normal, normal)
 
     before, overload, _, after = report.phases
-    p50_before, p50_after = before.get_latency_ms(50), after.get_latency_ms(50)
+    p50_before = before.get_latency_ms(50)
+    p50_after = after.get_latency_ms(50)
     phases = [*probes, *report.phases]
     checks = {
         "throughput": overload.final_per_s >= 0.8 * peak,

@@ -11,15 +11,17 @@ from scripts.benchmarks.anvil_baseline import read_cpu_seconds
 from scripts.benchmarks.tables import Row, format_table
 from sequencer.node.cargo import build_prover
 from sequencer.node.prover.program import ProverProgram
-from sequencer.protocol.validity.ledger import BATCH_STEPS, Ledger
+from sequencer.protocol.validity.ledger import BATCH_STEPS, ValidityLedger
 from sequencer.protocol.validity.proofs import Transition, verify_transitions
 from sequencer.protocol.validity.state import make_domain
 from sequencer.protocol.validity.step import NOBODY, Payment, hash_balance_key
 
 
 def main() -> None:
-    ledger, rows = Ledger(make_domain(bytes(32), 1), {}), list[Row]()
-    first, fold = ledger.state.compute_digest(ledger.domain), b""
+    ledger = ValidityLedger(make_domain(bytes(32), 1), {})
+    rows = list[Row]()
+    first = ledger.state.compute_digest(ledger.domain)
+    fold = b""
 
     def measure(work: str, prove: Callable[[], bytes]) -> bytes:
         start = read_cpu_seconds(prover.process.pid)

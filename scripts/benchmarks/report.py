@@ -48,8 +48,10 @@ FAILING_SHARES = (0, 0.1, 0.3, 0.5, 0.9)
 MIN_P99_SAMPLES = 1_000
 FEW_ACCOUNTS = 2_000
 """For the sections that do not depend on the size of the state, because a large genesis delays the start."""
-WARM_UP_RATE, WARM_UP_SECONDS = 20, 1
-SWEEP_STEPS, STEP_SECONDS = 6, 8
+WARM_UP_RATE = 20
+WARM_UP_SECONDS = 1
+SWEEP_STEPS = 6
+STEP_SECONDS = 8
 SATURATION_FACTOR = 2
 """The offered load that saturates a network, relative to the highest throughput of its sweep."""
 PEAK_FILE = "peak.txt"
@@ -236,7 +238,7 @@ def measure_sizes(session: Session) -> str:
     for size in session.sizes:
         with bench_network("transfer", FEW_ACCOUNTS, size) as network:
             runs.append(session.run(network, 50, 20))
-    series = {f"p{each}": [run.load.get_latency_ms(each) or 0 for run in runs] for each in (50, 99)}
+    series = {f"p{percentile}": [run.load.get_latency_ms(percentile) or 0 for run in runs] for percentile in (50, 99)}
     subtitle = f"50 transfers per second, fsync, all validators on {os.cpu_count()} cores"
     chart = draw_series("Latency to a verified certificate", subtitle, "Validators", "ms", session.sizes, series)
     (session.plots / "latency-validators.svg").write_text(chart)
@@ -297,7 +299,7 @@ def run_sections(session: Session, names: Sequence[str]) -> None:
             continue
         text += f"\nThe interpreter was {describe_interpreter()}.\n"
         (session.output / f"{name}.md").write_text(text)
-        saved = (session.output / f"{each}.md" for each in SECTIONS)
+        saved = (session.output / f"{section}.md" for section in SECTIONS)
         (session.output / "report.md").write_text("\n".join(path.read_text() for path in saved if path.exists()))
         print_diagnostic(f"  took {time.monotonic() - start:.0f} s")
         print(text, flush=True)

@@ -40,7 +40,8 @@ from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, SECOND, 
 SIZES = (4, 16, 50, 100)
 RATE_PER_VALIDATOR = 4.0
 """Transfers per second, which make about one batch per lane and block."""
-LOAD_START_US, WARM_UP_US = 200 * MILLISECOND, 2 * SECOND
+LOAD_START_US = 200 * MILLISECOND
+WARM_UP_US = 2 * SECOND
 """The warm-up covers the first blocks, in which no HAVE is deferred (L4)."""
 MAX_DRAIN_US = 10 * SECOND
 STEP_US = 100 * MILLISECOND
@@ -87,7 +88,8 @@ def simulate(validators: int, seconds: float | None = None, rate: float = RATE_P
 class _ScaleRun(Observer):
     def __init__(self, validators: int, seconds: float, rate: float) -> None:
         self._scheduler = Scheduler()
-        self._seconds, self._rate = seconds, rate
+        self._seconds = seconds
+        self._rate = rate
         self._end_us = WARM_UP_US + round(seconds * SECOND)
         self._network = FaultFreeNetwork(self._scheduler, validators, Parameters(), self)
         self._costs: defaultdict[str, Cost] = defaultdict(Cost)
@@ -104,7 +106,8 @@ class _ScaleRun(Observer):
         return WARM_UP_US <= self._scheduler.now_us < self._end_us
 
     def run(self) -> ScaleResult:
-        network, verify_us = self._network, []
+        network = self._network
+        verify_us = []
         network.start(self._on_transmitted)
         network.schedule_load(LOAD_START_US, self._end_us, round(SECOND / self._rate))
         for now_us in range(STEP_US, self._end_us + MAX_DRAIN_US, STEP_US):
@@ -118,11 +121,9 @@ class _ScaleRun(Observer):
         latencies_ms = [
             self._latencies_us[item] / 1_000 for item, (_, at_us) in network.submitted_us.items() if at_us >= WARM_UP_US
         ]
-        blocks, percentiles = (
-            self._blocks / len(network.nodes),
-            statistics.quantiles(latencies_ms, n=100, method="inclusive"),
-        )
-        costs = {name: Cost(*(each / self._blocks for each in astuple(cost))) for name, cost in self._costs.items()}
+        blocks = self._blocks / len(network.nodes)
+        percentiles = statistics.quantiles(latencies_ms, n=100, method="inclusive")
+        costs = {name: Cost(*(total / self._blocks for total in astuple(cost))) for name, cost in self._costs.items()}
         return ScaleResult(
             len(network.nodes),
             blocks / self._seconds,
@@ -136,7 +137,8 @@ class _ScaleRun(Observer):
     def _on_transmitted(self, source: int, target: int, message: PeerMessage) -> int:
         if self._is_measuring:
             if self._last_sent[0] is not message:  # A broadcast passes the same object once per peer.
-                data, start_ns = encode_message(message), time.thread_time_ns()
+                data = encode_message(message)
+                start_ns = time.thread_time_ns()
                 decode_message(data, get_stream(message))
                 self._last_sent = message, len(data), self._measure_us(start_ns)
             cost = self._costs[type(message).__name__]
@@ -156,7 +158,8 @@ class _ScaleRun(Observer):
             if not self._is_measuring:
                 return handle(event, now)
             cost = self._costs[type(event.message).__name__ if isinstance(event, MessageReceived) else LOCAL]
-            verifications, start_ns = self._network.verifications, time.thread_time_ns()
+            verifications = self._network.verifications
+            start_ns = time.thread_time_ns()
             effects = handle(event, now)
             cost.cpu_us += self._measure_us(start_ns)
             cost.verifications += self._network.verifications - verifications
@@ -166,7 +169,9 @@ class _ScaleRun(Observer):
 
     def on_executed(self, node: SimulatedNode, block: ExecutedBlock) -> None:
         self._blocks += self._is_measuring
-        own = (each.item_id for each in block.results if self._network.submitted_us[each.item_id][0] == node.index)
+        own = (
+            outcome.item_id for outcome in block.results if self._network.submitted_us[outcome.item_id][0] == node.index
+        )
         self._uncertified[node.index] += [(block.header.height, item) for item in own]
         self._record_latencies(node.index)
 
@@ -212,14 +217,16 @@ def _describe(cost: Cost, verify_us: float) -> dict[str, float]:
 
 def draw_results(results: Sequence[ScaleResult]) -> str:
     """Return an SVG of the costs divided by the number of validators, in which linear growth is a level line."""
-    costs = [{**_describe(each.total, each.verify_us), "Bytes / 100": each.total.bytes / 100} for each in results]
+    costs = [
+        {**_describe(result.total, result.verify_us), "Bytes / 100": result.total.bytes / 100} for result in results
+    ]
     series = {
-        name: [cost[name] / each.validators for cost, each in zip(costs, results, strict=True)]
+        name: [cost[name] / result.validators for cost, result in zip(costs, results, strict=True)]
         for name in ("Messages", "Verifications", "CPU in V", "Bytes / 100")
     }
     title = "A validator's cost per block, divided by the number of validators"
     subtitle = "Simulated in ten regions, with every lane in use. A level line means linear growth."
-    return draw_series(title, subtitle, "Validators", "", [each.validators for each in results], series)
+    return draw_series(title, subtitle, "Validators", "", [result.validators for result in results], series)
 
 
 def main() -> None:

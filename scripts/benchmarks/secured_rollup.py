@@ -31,12 +31,18 @@ from sequencer.vm.evm.vm import seal_genesis
 from sequencer.vm.registry import BUILTIN_VMS, make_vm_factory
 from sequencer.vm.steps import AppliedStep, StepVM
 
-SECURED, OTHER, CHAIN_ID = 1, 2, 901
-"""The ids of the optimistic rollup and of an embedded one with balances, and the former's chain id on the EVM."""
-SIGNER, KEY = b"\xaa" * 32, derive_key(0)
+SECURED = 1
+"""The id of the optimistic rollup."""
+OTHER = 2
+"""The id of an embedded rollup with balances."""
+CHAIN_ID = 901
+"""The chain id of the optimistic rollup, if it runs the EVM."""
+SIGNER = b"\xaa" * 32
+KEY = derive_key(0)
 SENDER = get_address(KEY)
 UNISWAP = Path(__file__).parents[2] / "node_modules" / "@uniswap"
-RESERVE, NO_DEADLINE = 10**24, 2**64
+RESERVE = 10**24
+NO_DEADLINE = 2**64
 
 
 class SecuredRollup:
@@ -63,7 +69,8 @@ class SecuredRollup:
         state = seal_genesis(state, rollup, self.genesis) if vm == EVM_VM else state
         stepper = make_vm_factory(plugin or BUILTIN_VMS[vm], rollup, self.genesis)(state)
         assert isinstance(stepper, StepVM)
-        self.vm, self._height = stepper, 0
+        self.vm = stepper
+        self._height = 0
 
     @property
     def state(self) -> StateTree:

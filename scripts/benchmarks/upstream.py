@@ -19,7 +19,9 @@ Json: TypeAlias = dict[str, Any]
 UNISWAP = Path(__file__).parents[2] / "node_modules/@uniswap"
 TRADER = "0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266"
 """anvil's first account."""
-RESERVE, AMOUNT, NO_DEADLINE = 10**24, 10**18, 2**64
+RESERVE = 10**24
+AMOUNT = 10**18
+NO_DEADLINE = 2**64
 MAX_SECONDS = 120
 SECRET = "secret-api-key"
 DISCONNECT = 0
@@ -88,7 +90,8 @@ class Proxy(ThreadingHTTPServer):
     def __init__(self, target: str, latency_seconds: float) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.url = f"http://127.0.0.1:{self.server_port}/{SECRET}"
-        self.target, self.latency_seconds = target, latency_seconds
+        self.target = target
+        self.latency_seconds = latency_seconds
         self.calls: list[tuple[str, str]] = []
         """The method and the parameters in JSON of each call."""
         self.intercept: Callable[[Json], Json | int | None] = lambda call: None
@@ -97,7 +100,8 @@ class Proxy(ThreadingHTTPServer):
 
 class _Handler(BaseHTTPRequestHandler):
     server: Proxy
-    protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
 
     def handle(self) -> None:
         with suppress(ConnectionError):
@@ -106,7 +110,8 @@ class _Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         if not (request := self.rfile.read(int(self.headers["content-length"])).decode()):
             return
-        proxy, call = self.server, json.loads(request)
+        proxy = self.server
+        call = json.loads(request)
         proxy.calls.append((call["method"], json.dumps(call.get("params"))))
         time.sleep(proxy.latency_seconds)
         answer = proxy.intercept(call)
@@ -117,9 +122,11 @@ class _Handler(BaseHTTPRequestHandler):
         if answer is None:
             status, body = send(proxy.target, request, MAX_SECONDS)
         elif isinstance(answer, int):
-            status, body = answer, b""
+            status = answer
+            body = b""
         else:
-            status, body = 200, json.dumps({"jsonrpc": "2.0", "id": call["id"], **answer}).encode()
+            status = 200
+            body = json.dumps({"jsonrpc": "2.0", "id": call["id"], **answer}).encode()
         self.send_response_only(status)
         self.send_header("content-length", str(len(body)))
         self.end_headers()

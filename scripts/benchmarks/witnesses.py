@@ -51,8 +51,8 @@ def main() -> None:
     accounts = parser.parse_args().accounts
     gc.set_threshold(*GC_THRESHOLDS)
     print(f"{'step':30} {'witness KiB':>11} {'replay ms':>9} {'slices':>6} {'longest ms':>10}")
-    for each in (*measure_among(accounts), *measure_worst()):
-        print(each.format())
+    for measurement in (*measure_among(accounts), *measure_worst()):
+        print(measurement.format())
 
 
 def measure_among(accounts: int) -> list[Measurement]:
@@ -60,7 +60,8 @@ def measure_among(accounts: int) -> list[Measurement]:
     owners = SIGNER, *(number.to_bytes(32) for number in range(accounts))
     ledger = SecuredRollup("transfer", {make_balance_key("USD", owner): 100 for owner in owners})
     payment = Leg(SECURED, SIGNER, (), (Operation("transfer", ("USD", bytes(32), 1)),), None)
-    reader, writer = b"\xcc" * 20, b"\xdd" * 20
+    reader = b"\xcc" * 20
+    writer = b"\xdd" * 20
     evm = SecuredEvm(
         {reader: PROGRAMS["colliding_slots"].code, writer: repeat(op("SSTORE", GAS, 1), reserve=3_000_000)}, accounts
     )
@@ -84,14 +85,15 @@ def measure_worst() -> list[Measurement]:
     for name, program in PROGRAMS.items():
         evm = SecuredEvm(program.contracts)
         results.append(measure(name, evm, evm.make_call(TARGET.to_bytes(20))))
-    slowest = sorted(results, key=lambda each: -sum(each.slices))[:WORST_COUNT]
-    longest = sorted(results, key=lambda each: -max(each.slices))[:WORST_COUNT]
-    return slowest + [each for each in longest if each not in slowest]
+    slowest = sorted(results, key=lambda measurement: -sum(measurement.slices))[:WORST_COUNT]
+    longest = sorted(results, key=lambda measurement: -max(measurement.slices))[:WORST_COUNT]
+    return slowest + [measurement for measurement in longest if measurement not in slowest]
 
 
 def measure(name: str, rollup: SecuredRollup, step: Step) -> Measurement:
     """Replay a step without applying it."""
-    witness, slices = make_witness(rollup.vm, rollup.state, step), list[float]()
+    witness = make_witness(rollup.vm, rollup.state, step)
+    slices = list[float]()
     replay = replay_step(rollup.vm, rollup.state.root, witness, step)
     while True:
         start = process_time()

@@ -18,6 +18,7 @@ from typing import Any
 import yaml
 
 from scripts.check_deployment.shell import ROOT, run
+from scripts.next_release import apply_change
 from sequencer.node.cargo import build_engine
 
 COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
@@ -98,12 +99,12 @@ def reuse_compiled_engine() -> None:
 
 
 def _copy_as_next_release() -> None:
-    """Create `images/next-release`, a copy of the image whose program has the next protocol version."""
+    """Create `images/next-release`, a copy of the image whose program differs as a later release would."""
     run("cp -al images/sequencer images/next-release")
-    (module,) = Path("images/next-release/opt/sequencer/lib").glob("*/site-packages/sequencer/protocol/version.py")
-    source = module.read_text()
-    module.unlink()  # The two images share their files through hard links.
-    module.write_text(f"{source}\nPROTOCOL_VERSION += 1\n")
+    (package,) = Path("images/next-release/opt/sequencer/lib").glob("*/site-packages/sequencer")
+    # A new store format would drop the old blocks, whose receipts the check compares.
+    for change in ("protocol", "parameter", "fee"):
+        apply_change(package, change)
 
 
 def _write_archive(name: str, configuration: Any) -> None:

@@ -19,7 +19,7 @@ import yaml
 from scripts.check_deployment import cluster, guest
 from scripts.check_deployment.client import Node, keep_sending
 from scripts.check_deployment.images import get_image_name
-from scripts.check_deployment.shell import CheckError, read_guide, report, require, run, wait_for
+from scripts.check_deployment.shell import read_guide, report, require, run, wait_for
 
 OPERATIONS = "operations.md"
 UPGRADES = "guides/upgrades.md"
@@ -27,6 +27,7 @@ VALUES_FILE = Path("testnet.yaml")
 HELM_UPGRADE = "helm upgrade testnet deploy/helm --reuse-values"
 PORTS = dict(zip(("rpc", "a", "b", "c", "d", "mychain-0"), guest.PUBLISHED_PORTS, strict=False))
 """The port on which the host reaches the RPC server behind each node's Service."""
+IDLE_CPU_PERCENT = 8
 RECIPIENT = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8"
 """The account to which the guide's bundle pays one ether on each rollup."""
 
@@ -95,7 +96,7 @@ def _install(changes: dict[str, object]) -> None:
     values["rpc"]["replicas"] = 1
     values["defaults"] = {
         "resources": {"requests": {"cpu": "150m", "memory": "256Mi"}},
-        "settings": {"health.max_lag_seconds": 60},
+        "settings": {"health.max_lag_seconds": 60, "rpc.limits.max_request_seconds": 60, "rpc.limits.cpu_share": 0.9},
         "pod": {"spec": {"tolerations": [{"key": "dedicated", "operator": "Exists"}]}},
     }
     for name, node in {"rpc": values["rpc"], **values["validators"], **values["executors"]}.items():
@@ -114,6 +115,13 @@ def _install(changes: dict[str, object]) -> None:
     cluster.wait_until_ready()
 
 
+def _is_geth_idle() -> bool:
+    """Return whether geth has finished the work that follows its start, during which it answers too slowly here."""
+    last_row = guest.run("top -b -n 2 -d 5 -p $(pgrep -x geth) | tail -n 1")
+    cpu_percent = float(last_row.split()[8])
+    return cpu_percent < IDLE_CPU_PERCENT
+
+
 def send_bundle() -> None:
     """Send the guide's bundle through the RPC Service, and require that it pays on geth."""
     node = _connect("rpc")
@@ -121,19 +129,16 @@ def send_bundle() -> None:
     def get_balance() -> int:
         return int(node.call("eth_getBalance", RECIPIENT, "latest", rollup="mychain"), 16)
 
+    wait_for("geth to become idle", _is_geth_idle)
     node.wait_until_healthy()
     expected = get_balance() + 10**18
-    try:
-        run(_adapt_guide(OPERATIONS, "-c node -- sequencer bundle send"))
-    except CheckError as error:
-        if not re.search("is not final after|max_request_seconds", str(error)):
-            raise
-        report("the command has stopped waiting for the bundle, because the guest is slow")
+    run(_adapt_guide(OPERATIONS, "-c node -- sequencer bundle send"))
     wait_for("the bundle's payment", lambda: get_balance() == expected)
 
 
 def send_bundle_again() -> None:
     """Require that geth has kept the first payment across the upgrade, and executes a second one."""
+    wait_for("geth to become idle", _is_geth_idle)
     balance = _connect("mychain-0").call("eth_getBalance", RECIPIENT, "latest", rollup="mychain")
     require(int(balance, 16) == 10**18, f"the recipient's balance has changed to {balance}")
     send_bundle()

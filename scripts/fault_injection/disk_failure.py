@@ -1,8 +1,6 @@
 """Make a validator's disk fail. It must report the error and exit while the others continue, and recover later (D2)."""
 
-from sequencer.testing import Devnet
-from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Checker, Devnet, wait_until
 
 VICTIM = "val3"
 
@@ -15,7 +13,6 @@ def main() -> None:
         print(devnet.describe(VICTIM))
         assert "Input/output error" in devnet.get_output_path(VICTIM).read_text()
         checker.wait_for_commits()
-    print(f"All checks passed: {dict(checker.count_outcomes())}")
 
 
 if __name__ == "__main__":

@@ -1,8 +1,6 @@
 """Run a validator that signs conflicting votes. The chain must continue, and all other nodes must serve evidence."""
 
-from sequencer.testing import Devnet
-from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Checker, Devnet, wait_until
 
 OFFENDER = "val3"
 
@@ -20,7 +18,6 @@ def main() -> None:
         devnet.restart("val0")  # The evidence must survive a crash.
         for node in honest:
             assert get_offenders(devnet, node) == {OFFENDER}, f"{node} accuses {get_offenders(devnet, node)}"
-    print(f"All checks passed: {dict(checker.count_outcomes())}")
 
 
 if __name__ == "__main__":

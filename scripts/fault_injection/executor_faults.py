@@ -4,9 +4,7 @@ One Byzantine executor must not keep bundles from committing. Without executors,
 other rollups continue, and the suspension must end when they return.
 """
 
-from sequencer.testing import Devnet
-from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet.api import wait_until
+from sequencer.testing import Checker, Devnet, wait_until
 
 ROLLUPS = "alpha,beta,gamma:transfer:executors=3"
 
@@ -30,7 +28,6 @@ def main() -> None:
         print("Restarting them.")
         checker.heal()
         assert not is_suspended(devnet)
-    print(f"All checks passed: {dict(checker.count_outcomes())}")
 
 
 if __name__ == "__main__":

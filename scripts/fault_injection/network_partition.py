@@ -2,8 +2,7 @@
 
 import time
 
-from sequencer.testing import Devnet
-from sequencer.testing.chaos.checker import Checker
+from sequencer.testing import Checker, Devnet
 
 STALL_SECONDS = 5
 
@@ -26,7 +25,6 @@ def main() -> None:
         height = max(map(devnet.get_height, devnet.validators))
         time.sleep(STALL_SECONDS)
         assert max(map(devnet.get_height, devnet.validators)) == height, "the chain advanced without a quorum"
-    print(f"All checks passed: {dict(checker.count_outcomes())}")
 
 
 if __name__ == "__main__":

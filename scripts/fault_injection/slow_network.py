@@ -1,7 +1,6 @@
 """Give every validator a different impairment at the same time. Bundles must still commit."""
 
-from sequencer.testing import Devnet
-from sequencer.testing.chaos.checker import Checker
+from sequencer.testing import Checker, Devnet
 
 BLOCKS = 10
 
@@ -15,7 +14,6 @@ def main() -> None:
         seconds = devnet.wait_for_height(devnet.validators, checker.chain.height + BLOCKS)
         print(f"{BLOCKS} blocks took {seconds:.1f} s.")
         checker.wait_for_commits()
-    print(f"All checks passed: {dict(checker.count_outcomes())}")
 
 
 if __name__ == "__main__":

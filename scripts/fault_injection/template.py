@@ -1,7 +1,6 @@
 """A starting point for a new scenario. Copy this file, and state the fault and the expected result here."""
 
-from sequencer.testing import Devnet
-from sequencer.testing.chaos.checker import Checker
+from sequencer.testing import Checker, Devnet
 
 
 def main() -> None:
@@ -13,7 +12,6 @@ def main() -> None:
         # 2. State what must hold while they are active.
         checker.wait_for_commits()
         assert devnet.states["val3"] == "dead"
-    print(f"All checks passed: {dict(checker.count_outcomes())}")
 
 
 if __name__ == "__main__":

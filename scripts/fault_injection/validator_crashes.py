@@ -4,8 +4,7 @@ In addition to the checker's guarantees, no restarted validator may sign a messa
 (R1, I9). The public API does not show votes, so the scenario compares the nodes' vote logs and wire logs.
 """
 
-from sequencer.testing import Devnet
-from sequencer.testing.chaos.checker import Checker
+from sequencer.testing import Checker, Devnet
 from sequencer.testing.chaos.vote_audit import VoteAudit
 
 
@@ -36,7 +35,6 @@ def main() -> None:
         assert not audit.find_equivocations(), audit.find_equivocations()
         assert not audit.find_invalid_signatures(), audit.find_invalid_signatures()
         assert audit.received.keys() <= audit.logged, "a validator sent a message that its vote log lacks"
-    print(f"All checks passed: {dict(checker.count_outcomes())}")
 
 
 if __name__ == "__main__":

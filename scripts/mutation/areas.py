@@ -12,7 +12,12 @@ from scripts.mutation.runner import PACKAGE
 from sequencer.protocol.errors import LocalError
 
 AREAS = {
-    "atomicity": ["execution/atomicity/**/*.py", "execution/transfers/*.py"],
+    "atomicity": [
+        "execution/atomicity/*.py",
+        "execution/development/*.py",
+        "execution/directory/*.py",
+        "execution/transfers/*.py",
+    ],
     "attestation": ["replica/attestation/*.py"],
     "consensus": ["ordering/*.py", "ordering/consensus/*.py"],
     "engine": ["execution/*.py", "execution/engine/*.py", "execution/continuation/*.py"],
@@ -36,7 +41,7 @@ AREAS = {
     ],
     "security": ["execution/security/*.py", "protocol/security/*.py", "protocol/validity/*.py", "vm/steps/*.py"],
     "staking": ["execution/staking/*.py"],
-    "vms": ["vm/*.py", "vm/builtin/*.py", "vm/evm/*.py", "vm/geth/*.py"],
+    "vms": ["vm/*.py", "vm/builtin/*.py", "vm/evm/*.py", "vm/client/*.py"],
 }
 """The modules of the pure core, as patterns under `sequencer/`, grouped into the rows of the result table."""
 CRITICAL_MODULES = (

@@ -61,7 +61,8 @@ class Hooks:
         def call(*values: object) -> object:
             others = list(values)
             others[index] = values[index - 1]
-            original, mutated = function(*values), function(*others)
+            original = function(*values)
+            mutated = function(*others)
             return mutated if mutated != original and self.switch(number) else original
 
         return call

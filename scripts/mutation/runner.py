@@ -74,9 +74,9 @@ def _compile_patches(numbers: dict[Mutant, int]) -> dict[str, dict[FunctionType,
         import_module("sequencer." + module.removesuffix(".py").removesuffix("/__init__").replace("/", "."))
     functions: defaultdict[str, list[FunctionType]] = defaultdict(list)
     gc.unfreeze()
-    for each in gc.get_objects():
-        if type(each) is FunctionType:
-            functions[each.__code__.co_filename].append(each)
+    for candidate in gc.get_objects():
+        if type(candidate) is FunctionType:
+            functions[candidate.__code__.co_filename].append(candidate)
     patches = {}
     for module in modules:
         path = PACKAGE / module
@@ -99,12 +99,16 @@ def _install(patch: dict[FunctionType, CodeType], switch: Callable[[int], object
 def _list_caches() -> list[Any]:
     """Return the functions of the node that `functools.cache` wraps."""
     kind = type(cache(int))
-    wrapped = [each for each in gc.get_objects() if type(each) is kind and each.cache_info().maxsize is None]
-    return [each for each in wrapped if each.__module__.startswith("sequencer.")]
+    wrapped = [
+        candidate
+        for candidate in gc.get_objects()
+        if type(candidate) is kind and candidate.cache_info().maxsize is None
+    ]
+    return [function for function in wrapped if function.__module__.startswith("sequencer.")]
 
 
 def _count_entries(caches: list[Any]) -> int:
-    return sum(each.cache_info().currsize for each in caches)
+    return sum(cached.cache_info().currsize for cached in caches)
 
 
 def _run_controls(
@@ -121,8 +125,11 @@ def _run_controls(
         cached: set[int] = set()
         for check in checks:
             reached.clear()
-            started, size = time.process_time(), _count_entries(caches)
-            result, seconds, first = run_check(check), time.process_time() - started, set(reached)
+            started = time.process_time()
+            size = _count_entries(caches)
+            result = run_check(check)
+            seconds = time.process_time() - started
+            first = set(reached)
             if _count_entries(caches) != size:  # What a second run no longer reaches can affect any later case.
                 reached.clear()
                 run_check(check)

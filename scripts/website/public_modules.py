@@ -6,6 +6,7 @@ PUBLIC_MODULES = {
     "sequencer.sdk.abi": (),
     "sequencer.sdk.bridge": ("Bridge",),
     "sequencer.sdk.rpc": ("Endpoint",),
+    "sequencer.sdk.execution_server": (),
     "sequencer.vm": ("VMDefinition", "LegContext"),
     "sequencer.testing": ("Devnet", "Checker"),
     "sequencer.testing.behaviours": ("Behaviour",),

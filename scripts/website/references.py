@@ -74,7 +74,10 @@ def render_rpc(document: dict[str, Any]) -> Iterator[str]:
         yield f"### {method['name']}"
         yield method.get("description", "")
         if method["params"]:
-            rows = (render_field(each, each["schema"], each["name"], each["required"]) for each in method["params"])
+            rows = (
+                render_field(parameter, parameter["schema"], parameter["name"], parameter["required"])
+                for parameter in method["params"]
+            )
             yield render_table(["Parameter", "Type", "Required", "Description"], rows)
         if method.get("paramStructure") == "by-name":
             yield "Pass the parameters by name."

@@ -125,6 +125,11 @@ def test_adapter_that_skips_only_some_cases_of_a_handler_fails(run: Run, skipped
     assert "but not to all" in result["failures"][0]["message"]
 
 
+def test_fail_fast_stops_after_the_first_failure(run: Run) -> None:
+    code, result = run(make_adapter("say(output=1)"), "--fail-fast")
+    assert (code, get_counts(result)) == (1, (1, 1, 0))
+
+
 def test_run_in_which_everything_is_skipped_fails(run: Run) -> None:
     code, result = run(make_adapter("say(unsupported=True)"))
     assert (code, get_counts(result)) == (1, (0, 0, 5))

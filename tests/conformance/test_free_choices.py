@@ -45,10 +45,11 @@ def test_variant_changes_the_exact_outputs_but_no_binding_one(name: str, monkeyp
 @needs_engine
 @pytest.mark.slow
 @pytest.mark.timeout(300)
-def test_node_with_all_variants_passes_the_default_run(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_with_all_variants_passes_the_binding_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     for variant in VARIANTS.values():
         variant.apply(monkeypatch)
-    assert main(["conformance"]) == 0
+    # Only these handlers run a replica, which makes the choices.
+    assert find_failure(*(file.handler for file in read_files() if file.handler.endswith("_steps"))) is None
 
 
 @pytest.mark.parametrize(

@@ -83,6 +83,16 @@ def test_failure_is_reported_although_it_cannot_be_saved(run: Run) -> None:
     assert (code, "quorum" in result["failures"][0]["difference"]["path"]) == (1, True)
 
 
+def test_default_run_draws_cases_for_supported_handlers_and_says_how_to_shrink_a_failure(run: Run) -> None:
+    _, result = run(*COMMAND)
+    drawn = next(failure for failure in result["failures"] if "of seed" in failure["name"])
+    advice = drawn["message"].splitlines()[0]
+    code, replayed = run(*shlex.split(advice[advice.index("--random") :]), *COMMAND)
+    assert (code, replayed["failures"][0]["name"]) == (1, drawn["name"])
+    (unsupported,) = (file for file in read_vectors() if file.handler == "merkle_list")
+    assert result["handlers"]["merkle_list"]["skipped"] == len(unsupported.cases)
+
+
 def test_run_fails_if_the_adapter_supports_no_selected_draw(run: Run) -> None:
     code, result = run("--random", 200, "--rule", "O3", *COMMAND)
     assert (code, result["passed"], result["skipped"]) == (1, 0, 1)

@@ -14,7 +14,8 @@ from sequencer_spec.generators.case import render_vectors
 
 FILES = read_vectors()
 CASES = [(file.handler, case) for file in FILES for case in file.cases]
-NODE_HANDLERS, SPEC_HANDLERS = find_handlers(), discovery.find_handlers()
+NODE_HANDLERS = find_handlers()
+SPEC_HANDLERS = discovery.find_handlers()
 
 
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.handler)
@@ -22,6 +23,20 @@ def test_node_computes_the_expected_outputs(file: VectorFile) -> None:
     """`sequencer conformance` lists all failing cases. A test for each would cost more than most cases do."""
     for case in file.cases:
         assert json.loads(json.dumps(NODE_HANDLERS[file.handler](case.input))) == case.expected, case.name
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        "sequencer.execution.engine.takeover.retire_validators",
+        "sequencer.execution.atomicity.pending_table.PendingTable.apply_blocking_limit",
+    ],
+)
+def test_U4_vectors_fail_if_a_continuation_omits_a_step(step: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(step, lambda *_: None)
+    execute = NODE_HANDLERS["execution_upgrades"]
+    cases = [case for handler, case in CASES if handler == "execution_upgrades"]
+    assert any(json.loads(json.dumps(execute(case.input))) != case.expected for case in cases)
 
 
 @pytest.mark.slow

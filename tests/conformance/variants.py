@@ -10,6 +10,7 @@ import pytest
 
 from sequencer.ordering.consensus import leader
 from sequencer.ordering.lanes.lanes import Lanes
+from sequencer.ordering.lanes.own_lane import OwnLane
 from sequencer.protocol.chain.block import FLAG_LAGGING, compute_flags
 from sequencer.protocol.chain.vote import Certificate
 from sequencer.protocol.host.effects import Broadcast, Effect
@@ -32,6 +33,8 @@ class Variant:
 
 
 def set_constants(package: str, values: dict[str, int]) -> Patch:
+    """Return a patch that sets constants, which are named by their paths within a package of `sequencer`."""
+
     def apply(patch: pytest.MonkeyPatch) -> None:
         for name, value in values.items():
             patch.setattr(f"sequencer.{package}.{name}", value)
@@ -51,15 +54,24 @@ def change_initial(kind: Any, attribute: str, change: Callable[[int], int]) -> P
 
 
 def set_lagging_flag(patch: pytest.MonkeyPatch) -> None:
+    """Set the lagging flag in every proposal."""
     patch.setattr(leader, "compute_flags", lambda *arguments: compute_flags(*arguments) | FLAG_LAGGING)
 
 
 def propose_only_supported_tips(patch: pytest.MonkeyPatch) -> None:
+    """Propose tips as if the network were never stable."""
     get_cut = Lanes.get_proposable_cut
     patch.setattr(Lanes, "get_proposable_cut", lambda self, cut, limits, _: get_cut(self, cut, limits, False))
 
 
+def delay_batches(patch: pytest.MonkeyPatch) -> None:
+    """Treat each item of the own lane as if it had arrived two seconds later."""
+    add = OwnLane.add
+    patch.setattr(OwnLane, "add", lambda self, item_id, item, now_ms: add(self, item_id, item, now_ms + 2_000))
+
+
 def relay_certificates(patch: pytest.MonkeyPatch) -> None:
+    """Broadcast each received certificate that advances the view."""
     handle = Replica.handle
 
     def handle_and_relay(self: Replica, event: Event, now: Instant) -> tuple[Effect, ...]:
@@ -111,6 +123,7 @@ VARIANTS = {
             "ordering", {"lanes.batch_fetcher.PEERS_PER_ATTEMPT": 1, "consensus.header_fetcher.PEERS_PER_ATTEMPT": 1}
         ),
     ),
+    "batches later": Variant("lane_steps", delay_batches),
     "announces later": Variant("lane_steps", set_constants("ordering.lanes", {"have_schedule.LINGER_DIVISOR": 4})),
     "penalizes for longer": Variant(
         "lane_penalties", set_constants("ordering.lanes", {"reputation.MIN_PENALTY_BLOCKS": 128})

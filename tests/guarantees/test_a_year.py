@@ -14,12 +14,13 @@ from sequencer.protocol.chain.genesis import Plugin
 from sequencer.protocol.chain.kinds import KINDS, Security
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Leg
+from sequencer.protocol.items.client_legs import make_client_leg
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.security.payments import read_backlog
 from sequencer.protocol.security.records import read_progress
 from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
-from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.ledger import ValidityLedger
 from sequencer.testing.simulated_proofs import SimulatedCircuits, accept_simulated_proofs
 from tests.support.init_network import HONEST, make_leg
 from tests.support.registration import ALPHA, CHAIN, EMBEDDED_CHAIN, LEDGER, NEW, OPTIMISTIC, OpenNetwork, get_seat
@@ -37,6 +38,7 @@ REQUESTS = [
     replace(LEDGER, vm="counter", plugin=Plugin("1", has_balances=True)),
     CHAIN,
     replace(CHAIN, vm="geth"),
+    replace(CHAIN, vm="client", funded_address=b""),
     OPTIMISTIC,
     replace(CHAIN, security=Security.OPTIMISTIC),
     replace(OPTIMISTIC, security=Security.VALIDITY),
@@ -52,7 +54,7 @@ class Team(OpenNetwork):
         self.rollup = self.genesis.get_rollup(NEW)
         self.user = self.keys["bob"]
         self._nonce = 0
-        self._ledger: Ledger | None = None
+        self._ledger: ValidityLedger | None = None
         if self.rollup.is_secured:
             assert self.run(self.call("bond", self.genesis.parameters.executor_bond)) == ["COMMIT"]
         if self.rollup.has_operations:
@@ -77,6 +79,8 @@ class Team(OpenNetwork):
         terms: dict[str, Any] = {"decide_within": DECIDE_WITHIN if self.rollup.is_external else 0}
         if self.rollup.is_data:
             return self.bundle(self.user, Leg(NEW, self.user.public_key, (), (), None, (b"news",)))
+        if self.rollup.is_client:
+            return self.bundle(self.user, make_client_leg(NEW, self.user.public_key, [b"payment"], 200_000), **terms)
         if self.rollup.is_ethereum:
             self._nonce += 1
             return self.wrap(self.user, self.transaction(NEW, HONEST, value=1, nonce=self._nonce - 1), **terms)

@@ -31,7 +31,8 @@ def make_verdict(rollup: int, bundle: SignedBundle, reason: str = "") -> BundleV
 
 def test_A8_legs_on_three_kinds_of_rollup_execute_together_or_not_at_all_and_once() -> None:
     net = InitNetwork(*OPTIONS, executes=[ATTESTED])
-    alice, within = net.keys["alice"], net.genesis.item_rules.min_decide_within
+    alice = net.keys["alice"]
+    within = net.genesis.item_rules.min_decide_within
     legs = [make_leg(each, alice, "add", "kv/n", 1, access=(("kv/n", AccessMode.WRITE),)) for each in (ALPHA, ATTESTED)]
 
     def count_effects() -> set[object]:
@@ -47,7 +48,8 @@ def test_A8_legs_on_three_kinds_of_rollup_execute_together_or_not_at_all_and_onc
 
 def test_A24_executors_who_all_lie_release_no_more_than_their_rollup_holds() -> None:
     net = InitNetwork(*OPTIONS)
-    alice, amount = net.keys["alice"], int(net.engine.get_system_value(f"reserve/{ATTESTED}/gold") or 0) + 1
+    alice = net.keys["alice"]
+    amount = int(net.engine.get_system_value(f"reserve/{ATTESTED}/gold") or 0) + 1
     access = ((make_balance_key("gold", alice.public_key), AccessMode.WRITE),)
     legs = (
         make_leg(ATTESTED, alice, "burn", "gold", amount),
@@ -61,9 +63,11 @@ def test_A24_executors_who_all_lie_release_no_more_than_their_rollup_holds() -> 
 def test_A36_transactions_of_an_aborted_wrapper_run_in_no_other() -> None:
     net = InitNetwork(*OPTIONS)
     net.engine = ExecutionEngine(net.genesis, frozenset({EXTERNAL_EVM}))
-    alice, within = net.keys["alice"], net.genesis.item_rules.min_decide_within
+    alice = net.keys["alice"]
+    within = net.genesis.item_rules.min_decide_within
     header = BundleHeader(net.genesis.network_id, alice.public_key, 0, 0, 0, 0)
-    parts, keys = [net.transaction(EXTERNAL_EVM, HONEST)], [ETHEREUM_KEYS[HONEST]]
+    parts = [net.transaction(EXTERNAL_EVM, HONEST)]
+    keys = [ETHEREUM_KEYS[HONEST]]
     (leg,) = draft_wrapper(net.genesis, alice.public_key, parts, keys, FOREVER, header=header).legs
     wrapper = net.bundle(alice, leg, decide_within=within)
     assert net.run(wrapper, net.certify(make_verdict(EXTERNAL_EVM, wrapper, "REVERT@legs[0]"))) == ["PENDING", "COMMIT"]
@@ -77,7 +81,8 @@ def test_A36_transactions_of_an_aborted_wrapper_run_in_no_other() -> None:
 
 
 def test_A35_callee_that_sends_a_message_does_not_abort_a_caller_that_ignores_its_failure() -> None:
-    net, selector = InitNetwork(*OPTIONS), keccak(b"send(uint256,address,bytes32,bytes)")[:4].hex()
+    net = InitNetwork(*OPTIONS)
+    selector = keccak(b"send(uint256,address,bytes32,bytes)")[:4].hex()
     code = bytes.fromhex(f"63{selector}60e01b5f52 5f5f60845f5f61b0d25af1")
     initcode = bytes([0x5F + len(code), *code, 0x5F, 0x52, 0x60, len(code), 0x60, 32 - len(code), 0xF3])
     creation = net.transaction(EVM, ATTACKER, to=b"", data=initcode)

@@ -26,7 +26,10 @@ from tests.support.tools import needs_engine, needs_foundry
 
 pytestmark = [pytest.mark.slow, needs_foundry, needs_engine]
 
-ALPHA, KEY, RELAYER_KEY, ETHER = 1, derive_key(0), derive_key(1), 10**9
+ALPHA = 1
+KEY = derive_key(0)
+RELAYER_KEY = derive_key(1)
+ETHER = 10**9
 
 
 class Network(InitNetwork):
@@ -36,10 +39,13 @@ class Network(InitNetwork):
         options = "--l1", url, "--l1-key", KEY.hex(), "--recovery-address", f"0x{OTHER.hex()}"
         super().__init__("--rollups", "alpha", "--open-registration", *options, has_ether=False)
         assert self.genesis.l1 is not None
-        self.user, self.l1, self.contract = self.keys["bob"], l1, SettlementContract(l1, self.genesis.l1)
+        self.user = self.keys["bob"]
+        self.l1 = l1
+        self.contract = SettlementContract(l1, self.genesis.l1)
 
     def certify_entries(self, *records: InboxRecord) -> bytes:
-        entries, key = make_next_range(self.engine, *(each.entry for each in records)), self.keys["val0"]
+        entries = make_next_range(self.engine, *(each.entry for each in records))
+        key = self.keys["val0"]
         signature = key.sign(entries.compute_signing_bytes(self.genesis.network_id, 0))
         return encode_inbox_item(entries, 0, [(key.public_key, signature)])
 
@@ -52,11 +58,9 @@ class Network(InitNetwork):
         return {each.claim.kind: each for each in iterate_payable(self.engine.claims, HONEST)}
 
     async def anchor(self) -> None:
-        commitment, bridge, validators = (
-            self.engine.commitment,
-            self.engine.get_bridge_state(),
-            self.genesis.committee.validators,
-        )
+        commitment = self.engine.commitment
+        bridge = self.engine.get_bridge_state()
+        validators = self.genesis.committee.validators
         digest = keccak(encode_l1_checkpoint(self.contract.config, commitment, bridge, validators))
         signed = L1Certificate(bridge, encode_signers([0]), (sign_digest(self.l1_key, digest),))
         unchecked = CommitmentCertificate(0, commitment.height, commitment.digest, b"", ())
@@ -90,7 +94,8 @@ async def test_entries_run_once_and_in_order_for_an_account_without_fee_units(ne
 
 
 async def test_claims_lead_to_a_committed_total_that_equals_the_deposits(net: Network) -> None:
-    proofs, claims = await net.deposit_and_withdraw(), net.engine.claims
+    proofs = await net.deposit_and_withdraw()
+    claims = net.engine.claims
     assert claims is not None
     assert (ether := claims.get_asset("eth")) is not None
     assert proofs[ClaimKind.BALANCE].claim.amount == 2 * ETHER
@@ -99,7 +104,8 @@ async def test_claims_lead_to_a_committed_total_that_equals_the_deposits(net: Ne
 
 
 async def test_withdrawal_is_paid_once_and_the_rest_exits_after_seven_days(net: Network) -> None:
-    proofs, fee = await net.deposit_and_withdraw(), await net.contract.read("depositFee()(uint256)")
+    proofs = await net.deposit_and_withdraw()
+    fee = await net.contract.read("depositFee()(uint256)")
     await net.anchor()
     assert await net.contract.withdraw(KEY, proofs[ClaimKind.WITHDRAWAL]) == ETHER
     with pytest.raises(L1Error) as repeated:

@@ -68,7 +68,9 @@ class Wallet(InitNetwork):
 
     def __init__(self, home: Path, replica: Replica) -> None:
         self.keys = {path.stem: Ed25519Signer(read_key(path)) for path in home.glob("accounts/*.pem")}
-        self.engine, self._replica, self._unordered = replica.engine, replica, Counter()
+        self.engine = replica.engine
+        self._replica = replica
+        self._unordered = Counter()
 
     def bundle(self, payer: Ed25519Signer, *legs: Leg, nonce_key: int = 0, **changes: object) -> SignedBundle:
         sequence = self._replica.get_pending_sequence(payer.public_key, nonce_key)
@@ -82,7 +84,8 @@ class Cluster(ReplicaCluster):
     verifier = staticmethod(verify_ed25519)
 
     def __init__(self, home: Path) -> None:
-        self._home, genesis = home, Genesis.from_bytes((home / "genesis.bin").read_bytes())
+        self._home = home
+        genesis = Genesis.from_bytes((home / "genesis.bin").read_bytes())
         self.clock_offset_ms = genesis.time_ms - START_MS
         super().__init__(genesis)
         self.wallet = Wallet(home, self.replicas[0])
@@ -131,7 +134,8 @@ def test_accepted_transaction_survives_a_crash_of_all_validators_and_has_a_valid
         each for step in cluster.steps for each in step.effects if isinstance(each, effects.RespondToSubmission)
     )
     assert response.submissions[0].status is effects.SubmissionStatus.ACCEPTED
-    disks, cluster.is_dropped = [cluster.stop(index) for index in range(4)], lambda *_: False
+    disks = [cluster.stop(index) for index in range(4)]
+    cluster.is_dropped = lambda *_: False
     for index, disk in enumerate(disks):
         cluster.start(index, disk.recover())
     cluster.wait(item_id)
@@ -154,7 +158,8 @@ def test_accepted_transaction_survives_a_crash_of_all_validators_and_has_a_valid
 
 def test_no_share_of_an_encrypted_bundle_is_released_before_its_block_is_final(home: Path) -> None:
     cluster = Cluster(home)
-    plaintext, allocation = cluster.wallet.write(b"secret"), allocate_shares(cluster.genesis.committee)
+    plaintext = cluster.wallet.write(b"secret")
+    allocation = allocate_shares(cluster.genesis.committee)
     assert allocation is not None
     bundle = make_encrypted_bundle(plaintext.item_bytes, plaintext.bundle, [allocation.recipients], bytes(32))
     cluster.send(SignedBundle(bundle, (cluster.wallet.keys["carol"].sign(bundle.signing_bytes),)))
@@ -252,7 +257,8 @@ def test_flood_of_a_gas_budget_lets_its_users_through_and_does_not_slow_another_
 
     def measure() -> tuple[float, int]:
         """Return the median wait on another rollup, and the longest one on the flooded rollup."""
-        others, users = list[int](), list[int]()
+        others = list[int]()
+        users = list[int]()
         for _ in range(7):
             is_external = flood is flood_with_wrappers
             own = (

@@ -10,7 +10,8 @@ from tests.support.core.executors import make_list
 from tests.support.init_network import ATTACKER, HONEST, OTHER, InitNetwork
 from tests.support.tools import needs_engine
 
-EMBEDDED, EXTERNAL = 1, 2
+EMBEDDED = 1
+EXTERNAL = 2
 
 
 @needs_engine

@@ -23,7 +23,7 @@ def test_A39_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_price
     network = InitNetwork("--rollups=team:geth:executors=1")
     rollup = network.genesis.get_rollup(1)
     attacker = network.keys["bob"]
-    node = Mock(genesis=network.genesis, get_executed_state=lambda: network.engine)
+    node = Mock(amended_genesis=network.genesis, get_executed_state=lambda: network.engine)
     gateway = Payer(node, Mock(), network.keys["alice"])
 
     def publish_junk(gas: int) -> None:

@@ -43,6 +43,7 @@ def count_calls_per_block(log: LogHarness) -> int:
         ("data", False),
         ("evm", False),
         ("evm", True),
+        ("client:executors=1", False),
         ("geth:executors=1", False),
         ("transfer:executors=1:security=optimistic", False),
     ],

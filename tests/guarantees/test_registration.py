@@ -6,7 +6,7 @@ import os
 from dataclasses import replace
 
 from sequencer.api.errors import explain_abort
-from sequencer.node.executor.geth_genesis import make_geth_genesis
+from sequencer.node.executor.geth.genesis import make_geth_genesis
 from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -46,7 +46,8 @@ MAX_CALLS_PER_IDLE_ROLLUP = 10
 
 def test_rollups_whose_executors_never_ran_prevent_no_upgrade() -> None:
     network = OpenNetwork()
-    network.register(LEDGER, replace(CHAIN, vm="geth"), OPTIMISTIC, EMBEDDED_CHAIN)
+    client = replace(CHAIN, vm="client", funded_address=b"")
+    network.register(LEDGER, replace(CHAIN, vm="geth"), client, OPTIMISTIC, EMBEDDED_CHAIN)
     rollups = network.genesis.rollups
     for step_ms in (150, network.genesis.parameters.unbonding_ms, 150):
         network.upgrade()
@@ -84,7 +85,8 @@ def test_U3_recovery_with_more_gas_per_chain_raises_the_limit_only_for_the_regis
 def test_dead_rollup_with_a_full_backlog_holds_up_no_transfer() -> None:
     network = OpenNetwork()
     network.register(LEDGER)
-    leg, room = Leg(NEW, STRANGER.public_key, (), (), None), network.genesis.parameters.max_pending_items_per_rollup
+    leg = Leg(NEW, STRANGER.public_key, (), (), None)
+    room = network.genesis.parameters.max_pending_items_per_rollup
     backlog = [network.bundle(STRANGER, leg, decide_within=MAX_DECIDE_WITHIN) for _ in range(room + 1)]
     assert network.run(*backlog)[-2:] == ["PENDING", "PENDING_FULL"]
     network.run(*(network.send_gold(NEW, bytes(32)) for _ in range(128)), network.send_gold(BETA, to := os.urandom(32)))
@@ -100,7 +102,8 @@ def test_unsolicited_verdicts_are_never_verified_cost_a_block_nothing_and_expire
     def follow_block() -> None:
         assert validator.on_block(network.block) == []
 
-    before, ids = count_calls(follow_block), (os.urandom(32) for _ in range(8_192))
+    before = count_calls(follow_block)
+    ids = (os.urandom(32) for _ in range(8_192))
     height = network.engine.height + EARLY_HEIGHTS
     for bundle_id in ids:
         verdict = BundleVerdict(NEW, bundle_id, Verdict.YES, "", (), bundle_id)

@@ -37,7 +37,9 @@ from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
 
-ALPHA, OPTIMISTIC, VALIDITY = 1, 2, 3
+ALPHA = 1
+OPTIMISTIC = 2
+VALIDITY = 3
 ROLLUPS = "alpha,opt:transfer:executors=3:security=optimistic,val:transfer:executors=3:security=validity"
 RECIPIENT = b"\x07" * 32
 PROVING_SECONDS_PER_STEP = 0.3
@@ -71,7 +73,8 @@ class Network(InitNetwork):
         return [self.bundle(payer, leg) for leg in make_upload_legs(content, payer.public_key)]
 
     def make_assertion(self) -> Assertion:
-        number, log = self.progress.asserted, self.engine.get_step_log(OPTIMISTIC)
+        number = self.progress.asserted
+        log = self.engine.get_step_log(OPTIMISTIC)
         assertion = log.make_assertion(OPTIMISTIC, 0, number, len(log.segments[number]))
         assert assertion is not None
         return assertion
@@ -85,7 +88,8 @@ class Network(InitNetwork):
     def lie(self) -> Challenge:
         """Let two seats assert that the user has sent too much, and return the challenge."""
         self.leave(OPTIMISTIC)
-        (result,), vm = (true := self.make_assertion()).results, self.engine.create_vms()[OPTIMISTIC]
+        (result,) = (true := self.make_assertion()).results
+        vm = self.engine.create_vms()[OPTIMISTIC]
         assert isinstance(result, Applied)
         assert result.transfer is not None
         assert isinstance(vm, StepVM)
@@ -123,7 +127,9 @@ def test_user_can_afford_to_leave_without_the_executors(net: Network) -> None:
 
 
 def test_watcher_stops_a_theft_and_is_paid_although_a_copy_of_its_challenge_comes_first(net: Network) -> None:
-    challenge, watcher, seats = net.lie(), Watcher(OPTIMISTIC, net.worker), net.get_seats(OPTIMISTIC)
+    challenge = net.lie()
+    watcher = Watcher(OPTIMISTIC, net.worker)
+    seats = net.get_seats(OPTIMISTIC)
     funds = net.get_funds(net.worker)
 
     def publish() -> list[bytes]:
@@ -153,7 +159,8 @@ def test_stream_of_wrong_challenges_delays_finality_only_by_those_within_the_win
 
 @pytest.mark.parametrize("rounds", [2, pytest.param(330, marks=pytest.mark.slow)])
 def test_flood_of_void_escapes_delays_no_exit_and_costs_more_than_its_asserters_earn(net: Network, rounds: int) -> None:
-    owned, funds = sum(map(net.engine.get_fee_balance, net.owners)), net.get_funds(net.attacker)
+    owned = sum(map(net.engine.get_fee_balance, net.owners))
+    funds = net.get_funds(net.attacker)
     for _ in range(rounds):
         net.run(*[net.bundle(net.attacker, make_leg(OPTIMISTIC, net.attacker, "x")) for _ in range(200)], step_ms=3_200)
         net.assert_closed_segments()

@@ -23,7 +23,7 @@ pytestmark = needs_engine
 def sync(network: OpenNetwork) -> list[int]:
     """Continue from a snapshot as a new node does, and return the namespaces that it has put on disk."""
     engine = network.engine
-    for namespace in engine.genesis.state_quotas:
+    for namespace in engine.amended_genesis.state_quotas:
         counted = engine.get_state(namespace).update({BASELINE_KEY: None, make_stored_size_key(SYSTEM_NAMESPACE): None})
         assert read_stored_size(engine.get_system_value, namespace) == measure_state(counted)
     data, states = engine.capture_snapshot().split(MAX_INLINE_STATE_BYTES)
@@ -31,10 +31,10 @@ def sync(network: OpenNetwork) -> list[int]:
     served = {state.root: state for _, state in states}
     store = StateStore(SimulatedDatabase())
     stored = []
-    for namespace, root in iterate_omitted_states(data, engine.genesis, store):
+    for namespace, root in iterate_omitted_states(data, engine.amended_genesis, store):
         store.save([(namespace, served[root])])
         stored.append(namespace)
-    network.engine = ExecutionEngine.restore(engine.genesis, data, engine.header, storage=store)
+    network.engine = ExecutionEngine.restore(engine.amended_genesis, data, engine.header, storage=store)
     return stored
 
 

@@ -16,14 +16,16 @@ FASTEST_MS = 25
 
 @pytest.fixture
 def network() -> InitNetwork:
-    return InitNetwork("--rollups", "alpha,dead:executors=1,unrelated:geth:executors=1")
+    return InitNetwork("--rollups", "alpha,dead:executors=1,unrelated:geth:executors=1,ledger:client:executors=1")
 
 
 @pytest.mark.parametrize("step_ms", [FASTEST_MS, 150, 500])
 def test_dead_rollup_holds_a_key_for_five_seconds(network: InitNetwork, step_ms: int) -> None:
-    alice, start_ms = network.keys["alice"], network.engine.time_ms + step_ms
+    alice = network.keys["alice"]
+    start_ms = network.engine.time_ms + step_ms
     legs = [make_leg(each, alice, "set", "kv/a", 1, access=(("kv/a", AccessMode.WRITE),)) for each in (ALPHA, DEAD)]
-    holder, blocked = network.bundle(alice, *legs, decide_within=256), network.bundle(alice, legs[0])
+    holder = network.bundle(alice, *legs, decide_within=256)
+    blocked = network.bundle(alice, legs[0])
     assert network.run(holder, blocked, step_ms=step_ms) == ["PENDING", "PENDING"]
     while network.engine.pending:
         network.run(step_ms=step_ms)
@@ -81,7 +83,8 @@ def test_halt_of_a_day_does_not_raise_the_price_of_held_keys(network: InitNetwor
 
 
 def test_fast_blocks_end_no_window_early(network: InitNetwork) -> None:
-    alice, until = network.keys["alice"], network.engine.time_ms // 1_000 + 60
+    alice = network.keys["alice"]
+    until = network.engine.time_ms // 1_000 + 60
     leg = make_leg(ALPHA, alice, "set", "kv/a", 1)
     network.run(first := network.bundle(alice, leg))
     for _ in range(30_000 // FASTEST_MS):

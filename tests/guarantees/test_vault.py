@@ -7,6 +7,7 @@ from itertools import count
 import pytest
 
 from sequencer.api.mnemonic import derive_key
+from sequencer.node.executor.geth.contents import BlockContents, GethAccount
 from sequencer.protocol.chain.directory import Listing, RollupRequest, amend_genesis, list_entries
 from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND
 from sequencer.protocol.ethereum.hashing import keccak
@@ -14,7 +15,6 @@ from sequencer.protocol.ethereum.mailbox import Message
 from sequencer.protocol.ethereum.state import read_account, read_storage
 from sequencer.protocol.ethereum.vault import LOCK_SIGNATURE, RELEASE_SIGNATURE, VAULT_ADDRESS
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
-from sequencer.protocol.host.execution_api import GethAccount
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict, compute_assumption
 from sequencer.protocol.items.inbox import Deposit, encode_inbox_item
 from sequencer.protocol.items.wrapper import COURIER, read_wrapper
@@ -24,7 +24,6 @@ from sequencer.protocol.state.solvency_proof import iterate_payable
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.bridge.vault import LEG_GAS, list_backed_rollups
 from sequencer.testing.devnet.l1.anvil import Anvil
-from sequencer.vm.geth.contents import BlockContents
 from tests.support.core.inbox import make_next_range
 from tests.support.init_network import ATTACKER, GWEI, HONEST, OTHER, InitNetwork
 from tests.support.tools import needs_engine, needs_foundry

@@ -11,13 +11,14 @@ from urllib.parse import urlsplit
 import pytest
 import trio
 
+from p2p.libp2p_network import Libp2pNetwork
 from p2p.protocols import StreamName, TopicName
 from sequencer.cli.main import main
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.crypto.pvss import POINT_BYTES, Ciphertext
-from sequencer.protocol.host.peer_messages import PeerMessage, Stream, decode_message, decode_open_message
+from sequencer.protocol.host.peer_messages import PeerMessage, StreamKind, decode_message, decode_open_message
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.encrypted_bundle import compute_label
 from sequencer.protocol.items.item import SignedBundle, check_item
@@ -25,25 +26,29 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.sdk.builder import BundleBuilder, operation
 from sequencer.sdk.client import Client
-from tests.support.memory_network import MemoryNetwork
-from tests.support.node_cluster import NAMES, NodeCluster
+from sequencer.testing.devnet.virtual.world import World
+from tests.support.homes import NAMES, Homes
+from tests.support.node_calls import wait_for_height
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
 FULL = "full0"
-SECRET, PUBLIC = b"the content of an encrypted bundle", b"the content of a plain bundle"
+SECRET = b"the content of an encrypted bundle"
+PUBLIC = b"the content of a plain bundle"
 MAX_SECONDS = 60
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.usefixtures("virtual_time")
 def test_H7_sandwiching_validator_gains_from_plain_swaps_and_from_none_of_100_encrypted_ones(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     status = main(["example", "frontrun", "--swaps", "100", "--json"])
 
     result = json.loads(capsys.readouterr().out)
-    plain, encrypted = result["plain"], result["encrypted"]
+    plain = result["plain"]
+    encrypted = result["encrypted"]
     assert min(plain["attacker_gain"], plain["victim_loss"]) > 0
     assert (encrypted["as_quoted"], encrypted["victim_loss"], encrypted["attacker_gain"]) == (100, 0, 0)
     assert encrypted["attacks"] > 50  # It does not attack a swap that it first reads after executing it.
@@ -59,10 +64,11 @@ class Wiretap:
         self.view = 0
         self.is_stalling = False
         """Whether finalize votes are lost. Blocks are then still proposed and notarized."""
-        send, publish = MemoryNetwork.send, MemoryNetwork.publish
+        send = Libp2pNetwork.send
+        publish = Libp2pNetwork.publish
 
-        def tap_send(network: MemoryNetwork, name: str, stream: StreamName, payload: bytes) -> bool:
-            message = decode_open_message(payload) if stream == "open" else decode_message(payload, Stream(stream))
+        def tap_send(network: Libp2pNetwork, name: str, stream: StreamName, payload: bytes) -> bool:
+            message = decode_open_message(payload) if stream == "open" else decode_message(payload, StreamKind(stream))
             self.traffic["peers"].append(payload)
             self.messages.append(message)
             if isinstance(message, Proposal):
@@ -70,12 +76,12 @@ class Wiretap:
             is_lost = self.is_stalling and isinstance(message, Vote) and message.kind is VoteKind.FINALIZE
             return is_lost or send(network, name, stream, payload)
 
-        async def tap_publish(network: MemoryNetwork, data: bytes, topic: TopicName = "items") -> bool:
+        async def tap_publish(network: Libp2pNetwork, data: bytes, topic: TopicName = "items") -> bool:
             self.traffic["gossip"].append(data)
             return await publish(network, data, topic)
 
-        monkeypatch.setattr(MemoryNetwork, "send", tap_send)
-        monkeypatch.setattr(MemoryNetwork, "publish", tap_publish)
+        monkeypatch.setattr(Libp2pNetwork, "send", tap_send)
+        monkeypatch.setattr(Libp2pNetwork, "publish", tap_publish)
 
     async def wait_for_views(self, count: int) -> None:
         view = self.view + count
@@ -100,15 +106,15 @@ class Wiretap:
         (listener,) = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
         return f"http://127.0.0.1:{listener.socket.getsockname()[1]}"
 
-    def find(self, cluster: NodeCluster, needles: Iterable[bytes]) -> set[str]:
+    def find(self, homes: Homes, needles: Iterable[bytes]) -> set[str]:
         """Return the kinds of traffic and the nodes' homes that contain one of the needles, raw or in hex."""
         places = dict(self.traffic)
-        for name in cluster.nodes:
-            places[name] = [path.read_bytes() for path in cluster.get_home(name).rglob("*") if path.is_file()]
+        for name in homes.nodes:
+            places[name] = [path.read_bytes() for path in homes.get_home(name).rglob("*") if path.is_file()]
         forms = [form for needle in needles for form in (needle, needle.hex().encode())]
         return {name for name, parts in places.items() if any(form in part for part in parts for form in forms)}
 
-    def list_notarized(self, cluster: NodeCluster) -> list[Bundle]:
+    def list_notarized(self, homes: Homes) -> list[Bundle]:
         """Return the bundles whose batches are in a block that a validator has voted to finalize."""
         voted = {each.digest for each in self.messages if isinstance(each, Vote) and each.kind is VoteKind.FINALIZE}
         headers = [each.header for each in self.messages if isinstance(each, Proposal)]
@@ -120,36 +126,35 @@ class Wiretap:
             and any(lane == each.header.lane and top >= each.header.position for lane, top in tips)
             for item in decode_payload(each.payload)
         }
-        checked = [check_item(item, cluster.genesis.item_rules, lambda *_: True) for item in items]
+        checked = [check_item(item, homes.genesis.item_rules, lambda *_: True) for item in items]
         return [each.bundle for each in checked if isinstance(each, SignedBundle)]
 
 
-def compute_shares(cluster: NodeCluster, bundle: Bundle) -> list[bytes]:
+def compute_shares(homes: Homes, bundle: Bundle) -> list[bytes]:
     """Return the curve point of each validator's decryption share, using the keys in its home."""
-    allocation = allocate_shares(cluster.genesis.committee)
+    allocation = allocate_shares(homes.genesis.committee)
     assert allocation is not None
     ciphertext = Ciphertext.verify(bundle.legs[0].entries[0], compute_label(bundle, 0), allocation.recipients)
     assert ciphertext is not None
-    keys = [cluster.nodes[name].home.keys.key_sets[0].to_private_keys().decryption_key for name in NAMES]
+    keys = [homes.loaded[name].keys.key_sets[0].to_private_keys().decryption_key for name in NAMES]
     return [ciphertext.create_share(index, key or b"")[:POINT_BYTES] for index, key in enumerate(keys)]
 
 
 async def test_H7_no_plaintext_or_share_is_on_the_wire_or_on_disk_until_the_block_is_final(
-    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    world: World, nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tap, cluster = Wiretap(monkeypatch), NodeCluster(tmp_path, nursery, rollups="gamma")
-    await cluster.start()
-    await cluster.start_full_node(FULL)
-    await cluster.wait_for_height(2, *NAMES, FULL)
-    addresses = cluster.nodes[FULL].addresses
-    assert addresses is not None
-    url = await tap.start_proxy(nursery, addresses.rpc)
+    tap = Wiretap(monkeypatch)
+    homes = Homes(tmp_path, world, rollups="gamma")
+    await homes.start()
+    await homes.start_full_node(FULL)
+    await wait_for_height(homes, 2, *NAMES, FULL)
+    url = await tap.start_proxy(nursery, homes.get_url(FULL))
     statuses = []
 
     async def send(payer: str, value: bytes) -> None:
-        account = cluster.accounts[payer]
-        builder = BundleBuilder(cluster.genesis).add_leg("gamma", account, [operation("set", f"kv/{payer}", value)])
-        async with Client(url, cluster.genesis) as client:
+        account = homes.accounts[payer]
+        builder = BundleBuilder(homes.genesis).add_leg("gamma", account, [operation("set", f"kv/{payer}", value)])
+        async with Client(url, homes.genesis) as client:
             statuses.append((await client.transact(builder, account, encrypt=value == SECRET)).status)
 
     with trio.fail_after(MAX_SECONDS):
@@ -157,22 +162,21 @@ async def test_H7_no_plaintext_or_share_is_on_the_wire_or_on_disk_until_the_bloc
             tap.is_stalling = True
             senders.start_soon(send, "alice", SECRET)
             senders.start_soon(send, "bob", PUBLIC)
-            while len(tap.list_notarized(cluster)) < 2:
+            while len(tap.list_notarized(homes)) < 2:
                 await tap.wait_for_views(1)
             await tap.wait_for_views(len(NAMES))
-            (encrypted,) = (each for each in tap.list_notarized(cluster) if each.is_encrypted)
-            shares = compute_shares(cluster, encrypted)
+            (encrypted,) = (each for each in tap.list_notarized(homes) if each.is_encrypted)
+            shares = compute_shares(homes, encrypted)
 
             everywhere = {"peers", "gossip", "rpc", *NAMES}
-            assert tap.find(cluster, [PUBLIC]) >= everywhere
-            assert tap.find(cluster, encrypted.legs[0].entries[:1]) >= everywhere
-            assert tap.find(cluster, [SECRET, *shares]) == set()
+            assert tap.find(homes, [PUBLIC]) >= everywhere
+            assert tap.find(homes, encrypted.legs[0].entries[:1]) >= everywhere
+            assert tap.find(homes, [SECRET, *shares]) == set()
             assert not statuses
             tap.is_stalling = False
 
     assert statuses == [Status.COMMIT] * 2
-    assert tap.find(cluster, shares) >= {"peers", FULL}
-    async with Client(url, cluster.genesis) as client:
+    assert tap.find(homes, shares) >= {"peers", FULL}
+    async with Client(url, homes.genesis) as client:
         assert (await client.get_state_proof("state", rollup="gamma", key="kv/alice")).value == SECRET
-    assert "rpc" in tap.find(cluster, [SECRET])
-    nursery.cancel_scope.cancel()
+    assert "rpc" in tap.find(homes, [SECRET])

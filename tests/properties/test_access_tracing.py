@@ -29,7 +29,9 @@ def test_A7_declaring_the_traced_keys_never_changes_a_result(name: str) -> None:
     state = build_tree([*GENESIS.get_rollup(BETA).state, (f"balance/eth/{ALICE.hex()}", 10)])
     vm = make_vm_factories(replace(GENESIS, l1=L1Config(1, bytes(20))))[BETA](state)
     values = (*VALUES[:4], bytes(20), b"p" * 20, BOB) if name == "withdraw" else VALUES
-    chain, rollups, successes = EngineHarness(), RollupTable.from_genesis(translate(GENESIS, Genesis)), 0
+    chain = EngineHarness()
+    rollups = RollupTable.from_genesis(translate(GENESIS, Genesis))
+    successes = 0
     for arguments in (each for count in range(5) for each in product(values, repeat=count)):
         leg = make_leg(BETA, Operation(name, arguments))
         traced = vm.trace_access(leg)

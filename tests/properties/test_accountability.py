@@ -48,12 +48,14 @@ def sign(kind: SignatureKind, digest: Digest) -> bytes:
 
 
 def draw_vote(random: Random) -> PeerMessage:
-    kind, digest = random.choice(list(VoteKind)), random.choice(DIGESTS)
+    kind = random.choice(list(VoteKind))
+    digest = random.choice(DIGESTS)
     return Vote(kind, 0, VIEW, digest, sign(SignatureKind(kind), digest))
 
 
 def draw_signed_digest(random: Random) -> PeerMessage:
-    kind, digest = SignatureKind(random.randint(1, 6)), random.choice(DIGESTS)
+    kind = SignatureKind(random.randint(1, 6))
+    digest = random.choice(DIGESTS)
     return SignedDigest(kind, 0, BYZANTINE, VIEW, digest, sign(kind, digest))
 
 
@@ -94,7 +96,8 @@ def deliver(replica: Replica, message: PeerMessage) -> set[EvidenceKind]:
 
 
 def test_X1_X2_X3_X4_X5_X6_X7_evidence_from_random_byzantine_messages_round_trips() -> None:
-    random, proven = Random(1), set[EvidenceKind]()
+    random = Random(1)
+    proven = set[EvidenceKind]()
     for _ in range(TRIALS):
         replica = Replica(ReplicaConfig(SIGNERS.genesis, (PrivateKeys(make_signer(0)),), VERIFY))
         replica.start(at(0))

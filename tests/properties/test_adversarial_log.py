@@ -72,7 +72,8 @@ class AdversarialLog:
         return RootAttestation(rollup, max(0, height), 0, *(self.random.randbytes(32) for _ in range(2)))
 
     def _draw_bundle(self, chain: ExternalHarness) -> Bundle:
-        random, number = self.random, len(self.bundles)
+        random = self.random
+        number = len(self.bundles)
         legs = tuple(self._draw_leg(index, number) for index in range(random.choice((1, 1, 2, 2, 3))))
         is_external = any(leg.rollup in EXTERNAL for leg in legs)
         bundle = chain.bundle(
@@ -87,7 +88,8 @@ class AdversarialLog:
 
     def _draw_leg(self, index: int, number: int) -> Leg:
         random = self.random
-        key, marker = random.choice(KEYS), make_marker(number)
+        key = random.choice(KEYS)
+        marker = make_marker(number)
         operations = [set_key(marker), Operation("add", (key, random.randrange(3)))]
         if index and random.random() < 0.4:
             operations.append(Operation("set", (key, OutputReference(random.randrange(index), "value"))))
@@ -181,12 +183,11 @@ def test_adversarial_logs_detect_the_mutant(name: str, monkeypatch: pytest.Monke
 
 def check_log(seed: int) -> Counter[str]:
     """Run one log on three nodes, check the invariants and count the results by kind."""
-    validator, executor, restarted = (
-        ExternalHarness(),
-        ExternalHarness(runs=frozenset(EXTERNAL[:1])),
-        ExternalHarness(runs=frozenset(EXTERNAL[:1])),
-    )
-    generator, seen = AdversarialLog(Random(seed)), Counter[str]()
+    validator = ExternalHarness()
+    executor = ExternalHarness(runs=frozenset(EXTERNAL[:1]))
+    restarted = ExternalHarness(runs=frozenset(EXTERNAL[:1]))
+    generator = AdversarialLog(Random(seed))
+    seen = Counter[str]()
     for _ in range(BLOCKS):
         items = [validator.make_item(item) for item in generator.write(validator)]
         restarted.restart()

@@ -8,10 +8,11 @@ from random import Random
 
 import pytest
 
+from sequencer.protocol.items.attestation import BundleVerdict
 from sequencer.protocol.items.bundle import Bundle, HeightWindow, Leg, NonceIs
 from sequencer.protocol.items.outcome import Status
-from sequencer.testing.simulation.log_fuzzer.oracle import VerdictOracle
-from sequencer.testing.simulation.reference import ReferenceInterpreter
+from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
+from sequencer_spec.draws.logs.oracle import VerdictOracle
 from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
 from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BOB, make_leg, transfer
 from tests.support.core.external_rollups import DELTA, Item, write_leg
@@ -44,12 +45,15 @@ def draw_bundle(random: Random, chain: DataHarness, earlier: list[Bundle]) -> Bu
 
 def run_log(seed: int) -> Counter[str]:
     """Compare the engine with the reference after every block, and count the situations that occurred."""
-    random, chain, reference = Random(seed), DataHarness(), ReferenceInterpreter(DATA_GENESIS)
+    random = Random(seed)
+    chain = DataHarness()
+    reference = ReferenceInterpreter(DATA_GENESIS)
     verdict_chance = random.choice((0.05, 0.5, 1))
     bundles: list[Bundle] = []
     seen: Counter[str] = Counter()
     for height in range(1, 21):
-        items: list[Item] = [each for each in VerdictOracle(reference).walk() if random.random() < verdict_chance]
+        verdicts = [translate_back(verdict, BundleVerdict) for verdict in VerdictOracle(reference).walk()]
+        items: list[Item] = [verdict for verdict in verdicts if random.random() < verdict_chance]
         for _ in range(random.randrange(4)):
             bundles.append(draw_bundle(random, chain, bundles))
             items += [bundles[-1], random.choice(bundles[-4:])]

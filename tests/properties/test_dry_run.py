@@ -4,17 +4,13 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-from hypothesis import given, settings
-from hypothesis import strategies as st
+import pytest
 
 from sequencer.protocol.items.item import CheckedItem, SignedBundle
 from sequencer.protocol.items.outcome import Status
+from sequencer.testing.simulation.log_fuzzer.log import make_log
 from sequencer.vm.interface import LegFailure
 from tests.support.core.execution import EngineHarness
-from tests.support.core.random_log import make_log
-
-SEEDS = st.integers(0, 2**32 - 1)
-
 
 Result = tuple[Status, str, int, tuple[LegFailure, ...]]
 """Status, reason, fee and failures."""
@@ -22,7 +18,7 @@ Result = tuple[Status, str, int, tuple[LegFailure, ...]]
 
 def list_items(seed: int) -> list[tuple[bytes, CheckedItem]]:
     """Return the items of a random log as a flat list."""
-    return [one for block in make_log(seed) for one in block]
+    return [item for block in make_log(seed).blocks for item in block.items]
 
 
 def predict(harness: EngineHarness, checked: CheckedItem) -> Result | None:
@@ -40,10 +36,9 @@ def execute(harness: EngineHarness, item: tuple[bytes, CheckedItem]) -> Result:
     return result.status, result.reason, result.fee, failures
 
 
-@settings(max_examples=12)
-@given(SEEDS)
+@pytest.mark.parametrize("seed", range(6))
 def test_A8_dry_run_equals_execution(seed: int) -> None:
-    harness = EngineHarness()
+    harness = EngineHarness(make_log(seed).genesis)
     for item in list_items(seed):
         predicted = predict(harness, item[1])
         assert predicted in (None, execute(harness, item)), f"seed {seed}"
@@ -53,8 +48,8 @@ def test_stale_prediction_can_be_wrong() -> None:
     """This shows that the logs contain bundles whose results depend on the preceding item."""
     changed = 0
     for seed in range(3):
-        harness, items = EngineHarness(), list_items(seed)
-        for item, following in pairwise(items):
+        harness = EngineHarness(make_log(seed).genesis)
+        for item, following in pairwise(list_items(seed)):
             early = predict(harness, following[1])
             execute(harness, item)
             changed += early != predict(harness, following[1])

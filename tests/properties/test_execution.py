@@ -1,75 +1,75 @@
-"""The engine agrees with the reference interpreter on random logs, and the comparison detects mutants."""
+"""On random logs, the engine agrees with the specification and both keep the invariants. Planted bugs are found."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from random import Random
+from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
-from sequencer.execution.atomicity import decisions
-from sequencer.execution.atomicity.system import system_state
-from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.execution.atomicity import decisions, system_state
 from sequencer.protocol.items import fees
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.state.journal import Journal
+from sequencer.testing.simulation.log_fuzzer.checks import InvariantError, LogChecker
+from sequencer.testing.simulation.log_fuzzer.runner import check_log
 from sequencer.vm.builtin import amm, conditions, context
+from sequencer.vm.builtin.interpreter import BuiltinVM
 from sequencer.vm.evaluation import Evaluation
-from sequencer_spec.execution import dependencies
-from tests.support.core.execution import GENESIS, EngineHarness
-from tests.support.core.random_log import check_log, make_log
+from sequencer_spec.draws.logs.network import Feature
+from sequencer_spec.execution import dependencies, legs
 
-SEEDS = st.integers(0, 2**32 - 1)
-CONTROL_SEEDS = range(25)
-"""Each mutant must be detected by one of these seeds."""
+pytestmark = pytest.mark.slow
 
-
-@pytest.mark.slow
-@settings(max_examples=80)
-@given(SEEDS)
-def test_A4_A8_A17_random_log_matches_the_reference_and_preserves_all_invariants(seed: int) -> None:
-    check_log(seed)
-
-
-@pytest.mark.slow
-def test_random_logs_cover_every_kind_of_result() -> None:
-    seen = check_logs(range(60))
-    reasons = {"COMMIT", "MALFORMED", "WRONG_CHAIN", "BAD_DECIDE_WITHIN", "BAD_SIGNATURE", "SEQUENCE_USED"}
-    reasons |= {"SEQUENCE_GAP", "NOT_YET_VALID", "EXPIRED", "UNFUNDED", "ACCESS", "BAD_ARGUMENT", "BAD_KEY"}
-    reasons |= {"INSUFFICIENT", "NOT_AN_AMOUNT", "NO_OUTPUT", "OVERFLOW", "SLIPPAGE", "UNKNOWN_OPERATION", "NO_POOL"}
-    reasons |= {"NOT_EQUAL", "TOO_LOW", "OUT_OF_RANGE", "NOT_SIGNER", "WRONG_NONCE", "OUTSIDE_HEIGHTS", "OUTSIDE_TIMES"}
-    assert reasons - set(seen) == set()
-    assert sum(len(reason) == 64 for reason in seen) > 0, "no abort by DEP"
-    assert seen["COMMIT"] > sum(seen.values()) // 4
+SEEDS = (*range(20), 61)
+"""Each mutant must be detected by one of these seeds. The last one reaches a successful challenge, which is rare."""
+EVENTS = {
+    Feature.NONE: (
+        "MALFORMED BAD_SIGNATURE SEQUENCE_USED SEQUENCE_GAP NOT_YET_VALID EXPIRED UNFUNDED UNBALANCED DEP ACCESS "
+        "BAD_ARGUMENT BAD_KEY INSUFFICIENT NOT_AN_AMOUNT OVERFLOW SLIPPAGE UNKNOWN_OPERATION NO_POOL NOT_EQUAL "
+        "TOO_LOW OUT_OF_RANGE NOT_SIGNER WRONG_NONCE OUTSIDE_HEIGHTS OUTSIDE_TIMES STATE_FULL"
+    ),
+    Feature.EXTERNAL: "freezes NO DEP TIMEOUT SUSPENDED CONTENDED STALE DUPLICATE PENDING_FULL ACCESS_REQUIRED",
+    Feature.EXTERNAL | Feature.HONEST_EXECUTORS: "NO DEP TIMEOUT SUSPENDED CONTENDED BAD_REFERENCE",
+    Feature.OPTIMISTIC: "final_segments final_voids frauds UPLOAD_STALE UPLOAD_NOT_ALLOWED NOT_FINAL UNBONDED",
+}
+"""The reasons and events that the logs with each set of features must reach."""
 
 
-@pytest.mark.slow
-@settings(max_examples=15)
-@given(SEEDS)
-def test_step_size_does_not_affect_the_blocks(seed: int) -> None:
-    log = make_log(seed)
-    harnesses = [EngineHarness(), EngineHarness(), EngineHarness()]
-    for items in log:
-        for harness, step_work in zip(harnesses, (1, 5, 1_000), strict=True):
-            harness.execute_items(items, step_work)
-    assert harnesses[0].blocks == harnesses[1].blocks == harnesses[2].blocks
+@pytest.mark.parametrize("features", EVENTS, ids=lambda features: features.name)
+def test_A4_A8_A9_A11_A17_random_logs_reach_every_kind_of_outcome_and_keep_all_invariants(features: Feature) -> None:
+    counts = check_logs(SEEDS, features)
+    expected = ["commits", "deliveries", "restarts", *EVENTS[features].split()]
+    assert [event for event in expected if not counts[event]] == []
 
 
-@pytest.mark.slow
-@settings(max_examples=15)
-@given(SEEDS)
-def test_R1_restore_in_the_middle_of_a_log_gives_the_same_commitments(seed: int) -> None:
-    log, cut = make_log(seed), Random(seed).randrange(10)
-    whole, restarted = EngineHarness(), EngineHarness()
-    for height, items in enumerate(log):
-        if height == cut:
-            snapshot, header = restarted.engine.take_snapshot(), restarted.engine.header
-            restarted.engine = ExecutionEngine.restore(GENESIS, snapshot, header)
-        assert restarted.execute_items(items) == whole.execute_items(items)
-    assert restarted.engine.take_snapshot() == whole.engine.take_snapshot()
+def test_A8_partial_commit_in_both_implementations_fails_an_invariant(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Both forget the writes on the last of a bundle's rollups, so comparing them finds nothing."""
+    execute_leg = BuiltinVM.execute_leg
+    run_leg = vars(legs)["run_leg"]
+
+    def is_forgotten(bundle: Any, index: int) -> bool:
+        return len(bundle.rollups) > 1 and bundle.legs[index].rollup == max(bundle.rollups)
+
+    def execute_in_node(vm: BuiltinVM, bundle: Any, index: int, *arguments: Any) -> object:
+        savepoint = vm.journal.savepoint()
+        result = execute_leg(vm, bundle, index, *arguments)
+        if is_forgotten(bundle, index):
+            vm.journal.revert(savepoint)
+        return result
+
+    def run_in_specification(bundle: Any, index: int, state: Any, *arguments: Any, **keywords: Any) -> object:
+        return run_leg(bundle, index, dict(state) if is_forgotten(bundle, index) else state, *arguments, **keywords)
+
+    check_logs([0])
+    monkeypatch.setattr(BuiltinVM, "execute_leg", execute_in_node)
+    monkeypatch.setattr(legs, "run_leg", run_in_specification)
+    with pytest.raises(InvariantError) as raised:
+        check_logs([0])
+    assert raised.value.rule == "A8"
+    monkeypatch.setattr(LogChecker, "check_block", lambda *_: None)
+    check_logs([0])
 
 
 def _revert_nothing(journal: Journal, savepoint: int) -> None:
@@ -106,28 +106,28 @@ MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", MUTANTS)
 def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     target, attribute, mutant = MUTANTS[name]
     monkeypatch.setattr(target, attribute, mutant)
     with pytest.raises(AssertionError):
-        check_logs(CONTROL_SEEDS)
+        check_logs(SEEDS)
 
 
-@pytest.mark.slow
 def test_A16_engine_and_reference_expire_the_same_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
     assert decisions.DEPENDENCY_OUTCOMES == dependencies.LOOK_BACK_OUTCOMES
-    monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 3)
+    seeds = range(8)
+    check_logs(seeds)  # This caches the logs, which the altered specification must not draw.
+    monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 1)
     with pytest.raises(AssertionError):
-        check_logs(CONTROL_SEEDS)
-    monkeypatch.setattr(dependencies, "LOOK_BACK_OUTCOMES", 3)
-    check_logs(CONTROL_SEEDS)
+        check_logs(seeds)
+    monkeypatch.setattr(dependencies, "LOOK_BACK_OUTCOMES", 1)
+    check_logs(seeds)
 
 
-def check_logs(seeds: Iterable[int]) -> Counter[str]:
+def check_logs(seeds: Iterable[int], features: Feature = Feature.NONE) -> Counter[str]:
     """Check one log per seed and count the results by kind."""
     seen: Counter[str] = Counter()
     for seed in seeds:
-        seen += check_log(seed)
+        seen += check_log(seed, features)
     return seen

@@ -13,18 +13,20 @@ from tests.support.repository import ROOT
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
-from tests.support.core.execution import EngineHarness
-from tests.support.core.random_log import make_log
-harness = EngineHarness()
-for items in make_log(7):
-    harness.execute_items(items)
-print(harness.engine.commitment.digest.hex(), hash(harness.engine.take_snapshot()))
+from sequencer.testing.simulation.log_fuzzer.log import make_log
+from sequencer.testing.simulation.log_fuzzer.nodes import ExecutionNode
+from sequencer_spec.draws.logs.network import Feature
+log = make_log(1, Feature.EXTERNAL)
+node = ExecutionNode(log.genesis, ())
+for block in log.blocks:
+    node.execute(block.header, block.items)
+print(node.engine.commitment.digest.hex(), hash(node.engine.take_snapshot()))
 """
 
 
 def run(hash_seed: str) -> tuple[str, str]:
     """Return the last commitment of one fixed log, and a hash that does depend on the seed."""
-    environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)}
+    environment = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": f"{ROOT}{os.pathsep}{ROOT / 'specs'}"}
     command = [sys.executable, "-c", PROGRAM]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=True)
     digest, control = done.stdout.split()

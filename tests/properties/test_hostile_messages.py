@@ -17,7 +17,7 @@ from sequencer.protocol.host.events import MessageReceived, PeerConnected
 from sequencer.protocol.host.peer_messages import (
     EvidenceMessage,
     PeerMessage,
-    Stream,
+    StreamKind,
     decode_message,
     encode_message,
     get_stream,
@@ -100,7 +100,7 @@ def make_replica() -> Replica:
     return replica
 
 
-def receive(data: bytes, stream: Stream) -> None:
+def receive(data: bytes, stream: StreamKind) -> None:
     """Decode and handle bytes as a node does. Fail on a second encoding, an unexpected exception or an alarm."""
     try:
         message = decode_message(data, stream)
@@ -144,8 +144,8 @@ def test_G4_message_with_a_missing_or_repeated_field_is_rejected_or_harmless(nam
 
 
 @settings(max_examples=300)
-@given(st.binary(max_size=400), st.sampled_from(Stream))
-def test_G4_arbitrary_bytes_are_rejected_or_harmless(data: bytes, stream: Stream) -> None:
+@given(st.binary(max_size=400), st.sampled_from(StreamKind))
+def test_G4_arbitrary_bytes_are_rejected_or_harmless(data: bytes, stream: StreamKind) -> None:
     receive(data, stream)
 
 

@@ -23,7 +23,8 @@ def edit(data: bytes, edits: list[tuple[int, int, bytes]]) -> bytes:
 @settings(max_examples=400)
 @given(st.sampled_from(sorted(GENUINE)), EDITS)
 def test_edited_file_is_rejected_unless_it_equals_the_original(name: str, edits: list[tuple[int, int, bytes]]) -> None:
-    genuine, edited = GENUINE[name], edit(GENUINE[name], edits)
+    genuine = GENUINE[name]
+    edited = edit(GENUINE[name], edits)
     try:
         verified = verify(edited)
     except VerificationError:

@@ -4,26 +4,24 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import replace
-from random import Random
 
 import pytest
 
-from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.items.attestation import BundleVerdict, Verdict
-from sequencer.protocol.items.outcome import ItemResult, Status
+from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.replica.attestation.speculation import Speculation
-from sequencer.testing.simulation.log_fuzzer.case import make_config
-from sequencer.testing.simulation.log_fuzzer.generator import Items, LogGenerator
+from sequencer.testing.simulation.log_fuzzer.log import DrawnBlock, make_log
 from sequencer.testing.simulation.log_fuzzer.nodes import ExecutionNode
-from sequencer.testing.simulation.log_fuzzer.oracle import VerdictOracle
+from sequencer.testing.simulation.reference import ReferenceInterpreter, translate_back
+from sequencer_spec.draws.logs.network import Feature
+from sequencer_spec.draws.logs.oracle import VerdictOracle
 from sequencer_spec.execution.legs import get_inputs
 
 pytestmark = pytest.mark.slow
 
-CASES = 14
-BLOCKS = 12
+CASES = 24
 
 
 class OracleVerdicts:
@@ -39,37 +37,33 @@ class OracleVerdicts:
 class CheckedExecutors:
     """One executor per external rollup, whose predictions are compared with the oracle after every block."""
 
-    def __init__(self, generator: LogGenerator) -> None:
-        self._generator = generator
-        self._nodes = {
-            rollup: ExecutionNode(generator.genesis, (rollup,)) for rollup in sorted(generator.config.external)
-        }
+    def __init__(self, genesis: Genesis) -> None:
+        self._reference = ReferenceInterpreter(genesis)
+        self._nodes = {rollup: ExecutionNode(genesis, (rollup,)) for rollup in genesis.item_rules.executor_sets}
         self._speculations = {rollup: Speculation(node.engine, rollup) for rollup, node in self._nodes.items()}
         self.counts: Counter[str] = Counter()
-        generator.listeners.append(self._on_block)
 
-    def _on_block(self, header: BlockHeader, items: Items, results: tuple[ItemResult, ...]) -> None:
+    def check_block(self, block: DrawnBlock) -> None:
+        self._reference.apply(block.header, block.items)
         for node in self._nodes.values():
-            node.execute(header, items)
-        expected = list(VerdictOracle(self._generator.reference).walk())
+            node.execute(block.header, block.items)
+        expected = [translate_back(verdict, BundleVerdict) for verdict in VerdictOracle(self._reference).walk()]
         certified = OracleVerdicts(expected)
         for rollup, speculation in self._speculations.items():
-            if self._nodes[rollup].engine.is_frozen(rollup):
-                continue
             predicted = speculation.predict(certified)
             own = [
                 attestation
                 for attestation in expected
                 if attestation.rollup == rollup and self._is_due(attestation, expected)
             ]
-            assert predicted == own, f"height {header.height}, rollup {rollup}"
-            self.counts[f"attestations of {len(self._speculations)}"] += len(predicted)
+            assert predicted == own, f"height {block.header.height}, rollup {rollup}"
+            self.counts["verdicts"] += len(predicted)
             self.counts["values"] += sum(bool(attestation.outputs) for attestation in predicted)
             self.counts["no verdicts"] += sum(bool(attestation.reason) for attestation in predicted)
 
     def _is_due(self, attestation: BundleVerdict, expected: Sequence[BundleVerdict]) -> bool:
         """Return whether an executor can know the verdict. External inputs are published only with a YES (A15)."""
-        bundle = next(e.bundle for e in self._generator.reference.entries if e.item_id == attestation.bundle_id)
+        bundle = next(e.bundle for e in self._reference.entries if e.item_id == attestation.bundle_id)
         if bundle is None:
             return False
         producers = {bundle.legs[leg].rollup for leg, _ in get_inputs(bundle, attestation.rollup)}
@@ -83,12 +77,11 @@ class CheckedExecutors:
 
 
 def run_case(seed: int) -> Counter[str]:
-    """Check one log without compromised rollups, whose false certificates would contradict the oracle."""
-    random, generator = Random(seed), LogGenerator(seed, replace(make_config(seed), compromised=frozenset()))
-    executors = CheckedExecutors(generator)
-    for _ in range(BLOCKS):
-        generator.add_block(random.randint(0, 7), random.randint(0, 1))
-    generator.drain()
+    """Check one log with honest executors. False certificates would contradict the oracle."""
+    log = make_log(seed, Feature.EXTERNAL | Feature.HONEST_EXECUTORS)
+    executors = CheckedExecutors(log.genesis)
+    for block in log.blocks:
+        executors.check_block(block)
     return executors.counts
 
 
@@ -101,7 +94,7 @@ def run_all_cases() -> Counter[str]:
 
 def test_A9_A14_predicted_verdicts_match_the_oracle() -> None:
     counts = run_all_cases()
-    assert counts["attestations of 3"] > 300
+    assert counts["verdicts"] > 300
     assert counts["values"] > 50
     assert counts["no verdicts"] > 100
 

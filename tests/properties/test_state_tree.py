@@ -19,7 +19,8 @@ WRITES = st.lists(st.dictionaries(KEYS, VALUES, max_size=60), max_size=6)
 
 
 def apply_all(batches: list[dict[str, StateValue | None]]) -> tuple[StateTree, dict[str, StateValue]]:
-    tree, state = StateTree(), dict[str, StateValue | None]()
+    tree = StateTree()
+    state = dict[str, StateValue | None]()
     for batch in batches:
         tree = tree.update(batch)
         state.update(batch)

@@ -23,9 +23,9 @@ from sequencer.protocol.items.bundle import (
 )
 from sequencer.protocol.items.item import SignedBundle, check_item
 from sequencer.protocol.primitives import RollupId, StateValue
+from sequencer.testing.divergence import read_execution
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, GAMMA, GENESIS, EngineHarness, verify_token
-from tests.support.core.random_log import assert_equal_states
 
 U64 = 2**64 - 1
 EDGE_VALUES: dict[str, StateValue] = {
@@ -100,7 +100,8 @@ def make_legs(draw: st.DrawFn) -> tuple[Leg, ...]:
     for index in range(draw(st.integers(1, 4))):
         operations = tuple(draw(st.lists(make_operations(index), max_size=2)))
         conditions = tuple(draw(st.lists(CONDITIONS, max_size=1)))
-        rollup, signer = draw(st.sampled_from((ALPHA, BETA, GAMMA))), draw(SIGNERS)
+        rollup = draw(st.sampled_from((ALPHA, BETA, GAMMA)))
+        signer = draw(SIGNERS)
         legs.append(Leg(rollup, signer, conditions, operations, draw(ACCESS)))
     return tuple(legs)
 
@@ -109,11 +110,12 @@ def make_legs(draw: st.DrawFn) -> tuple[Leg, ...]:
 @settings(max_examples=80)
 @given(st.lists(make_legs(), min_size=1, max_size=6))
 def test_A4_arbitrary_bundles_never_raise_and_match_the_reference(bundles: list[tuple[Leg, ...]]) -> None:
-    harness, reference = EngineHarness(HOSTILE), ReferenceInterpreter(HOSTILE)
+    harness = EngineHarness(HOSTILE)
+    reference = ReferenceInterpreter(HOSTILE)
     items = [harness.check(harness.make_bundle(*legs, nonce_key=nonce_key)) for nonce_key, legs in enumerate(bundles)]
     block = harness.execute_items(items)
     assert reference.apply(block.header, items) == block.results
-    assert_equal_states(harness, reference)
+    assert reference.compare(read_execution("the node", harness.blocks[-1], harness.engine)) is None
 
 
 @settings(max_examples=50)

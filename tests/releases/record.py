@@ -39,7 +39,7 @@ from sequencer.sdk import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import Call, EvmClient
 from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
-from tests.support.node_cluster import NodeCluster
+from tests.support.homes import Homes
 from tests.support.upgrades import commit_transfer
 from tests.support.waiting import wait_until
 
@@ -79,23 +79,25 @@ class ContinuedNode:
         """Execute a block one second after the latest one."""
         parent = self.engine.header
         header = BlockHeader(
-            parent.epoch,
-            parent.view + 1,
-            parent.height + 1,
-            parent.view,
-            parent.digest,
-            parent.time_ms + 1_000,
-            0,
-            parent.cut,
+            epoch=parent.epoch,
+            view=parent.view + 1,
+            height=parent.height + 1,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + 1_000,
+            flags=0,
+            cut=parent.cut,
         )
-        rules = self.engine.genesis.item_rules
+        rules = self.engine.amended_genesis.item_rules
         self.engine.begin(header, [(item, check_item(item, rules, verify_ed25519)) for item in items])
         return self.engine.complete()
 
     def run_transfer(self) -> ExecutedBlock:
         """Execute a block in which bob sends his first transaction, a transfer on beta."""
         bob = self.accounts["bob"]
-        builder = BundleBuilder(self.engine.genesis).add_leg("beta", bob, [operation("transfer", "gold", bytes(32), 1)])
+        builder = BundleBuilder(self.engine.amended_genesis).add_leg(
+            "beta", bob, [operation("transfer", "gold", bytes(32), 1)]
+        )
         bundle = replace(builder.build(bob, 0, 0), valid_until=2**48)
         return self.run_block(sign_bundle(bundle, [bob]).item_bytes)
 
@@ -103,19 +105,19 @@ class ContinuedNode:
 async def record(release: Path, scratch: Path) -> None:
     """Run the network in `scratch`, and write its files to the new directory `release`."""
     async with trio.open_nursery() as nursery:
-        cluster = NodeCluster(scratch, nursery, NODES[:1], rollups=ROLLUPS, epoch_ms=3_000)
-        await cluster.start(*NODES)
-        await commit_transfer(cluster, AMOUNT)
-        async with cluster.nodes["val0"].client as client:
+        homes = Homes(scratch, nursery, NODES[:1], rollups=ROLLUPS, epoch_ms=3_000)
+        await homes.start(*NODES)
+        await commit_transfer(homes, AMOUNT)
+        async with homes.client("val0") as client:
             await EvmClient(client).transact(Call("chain", PAYEE, value=AMOUNT, key=derive_key(0)))
-            carol = cluster.accounts["carol"]
-            builder = BundleBuilder(cluster.genesis).add_leg(
+            carol = homes.accounts["carol"]
+            builder = BundleBuilder(homes.genesis).add_leg(
                 "silent", carol, [operation("transfer", "gold", bytes(32), 1)]
             )
             await client.send(sign_bundle(builder.build(carol, 0, 0, decide_within=256), [carol]))
             last_epoch = (await client.get_status()).epoch + 1
         plan = PlanFile(
-            genesis_hash=cluster.genesis.hash,
+            genesis_hash=homes.genesis.hash,
             last_epoch=last_epoch,
             protocol_version=PROTOCOL_VERSION + 1,
             store_format=STORE_FORMAT,
@@ -123,7 +125,7 @@ async def record(release: Path, scratch: Path) -> None:
         for name in NODES:
             Disk().replace(scratch / name / PLAN_FILE, plan.to_bytes())
         await wait_until(lambda: all(has_export(scratch / name) for name in NODES))
-        await cluster.kill(*NODES)
+        await homes.kill(*NODES)
     _copy_files(release, scratch)
 
 

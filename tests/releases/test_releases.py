@@ -42,7 +42,7 @@ def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(
     release: Path, continue_node: ContinueNode
 ) -> None:
     validator, executor = (continue_node(release, name) for name in NODES)
-    genesis = validator.engine.genesis
+    genesis = validator.engine.amended_genesis
     assert genesis.network_id == validator.predecessor.hash != genesis.hash
     alpha = executor.engine.get_state(genesis.get_rollup_by_name("alpha").id)
     assert alpha.get(make_balance_key("gold", executor.accounts["bob"].address)) == USER_BALANCE + AMOUNT
@@ -64,7 +64,7 @@ def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(
 def test_U4_rollups_whose_rent_had_run_out_under_0_3_0_work_again(continue_node: ContinueNode) -> None:
     """Release 0.3.0 recorded this network after the rent of `ledger`, `notes`, `team` and `vacant` had run out."""
     node = continue_node(DIRECTORY / "0.3.0/registered", "val0")
-    genesis = node.engine.genesis
+    genesis = node.engine.amended_genesis
     ledger, notes, team = (genesis.get_rollup_by_name(name) for name in ("ledger", "notes", "team"))
     roots = node.engine.get_committed_entry(ledger.id)
     assert roots not in [namespace.entry for namespace in node.engine.capture_snapshot().namespaces]

@@ -24,7 +24,8 @@ from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
 
 pytestmark = pytest.mark.slow
-ATTACKERS, OFFLINE = range(1, 3), 3
+ATTACKERS = range(1, 3)
+OFFLINE = 3
 
 
 def test_coordinator_commits_every_possible_bundle_under_contention(

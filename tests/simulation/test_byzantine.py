@@ -97,7 +97,8 @@ def test_specification_lists_every_behaviour_in_order() -> None:
 
 
 def test_campaign_lists_the_refusals_that_only_an_adversary_reaches_until_it_has_one() -> None:
-    total, unreached = CampaignResult(), []
+    total = CampaignResult()
+    unreached = []
     for options in (SimulationOptions(plan=()), SimulationOptions(byzantine=1, behaviours=("field_mutator",), plan=())):
         total.add(run_seed(0, options), 0)
         unreached.append(str(total.to_json()["unreached_refusals"]).count("check_parent_certified"))

@@ -30,7 +30,7 @@ from sequencer.protocol.signing import encode_signers
 from sequencer.testing.simulation.checkers.agreement import CertificateChecker, PrefixChecker
 from sequencer.testing.simulation.checkers.commitments import CommitmentChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.checkers.liveness import MAX_WAIT_US, Obligation, run_until_nothing_is_owed
+from sequencer.testing.simulation.checkers.liveness import MAX_WAIT_US, OwedProgress, run_until_nothing_is_owed
 from sequencer.testing.simulation.checkers.progress import (
     MAX_FORGED,
     BanChecker,
@@ -49,7 +49,8 @@ from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from tests.support.core.checkers import CheckerHarness, make_batch
 
-A, B = bytes([1]) * 32, bytes([2]) * 32
+A = bytes([1]) * 32
+B = bytes([2]) * 32
 NO_DELIVERED = (0, 0, 0, 0)
 
 
@@ -262,7 +263,8 @@ def test_V7_clock_reading_before_or_after_the_decision_does_not_justify_a_vote()
 def test_I8_notarized_batch_that_is_not_durable_anywhere_is_reported() -> None:
     harness = CheckerHarness()
     AvailabilityChecker(harness.epoch)
-    held, unstored = make_batch(0, 1), make_batch(1, 1)
+    held = make_batch(0, 1)
+    unstored = make_batch(1, 1)
     harness.store_batch(3, held)
     harness.observers.on_sent(harness.nodes[1], None, unstored)
     header = harness.propose(harness.make_child(harness.genesis.header, 1, {0: Tip(1, held.digest)}))
@@ -349,8 +351,8 @@ def test_obligation_is_a_violation_only_if_it_outlasts_the_limit(met_us: int, ru
     harness = CheckerHarness()
     scheduler = harness.scheduler
 
-    def list_obligations() -> list[Obligation]:
-        return [Obligation("I12", "nothing is final")] if scheduler.now_us < met_us else []
+    def list_obligations() -> list[OwedProgress]:
+        return [OwedProgress("I12", "nothing is final")] if scheduler.now_us < met_us else []
 
     run_until_nothing_is_owed(
         harness.history, lambda duration_us: scheduler.run_until(scheduler.now_us + duration_us), [list_obligations]

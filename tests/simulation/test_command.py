@@ -11,7 +11,7 @@ import pytest
 from sequencer.cli.common import ExitCode
 from sequencer.cli.main import main
 from sequencer.cli.testing.simulate import NetworkFlags
-from sequencer.testing.simulation.failures.replay import Replay, write_replay
+from sequencer.testing.simulation.failures.replay import RecordedRun, write_replay
 from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
@@ -40,6 +40,7 @@ FIELDS = {
     "seeds_per_minute",
     "violations",
     "fired",
+    "behaviour_actions",
     "seeds_enabled",
     "seeds_fired",
     "ineffective",
@@ -88,7 +89,7 @@ def test_violation_exits_1_and_prints_a_replay_command_that_reproduces_it(
 
 @pytest.mark.parametrize("overrides", ["", "--byzantine 0", "--validators 4", "--powers 1,2,3", "--behaviours all"])
 def test_printed_command_reproduces_overridden_mutant_options(overrides: str) -> None:
-    defaults = SimulationOptions(5, (3, 2, 2, 1, 1), ("crash",), SIMULATION_PARAMETERS, 1, ("twins",))
+    defaults = SimulationOptions(5, (3, 2, 2, 1, 1), ("power_cut",), SIMULATION_PARAMETERS, 1, ("twins",))
     options = read_options(["simulate", *overrides.split()], defaults)
     command = format_command(7, options, "fee_not_burned").split()[1:]
     assert read_options(command, defaults) == options
@@ -114,7 +115,7 @@ def test_replay_reports_a_run_that_differs_from_the_recording(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     options = SimulationOptions(plan=())
-    write_replay(Replay(3, options, "I1", "00" * 32, "another"), tmp_path / "replay.json")
+    write_replay(RecordedRun(3, options, "I1", "00" * 32, "another"), tmp_path / "replay.json")
     status = main(["simulate", "--replay", "replay.json", "--json"])
     captured = capsys.readouterr()
     result = json.loads(captured.out)
@@ -130,7 +131,7 @@ def test_replay_reports_a_run_that_differs_from_the_recording(
 def test_external_rollup_mutant_is_rejected_with_the_command_that_runs_it(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    name = next(mutant.name for mutant in MUTANTS.values() if mutant.external)
+    name = next(mutant.name for mutant in MUTANTS.values() if mutant.log_features is not None)
     status = main(["simulate", "--seeds", "0:1", "--mutant", name])
     assert (status, f"scripts/mutants.py --only {name}\n" in capsys.readouterr().err) == (ExitCode.ERROR, True)
 
@@ -153,7 +154,7 @@ def test_external_rollup_mutant_is_rejected_with_the_command_that_runs_it(
         ("--seeds", "3:5", "--latency"),
         ("--byzantine", "1", "--replay", "replay.json"),
         ("--seeds", "0:1", "--mutant", "old_epoch_wal"),
-        ("--faults", "crash,lost_fsync", "--validators", "3"),
+        ("--faults", "power_cut,lost_fsync", "--validators", "3"),
         ("--faults", "bit_rot", "--byzantine", "1"),
     ],
 )

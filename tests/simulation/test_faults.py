@@ -10,7 +10,7 @@ from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.effects import Broadcast, PersistVote
 from sequencer.protocol.host.peer_messages import Have, PeerMessage
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
-from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE, plan_faults
 from sequencer.testing.simulation.faults.roles import Roles
 from sequencer.testing.simulation.options import SimulationOptions
@@ -23,12 +23,12 @@ from sequencer.testing.simulation.simulator import Simulation
 
 ROLES = Roles(frozenset(), frozenset({1}))
 SINGLE = {
-    "gst": Fault("gst", 0, 0, 6 * SECOND, (0, 1, 2, 3), (0, 1, 2, 3), 800_000),
-    "one_way_slow": Fault("one_way_slow", 0, 2 * SECOND, 12 * SECOND, (0,), (1,), 900_000),
-    "clock_skew": Fault("clock_skew", 0, 2 * SECOND, 9 * SECOND, (2,), (), -10_000),
-    "outage": Fault("outage", 0, 3 * SECOND, 25 * SECOND, (3,)),
-    "empty_disk": Fault("empty_disk", 0, 12 * SECOND, 14 * SECOND, (2,)),
-    "pause": Fault("pause", 0, 4 * SECOND, 9 * SECOND, (1,)),
+    "delay_until_gst": SimulatedFault("delay_until_gst", 0, 0, 6 * SECOND, (0, 1, 2, 3), (0, 1, 2, 3), 800_000),
+    "delay_one_way": SimulatedFault("delay_one_way", 0, 2 * SECOND, 12 * SECOND, (0,), (1,), 900_000),
+    "clock_skew": SimulatedFault("clock_skew", 0, 2 * SECOND, 9 * SECOND, (2,), (), -10_000),
+    "power_cut_long": SimulatedFault("power_cut_long", 0, 3 * SECOND, 25 * SECOND, (3,)),
+    "empty_disk": SimulatedFault("empty_disk", 0, 12 * SECOND, 14 * SECOND, (2,)),
+    "pause": SimulatedFault("pause", 0, 4 * SECOND, 9 * SECOND, (1,)),
 }
 
 
@@ -47,8 +47,8 @@ class ReceiverObserver(Observer):
 def test_excluding_one_kind_leaves_the_rest_of_the_plan_unchanged() -> None:
     for seed in range(20):
         plan = plan_faults(seed, 4, ROLES, 500, ALL_FAULTS)
-        without = plan_faults(seed, 4, ROLES, 500, [kind for kind in ALL_FAULTS if kind != "crash"])
-        assert without == tuple(fault for fault in plan if fault.kind != "crash")
+        without = plan_faults(seed, 4, ROLES, 500, [kind for kind in ALL_FAULTS if kind != "power_cut"])
+        assert without == tuple(fault for fault in plan if fault.kind != "power_cut")
 
 
 @pytest.mark.parametrize("size", [2, 4, 5, 10])
@@ -60,7 +60,7 @@ def test_planned_faults_are_valid_and_corrupt_only_unreliable_validators(size: i
             assert set(fault.nodes) | set(fault.targets) <= set(range(size))
             if fault.kind in ("lost_fsync", "vote_log_corruption", "bit_rot", "empty_disk"):
                 assert fault.nodes == (1,)
-            assert msgspec.json.decode(msgspec.json.encode(fault), type=Fault) == fault
+            assert msgspec.json.decode(msgspec.json.encode(fault), type=SimulatedFault) == fault
 
 
 @pytest.mark.slow
@@ -72,8 +72,10 @@ def test_single_fault_fires_without_a_violation(kind: str) -> None:
 
 @pytest.mark.slow
 def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validator() -> None:
-    unreached = Fault("crash_point", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(CRASH_POINTS) * 10_000)
-    assert "crash_point" not in run_seed(1, SimulationOptions(plan=(unreached,))).fired
+    unreached = SimulatedFault(
+        "power_cut_at_step", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(CRASH_POINTS) * 10_000
+    )
+    assert "power_cut_at_step" not in run_seed(1, SimulationOptions(plan=(unreached,))).fired
     simulation = Simulation(1, SimulationOptions(plan=(SINGLE["pause"],)))
     simulation.history.faulty.add(1)
     assert "pause" not in simulation.run().fired
@@ -83,11 +85,11 @@ def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validat
 @pytest.mark.parametrize("point", range(len(CRASH_POINTS)), ids=[point.value for point in CRASH_POINTS])
 def test_D1_crash_at_each_crash_point_causes_no_violation(point: int) -> None:
     plan = tuple(
-        Fault("crash_point", node, (3 + 4 * node) * SECOND, (5 + 4 * node) * SECOND, (node,), (), point)
+        SimulatedFault("power_cut_at_step", node, (3 + 4 * node) * SECOND, (5 + 4 * node) * SECOND, (node,), (), point)
         for node in range(4)
     )
     result = run_seed(2, SimulationOptions(plan=plan))
-    assert (result.violations, result.fired["crash_point"], result.restarts) == ((), 4, 4)
+    assert (result.violations, result.fired["power_cut_at_step"], result.restarts) == ((), 4, 4)
 
 
 def test_fast_clock_reaches_timers_early_and_stays_monotonic() -> None:
@@ -132,11 +134,13 @@ def test_crash_during_a_broadcast_delivers_it_to_only_some_peers() -> None:
     simulation = Simulation(0, SimulationOptions(faults=()))
     simulation.start()
     simulation.advance(SECOND)
-    node, have = simulation.nodes[0], Have((), (0,) * 4)
+    node = simulation.nodes[0]
+    have = Have((), (0,) * 4)
     point = CRASH_POINTS.index(CrashPoint.SENDING)
-    sizes, recipients = set[int](), tuple[int, ...]()
+    sizes = set[int]()
+    recipients = tuple[int, ...]()
     for number in range(20):
-        fault = Fault("crash_point", number, SECOND, 2 * SECOND, (0,), (), point)
+        fault = SimulatedFault("power_cut_at_step", number, SECOND, 2 * SECOND, (0,), (), point)
         CATALOGUE[fault.kind].inject(fault, simulation.injector._make_context(fault))
         assert node.scheduled_crash is not None
         recipients = node.scheduled_crash.recipients

@@ -65,7 +65,8 @@ def test_V7_network_progresses_after_all_clocks_are_set_back() -> None:
 
 
 def test_P6_hiding_a_proposal_from_the_next_leader_does_not_cost_it_its_view() -> None:
-    simulation, byzantine = start(validators=7), (0, 1)
+    simulation = start(validators=7)
+    byzantine = (0, 1)
     get_leader = simulation.genesis.committee.get_leader
 
     def hide(sender: int, receiver: int, message: PeerMessage) -> int | None:

@@ -14,7 +14,7 @@ from sequencer.protocol.chain.link_report import LinkReport
 from sequencer.protocol.chain.vote import Certificate, Vote
 from sequencer.protocol.host.peer_messages import ForwardedProposal, PeerMessage
 from sequencer.protocol.parameters import Parameters
-from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.network import LOST
@@ -55,9 +55,9 @@ def count_certified(simulation: Simulation, validators: int) -> int:
     return min(node.store.durable.certified_height for node in simulation.nodes[:validators]) - before
 
 
-def make_options(broken: Links, *faults: Fault, **options: Any) -> SimulationOptions:
+def make_options(broken: Links, *faults: SimulatedFault, **options: Any) -> SimulationOptions:
     """Return options with these lasting link faults, which start after a second."""
-    losses = [Fault("lasting_link_loss", 0, SECOND, SECOND, (one,), (other,)) for one, other in broken]
+    losses = [SimulatedFault("lasting_link_loss", 0, SECOND, SECOND, (one,), (other,)) for one, other in broken]
     return SimulationOptions(plan=(*losses, *faults), **options)
 
 
@@ -91,7 +91,7 @@ def test_F8_faulty_validator_that_votes_only_towards_the_hub_does_not_stop_the_o
 
 
 def test_D3_validators_of_a_star_resume_after_a_long_power_cut_although_only_the_hub_greets_them() -> None:
-    power_cut = Fault("crash_all", 0, 5 * SECOND, 25 * SECOND, (0, 1, 2, 3))
+    power_cut = SimulatedFault("power_cut_all", 0, 5 * SECOND, 25 * SECOND, (0, 1, 2, 3))
     result = run_seed(1, make_options(STAR, power_cut))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
@@ -123,5 +123,5 @@ def test_I12_simulator_repairs_only_the_links_without_which_no_progress_is_owed(
 
 
 def test_I12_simulator_restarts_only_the_validators_that_a_quorum_needs() -> None:
-    result = run_seed(1, make_options([], Fault("lasting_crash", 0, SECOND, SECOND, (0, 1, 2))))
+    result = run_seed(1, make_options([], SimulatedFault("lasting_power_cut", 0, SECOND, SECOND, (0, 1, 2))))
     assert (result.violations, result.fired["nodes_left_down"]) == ((), 1)

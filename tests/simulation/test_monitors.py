@@ -176,7 +176,8 @@ def test_T2_R2_overlong_view_is_reported_unless_a_snapshot_restarted_the_timer(
     tracker = ModelTracker(harness.epoch, 4)
     tracker.add_monitor(TimeoutMonitor(harness.epoch, 4))
     harness.observers.add(tracker)
-    view, long_us = find_view_led_by_peer(harness), 2_000 * harness.genesis.parameters.max_view_timeout_ms
+    view = find_view_led_by_peer(harness)
+    long_us = 2_000 * harness.genesis.parameters.max_view_timeout_ms
     harness.scheduler.run_until(HEAL_US)
     receive(harness, 1, certify(harness, VoteKind.NULLIFY, view - 1))
     harness.scheduler.run_until(HEAL_US + long_us)
@@ -299,11 +300,14 @@ def test_R2_late_unsolicited_duplicate_or_post_disconnect_sync_response_may_be_d
 
 
 def test_actual_view_stays_between_the_models_certain_and_possible_views(monkeypatch: pytest.MonkeyPatch) -> None:
-    learn, outside, compared = ModelTracker.on_handled, [], []
+    learn = ModelTracker.on_handled
+    outside = []
+    compared = []
 
     def compare(self: ModelTracker, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         learn(self, node, event, effects)
-        model, is_honest = self.models[node.index], node.index not in self._history.faulty
+        model = self.models[node.index]
+        is_honest = node.index not in self._history.faulty
         is_vote = event is None or (isinstance(event, MessageReceived) and isinstance(event.message, Vote))
         if is_vote and is_honest and not model.is_installing and node.replica and node.replica.observer_reason is None:
             view = node.replica.get_statistics().view
@@ -319,8 +323,11 @@ def test_actual_view_stays_between_the_models_certain_and_possible_views(monkeyp
 
 @pytest.mark.parametrize(("is_reconnected", "rules"), [(False, []), (True, ["L2b"])])
 def test_L2b_hello_after_a_push_needs_a_resend_only_on_a_new_connection(is_reconnected: bool, rules: list[str]) -> None:
-    harness, batch = CheckerHarness(), make_batch(0, 1)
-    node, monitor, model = harness.nodes[0], LaneMonitor(harness.epoch, 4), ModelTracker(harness.epoch, 4).models[0]
+    harness = CheckerHarness()
+    batch = make_batch(0, 1)
+    node = harness.nodes[0]
+    monitor = LaneMonitor(harness.epoch, 4)
+    model = ModelTracker(harness.epoch, 4).models[0]
     node.store.durable.add(batch)
     monitor.on_decided(node, model, None, ())
     monitor.on_push(node, model, 1, batch)
@@ -336,7 +343,8 @@ def test_V2_second_proposal_may_get_the_vote_only_if_the_first_was_invalid(is_fo
     harness = make_harness(monitor_votes=True)
     get_leader = harness.genesis.committee.get_leader
     view = next(each for each in range(2, 9) if get_leader(each) in (1, 2))
-    entry, leader = certify(harness, VoteKind.NULLIFY, view - 1), get_leader(view)
+    entry = certify(harness, VoteKind.NULLIFY, view - 1)
+    leader = get_leader(view)
     first = make_proposal(
         harness,
         view,
@@ -349,7 +357,8 @@ def test_V2_second_proposal_may_get_the_vote_only_if_the_first_was_invalid(is_fo
 
 
 def test_chain_of_a_lane_ends_at_a_batch_whose_parent_is_not_at_the_previous_position() -> None:
-    harness, first = CheckerHarness(), make_batch(BYZANTINE, 5)
+    harness = CheckerHarness()
+    first = make_batch(BYZANTINE, 5)
     second = make_batch(BYZANTINE, 5, first.digest)
     for each in (first, second):
         harness.history.record_headers(each)

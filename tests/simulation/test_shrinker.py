@@ -10,17 +10,17 @@ import msgspec
 import pytest
 
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.simulation.checkers.history import Violation
-from sequencer.testing.simulation.failures.replay import Replay, read_replay, write_replay
+from sequencer.testing.simulation.checkers.history import RuleViolation
+from sequencer.testing.simulation.failures.replay import RecordedRun, read_replay, write_replay
 from sequencer.testing.simulation.failures.shrinker import Run, Shrinker
-from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 from sequencer.testing.simulation.simulator import SeedResult
 
-PLAN = tuple(Fault("crash", number, number, number + 1, (number % 4,)) for number in range(20))
-VIOLATION = Violation("I1", 1, 0, 1, "example")
+PLAN = tuple(SimulatedFault("power_cut", number, number, number + 1, (number % 4,)) for number in range(20))
+VIOLATION = RuleViolation("I1", 1, 0, 1, "example")
 
 
 @cache
@@ -76,9 +76,9 @@ def test_shrinker_rejects_a_smaller_plan_that_violates_a_different_rule() -> Non
 
 def test_replay_file_round_trips(tmp_path: Path) -> None:
     options = SimulationOptions(
-        5, (3, 2, 2, 1, 1), ("crash",), SIMULATION_PARAMETERS, byzantine=1, behaviours=("twins",), plan=PLAN
+        5, (3, 2, 2, 1, 1), ("power_cut",), SIMULATION_PARAMETERS, byzantine=1, behaviours=("twins",), plan=PLAN
     )
-    replay = Replay(9, options, "I1", "ab" * 32, "abc", "fee_not_burned")
+    replay = RecordedRun(9, options, "I1", "ab" * 32, "abc", "fee_not_burned")
     write_replay(replay, tmp_path / "replays" / "replay.json")
     assert read_replay(tmp_path / "replays" / "replay.json") == replay
 
@@ -89,12 +89,12 @@ def test_replay_file_round_trips(tmp_path: Path) -> None:
         ({"validators": 1}, "validators"),
         ({"plan": [{}]}, "options.plan[0]"),
         ({"plan": [{**msgspec.structs.asdict(PLAN[0]), "start_us": "soon"}]}, "options.plan[0].start_us"),
-        ({"plan": [Fault("crash", 0, 1, 2, (-1,))]}, "options.plan[0].nodes[0]"),
-        ({"plan": [Fault("crash", 0, 1, 2, (4,))]}, "node 4"),
-        ({"plan": [Fault("delay", 0, 1, 2, (3,), (9,))]}, "node 9"),
-        ({"plan": [Fault("crash", 0, 2, 1, (3,))]}, "end_us"),
-        ({"plan": [Fault("crash", 0, 1, HEAL_US, (3,))]}, "end_us"),
-        ({"plan": [Fault("duplicate", 0, 1, 2, (3,))]}, "targets"),
+        ({"plan": [SimulatedFault("power_cut", 0, 1, 2, (-1,))]}, "options.plan[0].nodes[0]"),
+        ({"plan": [SimulatedFault("power_cut", 0, 1, 2, (4,))]}, "node 4"),
+        ({"plan": [SimulatedFault("delay", 0, 1, 2, (3,), (9,))]}, "node 9"),
+        ({"plan": [SimulatedFault("power_cut", 0, 2, 1, (3,))]}, "end_us"),
+        ({"plan": [SimulatedFault("power_cut", 0, 1, HEAL_US, (3,))]}, "end_us"),
+        ({"plan": [SimulatedFault("duplicate", 0, 1, 2, (3,))]}, "targets"),
         ({"behaviours": ["unknown"]}, "behaviours"),
         ({"speed": 9}, "speed"),
     ],

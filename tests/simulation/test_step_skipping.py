@@ -26,7 +26,8 @@ def get_traces() -> list[str]:
 
 def force_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     """Run all components to a fixed point after every event."""
-    dispatch, on_vote = Replica._dispatch, Consensus.on_vote
+    dispatch = Replica._dispatch
+    on_vote = Consensus.on_vote
 
     def dispatch_and_step(self: Replica, event: Event, effects: list[Effect], now: Instant) -> bool:
         dispatch(self, event, effects, now)

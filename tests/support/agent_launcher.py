@@ -34,10 +34,14 @@ POLICY = Policy(
 
 
 async def run_agent(url: str, path: Path, fatal_point: str, remaining: int) -> None:
+    """Run the agent with the journal at `path`, and kill the process on reaching `fatal_point` `remaining` times."""
+
     def reach(point: str) -> None:
         nonlocal remaining
-        if point == fatal_point and (remaining := remaining - 1) == 0:
-            os.kill(os.getpid(), signal.SIGKILL)
+        if point == fatal_point:
+            remaining -= 1
+            if remaining == 0:
+                os.kill(os.getpid(), signal.SIGKILL)
 
     def replace(source: Path, target: Path) -> None:
         reach("written")
@@ -62,8 +66,10 @@ async def run_agent(url: str, path: Path, fatal_point: str, remaining: int) -> N
 
 if __name__ == "__main__":
     for line in sys.stdin:
-        if (child := os.fork()) == 0:
+        child = os.fork()
+        if child == 0:
             name, occurrence = line.split()
             trio.run(run_agent, sys.argv[1], Path(sys.argv[2]), name, int(occurrence))
             os._exit(0)
-        print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]), flush=True)
+        _, wait_status = os.waitpid(child, 0)
+        print(os.waitstatus_to_exitcode(wait_status), flush=True)

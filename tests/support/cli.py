@@ -40,6 +40,7 @@ class JsonCli:
         self._capture = capture
 
     def __call__(self, *arguments: object, code: int = 0) -> Any:
-        returned, output = main([*map(str, arguments), "--json"]), self._capture.readouterr()
+        returned = main([*map(str, arguments), "--json"])
+        output = self._capture.readouterr()
         assert returned == code, output
         return json.loads(output.out.splitlines()[-1])

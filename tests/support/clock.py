@@ -26,7 +26,8 @@ class StallFreeClock(trio.abc.Clock):
         pass
 
     def current_time(self) -> float:
-        previous, self._read_at = self._read_at, time.perf_counter()
+        previous = self._read_at
+        self._read_at = time.perf_counter()
         self._now += min(self._read_at - previous, MAX_STEP_SECONDS)
         return self._now
 

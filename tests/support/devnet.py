@@ -1,24 +1,55 @@
-"""Run `sequencer devnet` as a subprocess for end-to-end tests."""
+"""Run a devnet and commands for end-to-end tests, in virtual time or as subprocesses."""
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
 from pathlib import Path
 from typing import Any
 
 import psutil
+import pytest
 
+from sequencer.api.discovery import make_discovery_path
+from sequencer.cli.main import main
+from sequencer.testing import Devnet
+from sequencer.testing.devnet.ready import publish
 from sequencer.testing.rpc import call_batch
 
 STOP_TIMEOUT_SECONDS = 60
 COMMAND_TIMEOUT_SECONDS = 90
 LOG_LINES = 30
+
+
+def run_cli(devnet: Devnet, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run a command in this process, so that it can reach a virtual devnet. It connects to `devnet` by default."""
+    with (
+        pytest.MonkeyPatch.context() as patch,
+        redirect_stdout(io.StringIO()) as output,
+        redirect_stderr(io.StringIO()) as errors,
+    ):
+        patch.setenv("XDG_RUNTIME_DIR", str(devnet.directory))
+        discovery_file = make_discovery_path()
+        publish(discovery_file, devnet.ready)
+        status = main(arguments)
+        discovery_file.unlink()
+    return subprocess.CompletedProcess(arguments, status, output.getvalue(), errors.getvalue())
+
+
+def run_json(devnet: Devnet, *arguments: str) -> dict[str, Any]:
+    """Run a command with --json as `run_cli` does, and return its result."""
+    return _read_result(run_cli(devnet, *arguments, "--json"))
+
+
+def _read_result(command: subprocess.CompletedProcess[str]) -> dict[str, Any]:
+    assert command.returncode == 0, command.stderr + command.stdout
+    return dict(json.loads(command.stdout.splitlines()[-1]))
 
 
 class DevnetProcess:
@@ -91,9 +122,7 @@ class DevnetProcess:
 
     def run_json(self, *arguments: str) -> dict[str, Any]:
         """Run a command with --json and return its result."""
-        result = self.run(*arguments, "--json")
-        assert result.returncode == 0, result.stderr + result.stdout
-        return dict(json.loads(result.stdout.splitlines()[-1]))
+        return _read_result(self.run(*arguments, "--json"))
 
     @staticmethod
     def call(url: str, method: str, **parameters: object) -> Any:

@@ -8,6 +8,8 @@ from p2p.network import EventHandler, GossipArrived, NetworkEvent, OpenPeerDown,
 
 
 class EventLog(EventHandler):
+    """Appends a network's events to `log`, and holds back the sources that a test has paused."""
+
     def __init__(self) -> None:
         self.log: list[NetworkEvent] = []
         self.open_peers: set[str] = set()
@@ -46,6 +48,7 @@ class EventLog(EventHandler):
         self._paused.add(source)
 
     def resume(self) -> None:
+        """Accept messages from all sources again."""
         self._paused.clear()
         self._changed.unpark_all()
 

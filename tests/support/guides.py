@@ -17,8 +17,8 @@ DOCUMENTS = GUIDES | {"README": ROOT / "README.md"}
 _NEEDS_CLUSTER = "It needs a cluster. See scripts/check_deployment."
 EXEMPTIONS = {
     ("benchmarking", "The interpreter"): "It downloads a Python and replaces the environment, as .ci/run does.",
-    ("data-rollups", "go install"): "It downloads and compiles abci-cli, as .ci/run does.",
     ("external-executors", "go install"): "It downloads geth and compiles it for minutes, as .ci/run does.",
+    ("your-chain", "go build"): "It compiles wasmd for over ten minutes. CI builds a small application instead.",
     ("operations", "Running as a service"): "It needs root and systemd. See scripts/check_deployment.",
     ("operations", "Containers"): "It needs a Docker engine. See scripts/check_deployment.",
     ("operations", "Kubernetes"): _NEEDS_CLUSTER,
@@ -54,10 +54,12 @@ def parse_steps(text: str) -> Iterator[Step]:
     for section in split_sections(text):
         for language, block in _BLOCK.findall("\n".join(section.lines)):
             pattern = _AT_PROMPT if language == "console" else _IN_SCRIPT
-            matches = [each.groupdict() for each in pattern.finditer(re.sub(r"\\\n *", "", dedent(block)))]
+            joined_lines = re.sub(r"\\\n *", "", dedent(block))
+            matches = [found.groupdict() for found in pattern.finditer(joined_lines)]
             assert matches, f"a {language} block in {section.title!r} has no command"
             for match in matches:
-                command, output = re.sub(r" +# .*", "", match["command"]), match.get("output", "").splitlines()
+                command = re.sub(r" +# .*", "", match["command"])
+                output = match.get("output", "").splitlines()
                 yield Step(section.title, match.get("host", ""), command, tuple(output))
 
 

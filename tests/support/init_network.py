@@ -46,7 +46,8 @@ from tests.support.core.executors import to_attestation
 ETHEREUM_KEYS = {get_address(key): key for key in (bytes([number]) * 32 for number in range(1, 5))}
 HONEST, ATTACKER, OTHER, PENNILESS = ETHEREUM_KEYS
 """Ethereum addresses. All but the last have ether, unless the network has none."""
-FOREVER, GWEI = 2**48, 10**9
+FOREVER = 2**48
+GWEI = 10**9
 
 
 @cache
@@ -89,27 +90,38 @@ class InitNetwork:
     """The execution engine of one node, which also executes the external rollups in `executes`."""
 
     def __init__(self, *options: str, executes: Collection[RollupId] = (), has_ether: bool = True) -> None:
-        funds = [f"--alloc=0x{each.hex()}" for each in (HONEST, ATTACKER, OTHER) if has_ether]
+        funds = [f"--alloc=0x{address.hex()}" for address in (HONEST, ATTACKER, OTHER) if has_ether]
         genesis, self.keys, self.l1_key = run_init(*funds, *options)
         self._executes = frozenset(executes)
         self.engine = ExecutionEngine(genesis, self._executes)
         self.block: ExecutedBlock
-        """The latest one."""
+        """The latest executed block."""
         self._unordered = Counter[tuple[Address, int]]()
 
     @property
     def genesis(self) -> Genesis:
-        return self.engine.genesis
+        return self.engine.amended_genesis
 
     def get_seats(self, rollup: RollupId) -> list[Ed25519Signer]:
-        return [self.keys[each.name] for each in self.genesis.get_rollup(rollup).executors]
+        """Return the keys of a rollup's executors, in the order of their seats."""
+        return [self.keys[executor.name] for executor in self.genesis.get_rollup(rollup).executors]
 
     def bundle(self, payer: Ed25519Signer, *legs: Leg, nonce_key: int = 0, **changes: Any) -> SignedBundle:
         """Sign the payer's next bundle for the next block, at the price that the SDK suggests."""
         key = payer.public_key, nonce_key
         sequence = self.engine.get_sequence(*key) + self._unordered[key]
         self._unordered[key] += 1
-        bundle = Bundle(self.genesis.network_id, *key, sequence, 0, FOREVER, 0, (), legs)
+        bundle = Bundle(
+            network_id=self.genesis.network_id,
+            payer=payer.public_key,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=FOREVER,
+            decide_within=0,
+            deps=(),
+            legs=legs,
+        )
         bundle = replace(with_suggested_price(bundle, self.genesis, self.engine.describe_prices()), **changes)
         return SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
 
@@ -117,7 +129,8 @@ class InitNetwork:
         """Return an unsigned call. On an embedded rollup, it has the sender's nonce and the suggested fees."""
         fields: dict[str, Any] = {"gas": 100_000, "to": OTHER, "max_fee_per_gas": 10 * GWEI}
         if self.genesis.get_rollup(rollup).is_embedded_evm:
-            tip = suggest_tip(base_fee := self.engine.get_base_fee(rollup))
+            base_fee = self.engine.get_base_fee(rollup)
+            tip = suggest_tip(base_fee)
             nonce = read_account(self.engine.get_state(rollup), sender).nonce
             fields |= {"nonce": nonce, "max_fee_per_gas": base_fee + tip, "max_priority_fee_per_gas": tip}
         return Transaction(chain_id=self.genesis.get_rollup(rollup).chain_id, sender=sender, **fields | changes)
@@ -130,26 +143,24 @@ class InitNetwork:
         **changes: Any,
     ) -> SignedBundle:
         """Bind and sign the Ethereum transactions among the parts, and return their wrapper."""
-        transactions = [each for each in parts if isinstance(each, Transaction)]
+        transactions = [part for part in parts if isinstance(part, Transaction)]
         binding = compute_binding(self.genesis.network_id, FOREVER, compute_extra(parts), transactions)
-        signed = [each if isinstance(each, Leg) else sign(add_marker(each, binding)) for each in parts]
-        return self.bundle(
-            payer, *make_legs(signed, messages, payer.public_key, FOREVER, self.genesis.item_rules), **changes
-        )
+        signed = [part if isinstance(part, Leg) else sign(add_marker(part, binding)) for part in parts]
+        legs = make_legs(signed, messages, payer.public_key, FOREVER, self.genesis.item_rules)
+        return self.bundle(payer, *legs, **changes)
 
     def certify(self, statement: Attestation | BundleVerdict, *seats: Ed25519Signer) -> bytes:
         """Return the item of a certificate, which by default all executors from the genesis sign."""
         attestation = to_attestation(statement)
         message = compute_attestation_signing_bytes(self.genesis.hash, attestation)
         signers = enumerate(seats or self.get_seats(attestation.rollup))
-        return make_executor_certificate(
-            ExecutorVote(attestation, seat, key.sign(message)) for seat, key in signers
-        ).item_bytes
+        votes = [ExecutorVote(attestation, seat, key.sign(message)) for seat, key in signers]
+        return make_executor_certificate(votes).item_bytes
 
     def upgrade(self, *parameters: str) -> None:
         """Continue the network as `sequencer init --export` does, with these NAME=VALUE parameters."""
         last = self.engine
-        original = last.genesis.original
+        original = last.amended_genesis.original
         export = VerifiedExport(original, last.commitment, (), original.committee, last.capture_snapshot())
         genesis = make_recovery(export, parameters)
         self.engine = ExecutionEngine.restore(genesis, last.take_snapshot(), genesis.header, self._executes)
@@ -157,14 +168,23 @@ class InitNetwork:
     def run(self, *items: SignedBundle | Transaction | bytes, step_ms: int = 150, closes: bool = False) -> list[str]:
         """Execute one block, and return the reason or else the status of each item."""
         last = self.engine.header
-        base = last.get_base(self.engine.committees.get_committee(last.epoch + last.is_closing).size)
-        position = base.epoch, base.view + 1, base.height + 1, base.view
-        header = BlockHeader(*position, base.digest, base.time_ms + step_ms, 0, base.cut)
-        checked = [(each, check_item(each, self.genesis.item_rules, verify_ed25519)) for each in map(_encode, items)]
-        self.engine.begin(replace(header, flags=FLAG_CLOSING) if closes else header, checked)
+        epoch = last.epoch + 1 if last.is_closing else last.epoch
+        base = last.get_base(self.engine.committees.get_committee(epoch).size)
+        header = BlockHeader(
+            epoch=base.epoch,
+            view=base.view + 1,
+            height=base.height + 1,
+            parent_view=base.view,
+            parent_digest=base.digest,
+            time_ms=base.time_ms + step_ms,
+            flags=FLAG_CLOSING if closes else 0,
+            cut=base.cut,
+        )
+        checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in map(_encode, items)]
+        self.engine.begin(header, checked)
         self.block = self.complete_block()
         self._unordered.clear()
-        return [each.reason or each.status.name for each in self.block.results[: len(items)]]
+        return [result.reason or result.status.name for result in self.block.results[: len(items)]]
 
     def complete_block(self) -> ExecutedBlock:
         """Run the block that has begun. A subclass can supply decryption shares."""

@@ -36,18 +36,22 @@ class Market:
             for pool in pools:
                 if pool.rollup == name:
                     first, second = pool.assets
-                    state[make_reserve_key(first, second)], state[make_reserve_key(second, first)] = pool.reserves
+                    state[make_reserve_key(first, second)] = pool.reserves[0]
+                    state[make_reserve_key(second, first)] = pool.reserves[1]
             rollups.append(Rollup(number, name, "amm", RollupKind.EMBEDDED, tuple(sorted(state.items()))))
         self.genesis = replace(GENESIS, rollups=tuple(rollups), parameters=Parameters())
         self.harness = EngineHarness(self.genesis)
 
     def build_fill(self, fill: Route | Quote, timestamp: int = NOW) -> Bundle:
+        """Return the trader's bundle for a route or quote, which allows no slippage."""
         return build_fill(self.genesis, TRADER.address, fill, fill.amount_out, 0, timestamp)
 
     def sign_fill(self, fill: Route | Quote) -> SignedBundle:
+        """Return the result of `build_fill` with the trader's signature."""
         return sign_bundle(self.build_fill(fill), [TRADER])
 
     def submit(self, signed: SignedBundle) -> ItemResult:
+        """Execute a block with one bundle, and return its result."""
         checked = check_item(signed.item_bytes, self.genesis.item_rules, verify_ed25519)
         return self.harness.execute_items([(signed.item_bytes, checked)]).results[0]
 
@@ -59,9 +63,10 @@ class Market:
 
     def get_changes(self, account: Address) -> dict[Holding, int]:
         """Return the account's balances that have changed since the genesis, as differences."""
-        return {
-            Holding(name, asset): change
-            for name, number in ROLLUPS.items()
-            for asset in ASSETS
-            if (change := int(self.harness.get_balance(number, account, asset) or 0) - BALANCE)
-        }
+        changes = {}
+        for name, number in ROLLUPS.items():
+            for asset in ASSETS:
+                balance = int(self.harness.get_balance(number, account, asset) or 0)
+                if balance != BALANCE:
+                    changes[Holding(name, asset)] = balance - BALANCE
+        return changes

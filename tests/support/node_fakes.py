@@ -194,24 +194,25 @@ class RecordingSink:
 
 
 def make_send(number: int) -> Send:
+    """Return an effect that `RecordingSink` records as `send <number>`."""
     return Send(1, GetBlockHeaders(bytes(32), number))
 
 
 def make_driver(core: ScriptedCore, store: GatedStore, sink: RecordingSink) -> Driver:
+    """Return a real driver that connects the three fakes."""
     rules = ItemRules(
         network_id=bytes(32),
         genesis_hash=bytes(32),
-        embedded_rollups=frozenset({1}),
         executor_sets={},
         min_decide_within=6,
     )
     return Driver(
-        core,
-        store,
-        sink,
-        lambda: rules,
-        verify_ed25519_batch,
-        CollectorRegistry(),
-        nullcontext,
-        Clock(time.time_ns, 0, 500),
+        core=core,
+        store=store,
+        sink=sink,
+        get_rules=lambda: rules,
+        verify_batch=verify_ed25519_batch,
+        registry=CollectorRegistry(),
+        coalesce=nullcontext,
+        clock=Clock(time.time_ns, 0, 500),
     )

@@ -29,8 +29,8 @@ def validate(value: object, schema: dict[str, Any]) -> None:
 def validate_params(method: str, params: object) -> None:
     """Raise `ValidationError` unless named or positional parameters match the method."""
     descriptors = METHODS[method]["params"]
-    required = [each["name"] for each in descriptors if each["required"]]
-    properties = {each["name"]: each["schema"] for each in descriptors}
+    required = [descriptor["name"] for descriptor in descriptors if descriptor["required"]]
+    properties = {descriptor["name"]: descriptor["schema"] for descriptor in descriptors}
     forms: list[object] = [
         {"type": "object", "properties": properties, "required": required, "additionalProperties": False}
     ]

@@ -53,10 +53,12 @@ SEEDS = create_seeds(5)
 
 
 def get_peer(number: int, stream: StreamName, address: str = UNUSED_ADDRESS) -> RemoteHost:
+    """Return the host of node `number` for one stream, as its peers know it."""
     return RemoteHost(compute_peer_id(SEEDS[stream][number]), address)
 
 
 def create_remote(number: int, addresses: dict[StreamName, str]) -> RemotePeer:
+    """Return node `number` as a peer. A host without an entry in `addresses` cannot be dialed."""
     hosts = {stream: get_peer(number, stream, addresses.get(stream, UNUSED_ADDRESS)) for stream in STREAMS}
     return RemotePeer(f"node{number}", hosts["votes"], hosts["data"], hosts["open"])
 
@@ -106,16 +108,20 @@ class RunningNetwork(EventLog):
         return events
 
     async def wait_for_event(self, event: NetworkEvent) -> None:
+        """Wait until an event occurs that equals this one."""
         await self.wait_for(lambda log: event in log)
 
     async def wait_for_messages(self, count: int) -> list[bytes]:
+        """Wait for at least `count` new messages, and return their payloads."""
         log = await self.wait_for(lambda log: sum(isinstance(event, MessageArrived) for event in log) >= count)
         return [event.payload for event in log if isinstance(event, MessageArrived)]
 
     async def wait_for_count(self, counter: str, count: int = 1) -> None:
+        """Wait until a counter of the network's statistics has reached `count`."""
         await wait_until(lambda: self.count(counter) >= count)
 
     def count(self, counter: str) -> int:
+        """Return a counter of the network's statistics."""
         return self.network.get_statistics().counters.get(counter, 0)
 
 
@@ -141,6 +147,7 @@ async def run_cluster(count: int, **overrides: Any) -> AsyncIterator[list[Runnin
 
 @asynccontextmanager
 async def run_node(config: NetworkConfig) -> AsyncIterator[RunningNetwork]:
+    """Run one node until the block exits."""
     node = RunningNetwork(config)
     async with trio.open_nursery() as nursery:
         await nursery.start(node.run)
@@ -169,15 +176,19 @@ class FreezableProxy:
     """A TCP proxy that can stop forwarding without closing its connections."""
 
     def __init__(self, target: str) -> None:
-        self._host, self._port = target.split("/")[2], int(target.split("/")[4])
+        parts = target.split("/")
+        self._host = parts[2]
+        self._port = int(parts[4])
         self._thawed = trio.Event()
         self._thawed.set()
         self.address = ""
 
     def freeze(self) -> None:
+        """Hold back all data until `thaw`."""
         self._thawed = trio.Event()
 
     def thaw(self) -> None:
+        """Forward data again."""
         self._thawed.set()
 
     async def run(self, *, task_status: TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

@@ -51,15 +51,18 @@ class Network(InitNetwork):
             super().__init__("--rollups", rollups, "--param", f"system_state_quota={SMALL_QUOTA}", *options)
         self.max_price = max_price
         """The highest price that the attacker accepts."""
-        self.attacker, self.user = self.keys["faucet"], self.keys["bob"]
+        self.attacker = self.keys["faucet"]
+        self.user = self.keys["bob"]
         self.share = self.genesis.parameters.max_pending_items_per_rollup * 3 // 4
         """The number of bundles that may wait on one rollup for the same partner."""
         self.names: Iterator[bytes] = (number.to_bytes(32) for number in count(1))
 
     def attack(self, *legs: Leg, **changes: object) -> SignedBundle:
+        """Return a bundle that the attacker pays for, at up to its highest price."""
         return self.bundle(self.attacker, *legs, nonce_key=0, max_price=self.max_price, **changes)
 
     def attack_chain(self, **changes: Any) -> Transaction:
+        """Return a transaction of the attacker on evm-a, at up to its highest price."""
         if self.max_price != ANY_PRICE:
             changes |= {"max_fee_per_gas": self.max_price * GWEI, "max_priority_fee_per_gas": 0}
         return self.transaction(EVM_A, ATTACKER, **changes)
@@ -71,32 +74,36 @@ class Network(InitNetwork):
     def get_funds(self) -> int:
         """Return the attacker's fee units, including its deposits, plus its gwei."""
         held = sum(
-            each.deposit
-            for each in self.engine.pending
-            if each.bundle and each.bundle.payer == self.attacker.public_key
+            item.deposit
+            for item in self.engine.pending
+            if item.bundle and item.bundle.payer == self.attacker.public_key
         )
         ether = read_account(self.engine.get_state(EVM_A), ATTACKER).balance
         return self.engine.get_fee_balance(self.attacker.public_key) + held + ether // 10**9
 
     def pay(self, rollup: int, to: bytes = b"") -> SignedBundle:
+        """Return the user's transfer of one gold, by default to the attacker."""
         return self.bundle(
             self.user, make_leg(rollup, self.user, "transfer", "gold", to or self.attacker.public_key, 1)
         )
 
     def encrypted(self, payer: Ed25519Signer, gas: int) -> Leg:
+        """Return the leg of an encrypted bundle that declares this gas and cannot be decrypted."""
         return Leg(0, payer.public_key, (), (Operation("decrypt", (gas,)),), None, (b"junk",))
 
     def plain(self, payer: Ed25519Signer, rollup: int, sender: bytes, gas: int) -> Leg:
+        """Return a leg that wraps one plain transaction with this gas limit."""
         return make_plain_leg(rollup, [sign(self.transaction(rollup, sender, gas=gas))], payer.public_key)
 
     def hold(self, payer: Ed25519Signer, key: str) -> tuple[Leg, Leg]:
-        return make_leg(ALPHA, payer, "read", key, access=((key, AccessMode.WRITE),)), Leg(
-            ATTESTED, payer.public_key, (), (), ()
-        )
+        """Return the legs of a bundle that holds a key on alpha until the attested rollup gives its verdict."""
+        holding = make_leg(ALPHA, payer, "read", key, access=((key, AccessMode.WRITE),))
+        waiting = Leg(ATTESTED, payer.public_key, (), (), ())
+        return holding, waiting
 
     def refuse(self, min_age_ms: int) -> Items:
         """Return the verdicts with which the attacker's executor ends its bundles of this age."""
-        old = (each.bundle for each in self.engine.pending if self.engine.time_ms - each.time_ms >= min_age_ms)
+        old = (item.bundle for item in self.engine.pending if self.engine.time_ms - item.time_ms >= min_age_ms)
         return [self._refuse(bundle) for bundle in old if bundle and bundle.decide_within]
 
     def refuse_due(self) -> Items:
@@ -118,75 +125,89 @@ class Network(InitNetwork):
         return deadline is not None and deadline <= self.engine.height + 1
 
     def _refuse(self, bundle: Bundle) -> bytes:
-        verdict = Verdict.NO, "REVERT@legs[1]", (), compute_assumption((), ())
-        return self.certify(BundleVerdict(ATTESTED, bundle.id, *verdict))
+        verdict = BundleVerdict(ATTESTED, bundle.id, Verdict.NO, "REVERT@legs[1]", (), compute_assumption((), ()))
+        return self.certify(verdict)
 
 
 def burn_gas(net: Network) -> Items:
+    """Use up the gas of an embedded EVM rollup with an invalid opcode."""
     return [net.attack_chain(gas=3_333_000, to=b"", data=b"\xfe"), net.transaction(EVM_A, HONEST)]
 
 
 def declare_mixed_gas(net: Network) -> Items:
+    """Declare gas on an embedded EVM rollup in a mixed bundle whose sender has no ether."""
     parts = Leg(ALPHA, net.attacker.public_key, (), (), ()), net.transaction(EVM_A, PENNILESS, gas=8_000_000)
     return [net.wrap(net.attacker, *parts, max_price=net.max_price), net.transaction(EVM_A, HONEST)]
 
 
 def declare_external_gas(net: Network) -> Items:
+    """Declare gas on an external EVM rollup for a sender without ether."""
     attacks = [net.attack(net.plain(net.attacker, EXTERNAL_EVM, PENNILESS, 7_400_000)) for _ in range(2)]
     return [*attacks, net.bundle(net.user, net.plain(net.user, EXTERNAL_EVM, HONEST, 21_000))]
 
 
 def declare_optimistic_gas(net: Network) -> Items:
+    """Declare gas on an optimistic EVM rollup for a sender without ether."""
     attack = net.attack(net.plain(net.attacker, OPTIMISTIC_EVM, PENNILESS, 8_000_000))
     return [attack, net.bundle(net.user, net.plain(net.user, OPTIMISTIC_EVM, HONEST, 21_000))]
 
 
 def declare_encrypted_gas(net: Network) -> Items:
+    """Declare gas in an encrypted bundle that cannot be decrypted."""
     return [net.attack(net.encrypted(net.attacker, 3_200_000)), net.bundle(net.user, net.encrypted(net.user, 1 << 17))]
 
 
 def fill_decryptions(net: Network) -> Items:
+    """Use up a block's decryptions with bundles that cannot be decrypted."""
     attacks = [net.attack(net.encrypted(net.attacker, 0)) for _ in range(48)]
     return [*attacks, net.bundle(net.user, net.encrypted(net.user, 0))]
 
 
 def send_void_escapes(net: Network) -> Items:
+    """Send escapes with many unknown operations to an optimistic rollup."""
     leg = Leg(OPTIMISTIC, net.attacker.public_key, (), (Operation("x", ()),) * 64, None)
     return [*(net.attack(leg, leg, leg) for _ in range(3)), net.pay(OPTIMISTIC)]
 
 
 def send_to_validity_rollup(net: Network) -> Items:
+    """Send a validity rollup many transfers that it has to prove."""
     leg = make_leg(ALPHA, net.attacker, "send", VALIDITY, "gold", net.attacker.public_key, 1)
     exit_leg = make_leg(VALIDITY, net.user, "send", ALPHA, "gold", net.user.public_key, 1)
     return [*(net.attack(leg) for _ in range(8)), net.bundle(net.user, exit_leg)]
 
 
 def grow_rollup(net: Network) -> Items:
+    """Write large values under new keys of an embedded rollup."""
     writes = tuple(Operation("set", (f"kv/{next(net.names).hex()}", bytes(1_000))) for _ in range(32))
     return [net.attack(Leg(ALPHA, net.attacker.public_key, (), writes, None)), net.pay(ALPHA, next(net.names))]
 
 
 def grow_by_deliveries(net: Network) -> Items:
-    sends = (tuple(Operation("send", (ALPHA, "gold", next(net.names), 1)) for _ in range(64)) for _ in range(4))
-    legs = (Leg(BETA, net.attacker.public_key, (), each, None) for each in sends)
+    """Create accounts on one rollup through transfers from another."""
+    legs = []
+    for _ in range(4):
+        sends = tuple(Operation("send", (ALPHA, "gold", next(net.names), 1)) for _ in range(64))
+        legs.append(Leg(BETA, net.attacker.public_key, (), sends, None))
     return [net.attack(*legs), net.pay(ALPHA, next(net.names))]
 
 
 def grow_system(net: Network) -> Items:
+    """Create fee accounts in the system state."""
     attacks = [net.attack(make_leg(0, net.attacker, "pay", next(net.names), 1)) for _ in range(100)]
     return [*attacks, net.bundle(net.user, make_leg(0, net.user, "pay", next(net.names), 1))]
 
 
 def grow_called_chain(net: Network) -> Items:
-    """The attacker stays below the target of gas, and pays only on the calling chain."""
+    """Write slots through cross-chain calls, which stay below the target of gas and pay only on the calling chain."""
     words = net.genesis.get_rollup(EVM_B).chain_id, int.from_bytes(CREATE2_DEPLOYER), 96, 32 + len(FILL)
-    arguments = b"".join(each.to_bytes(32) for each in words) + next(net.names) + FILL.ljust(32, b"\0")
+    arguments = b"".join(word.to_bytes(32) for word in words) + next(net.names) + FILL.ljust(32, b"\0")
     data = keccak(b"call(uint256,address,bytes)")[:4] + arguments
     attack = net.attack_chain(gas=1_600_000, to=CALLS_ADDRESS, data=data)
     return [attack, net.transaction(EVM_B, HONEST, to=next(net.names)[-10:] * 2, value=1)]
 
 
 def fill_slots(net: Network) -> Items:
+    """Keep almost as many bundles waiting on alpha as one partner may have."""
     verdicts = net.refuse_due()
     free = net.share - 2 - len(net.engine.pending) + len(verdicts)
     attacks = [
@@ -196,7 +217,9 @@ def fill_slots(net: Network) -> Items:
 
 
 def hold_key(net: Network) -> Items:
-    key, verdicts = make_balance_key("gold", net.user.public_key), net.refuse_due()
+    """Keep the user's balance held by a bundle that waits for a verdict."""
+    key = make_balance_key("gold", net.user.public_key)
+    verdicts = net.refuse_due()
     is_free = bool(verdicts) or not net.engine.pending
     leg = Leg(ALPHA, net.attacker.public_key, (), (), ((key, AccessMode.WRITE),))
     attacks = [net.attack(leg, net.hold(net.attacker, key)[1], decide_within=256)] if is_free else []
@@ -204,6 +227,8 @@ def hold_key(net: Network) -> Items:
 
 
 def restart_uploads(net: Network) -> Items:
+    """Send the first part of a large upload again and again."""
+
     def make_part(payer: Ed25519Signer) -> Leg:
         return Leg(0, payer.public_key, (), (Operation("upload", (640 << 10, 0)),), None, (bytes(60 << 10),))
 

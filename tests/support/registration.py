@@ -22,7 +22,9 @@ from sequencer.protocol.items.bundle import Argument
 from sequencer.protocol.items.item import SignedBundle
 from tests.support.init_network import HONEST, InitNetwork, make_leg, make_recovery
 
-ALPHA, BETA, NEW = 1, 2, 6
+ALPHA = 1
+BETA = 2
+NEW = 6
 STRANGER = Ed25519Signer(b"\x07" * 32)
 LEDGER = RollupRequest("new", "transfer", (STRANGER.public_key,))
 CHAIN = replace(LEDGER, vm="evm", gas_per_second=MIN_GAS_PER_SECOND, funded_address=HONEST)
@@ -31,17 +33,22 @@ OPTIMISTIC = replace(LEDGER, gas_per_second=MIN_GAS_PER_SECOND, security=Securit
 
 
 def get_seat(rollup: int) -> Ed25519Signer:
+    """Return the key of the only executor of a registered rollup."""
     return Ed25519Signer(rollup.to_bytes(32))
 
 
 class OpenNetwork(InitNetwork):
+    """A network with open registration, on which `STRANGER` has a large fee balance."""
+
     def __init__(self, **options: Any) -> None:
         super().__init__(f"--alloc=0x{STRANGER.public_key.hex()},fees={10**13}", **options)
 
     def call(self, name: str, argument: Argument) -> SignedBundle:
+        """Return the stranger's bundle with one system operation."""
         return self.bundle(STRANGER, make_leg(0, STRANGER, name, argument))
 
     def register(self, *requests: RollupRequest) -> None:
+        """Register rollups under the names `r<id>` and set their executors' keys, in a block that ends the epoch."""
         items = []
         for rollup, request in enumerate(requests, self.genesis.rollups[-1].id + 1):
             items.append(self.call("register", encode(replace(request, name=f"r{rollup}"))))
@@ -52,24 +59,28 @@ class OpenNetwork(InitNetwork):
 
     def upgrade(self, *parameters: str) -> None:
         """Continue from the snapshot without external states, as a validator exports it."""
-        old, snapshot = self.engine, replace(self.engine.capture_snapshot(), external_states=())
-        export = VerifiedExport(old.genesis.original, old.commitment, (), old.genesis.committee, snapshot)
+        old = self.engine
+        snapshot = replace(self.engine.capture_snapshot(), external_states=())
+        export = VerifiedExport(
+            old.amended_genesis.original, old.commitment, (), old.amended_genesis.committee, snapshot
+        )
         genesis = make_recovery(export, parameters)
-        executes = old.local_rollups - old.genesis.item_rules.embedded_rollups
+        executes = old.local_rollups - old.amended_genesis.item_rules.embedded_rollups
         self.engine = ExecutionEngine.restore(genesis, old.take_snapshot(), genesis.header, executes)
         self.run()
 
     def send_gold(self, destination: int, to: bytes) -> SignedBundle:
+        """Return a bundle in which bob sends one gold from alpha to another rollup."""
         return self.bundle(self.keys["bob"], make_leg(ALPHA, self.keys["bob"], "send", destination, "gold", to, 1))
 
     def vote(self, attestation: Attestation) -> ExecutorVote:
-        return ExecutorVote(
-            attestation, 0, get_seat(NEW).sign(compute_attestation_signing_bytes(self.genesis.hash, attestation))
-        )
+        """Return the vote of the executor of the rollup `NEW`."""
+        message = compute_attestation_signing_bytes(self.genesis.hash, attestation)
+        return ExecutorVote(attestation, 0, get_seat(NEW).sign(message))
 
 
 def count_calls(action: Callable[[], object]) -> int:
-    """Measure work in a way that does not depend on the machine's load."""
+    """Return the number of function calls that an action makes, which does not depend on the machine's load."""
     with cProfile.Profile() as profile:
         action()
-    return sum(each.callcount for each in profile.getstats())
+    return sum(entry.callcount for entry in profile.getstats())

@@ -29,4 +29,5 @@ def make_read(reader: bytes, chain_id: int, oracle: bytes) -> dict[str, str]:
 
 
 def parse_reading(output: str) -> Reading:
+    """Decode the hexadecimal output of `READER`."""
     return Reading(*(int(output[start : start + 64], 16) for start in range(2, len(output), 64)))

@@ -48,10 +48,12 @@ BLOCK_INTERVAL_MS = 200
 
 
 def make_signer(name: str) -> Ed25519Signer:
+    """Return the Ed25519 key with this name."""
     return Ed25519Signer(sha256(name.encode()).digest())
 
 
-ALICE, BOB = make_signer("alice"), make_signer("bob")
+ALICE = make_signer("alice")
+BOB = make_signer("bob")
 VALIDATORS = tuple(make_signer(f"val{index}") for index in range(4))
 
 
@@ -102,26 +104,35 @@ def make_transfer(
     asset = {1: "gold", 2: "silver"}[rollup]
     operation = Operation("transfer", (asset, BOB.public_key, amount))
     leg = Leg(rollup, signer.public_key, conditions, (operation,), None)
-    bundle = Bundle(genesis.network_id, signer.public_key, nonce_key, sequence, 0, 2**32 - 1, 0, (), (leg,))
+    bundle = Bundle(
+        network_id=genesis.network_id,
+        payer=signer.public_key,
+        nonce_key=nonce_key,
+        sequence=sequence,
+        valid_from=0,
+        valid_until=2**32 - 1,
+        decide_within=0,
+        deps=(),
+        legs=(leg,),
+    )
     return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 
 
 def make_evidence(genesis: Genesis, view: int, signer: int = 1) -> Evidence:
     """Return evidence that `signer` notarized two blocks in `view`."""
-    kind = SignatureKind.NOTARIZE
-    digests = [bytes(31) + bytes([name]) for name in (1, 2)]
-    first, second = (
-        SignedDigest(
-            kind,
-            0,
-            signer,
-            view,
-            digest,
-            VALIDATORS[signer].sign(compute_signing_bytes(genesis.network_id, 0, kind, view, digest)),
+
+    def notarize(digest: bytes) -> SignedDigest:
+        message = compute_signing_bytes(genesis.network_id, 0, SignatureKind.NOTARIZE, view, digest)
+        return SignedDigest(
+            kind=SignatureKind.NOTARIZE,
+            epoch=0,
+            signer=signer,
+            number=view,
+            digest=digest,
+            signature=VALIDATORS[signer].sign(message),
         )
-        for digest in digests
-    )
-    found = find_equivocation(first, second)
+
+    found = find_equivocation(notarize((1).to_bytes(32)), notarize((2).to_bytes(32)))
     assert found is not None
     return found
 
@@ -148,7 +159,7 @@ class InMemoryBackend:
         self._updated = trio.Event()
 
     @property
-    def genesis(self) -> Genesis:
+    def amended_genesis(self) -> Genesis:
         return self._genesis
 
     @property
@@ -172,7 +183,7 @@ class InMemoryBackend:
     async def get_rollup_state(self, height: int, paths: Sequence[bytes]) -> None:
         return None
 
-    async def get_geth_blocks(self, first: int, last: int) -> list[bytes]:
+    async def get_client_blocks(self, first: int, last: int) -> list[bytes]:
         return []
 
     async def list_entries(self, height: int, rollup: int, prefix: str) -> StateListing:
@@ -182,19 +193,21 @@ class InMemoryBackend:
         """Execute the pending items as the next block and, by default, certify it."""
         parent = self.engine.header
         header = BlockHeader(
-            0,
-            parent.view + 1,
-            parent.height + 1,
-            parent.view,
-            parent.digest,
-            parent.time_ms + BLOCK_INTERVAL_MS,
-            0,
-            parent.cut,
+            epoch=0,
+            view=parent.view + 1,
+            height=parent.height + 1,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + BLOCK_INTERVAL_MS,
+            flags=0,
+            cut=parent.cut,
         )
-        items, self.pending = self.pending, []
+        items = self.pending
+        self.pending = []
         self.engine.begin(header, items)
         while not self.engine.step(256):
-            if (shares := self.engine.decryption_round) is not None and not shares.is_complete:
+            shares = self.engine.decryption_round
+            if shares is not None and not shares.is_complete:
                 for index in range(len(self._genesis.validators)):
                     shares.release(index, get_decryption_key(index))
         block = self.engine.finish()
@@ -242,18 +255,16 @@ class InMemoryBackend:
 
     @staticmethod
     def _is_same_nonce_key(bundle: SignedBundle, other: CheckedItem) -> bool:
-        own = bundle.bundle
-        return isinstance(other, SignedBundle) and (own.payer, own.nonce_key) == (
-            other.bundle.payer,
-            other.bundle.nonce_key,
-        )
+        if not isinstance(other, SignedBundle):
+            return False
+        return bundle.bundle.payer == other.bundle.payer and bundle.bundle.nonce_key == other.bundle.nonce_key
 
     async def simulate_bundle(self, item: bytes, is_signed: bool) -> tuple[int, DryRunResult]:
         verifier = verify_ed25519 if is_signed else None
         return self.engine.height, dry_run_item(self.engine, item, self._genesis.item_rules, verifier)
 
     async def get_status(self) -> StatusResponse:
-        certified = max((r.block.header.height for r in self.records if r.certificate), default=0)
+        certified = max((record.block.header.height for record in self.records if record.certificate), default=0)
         return StatusResponse(
             name="val0",
             network_id=self._genesis.network_id,
@@ -283,7 +294,7 @@ class InMemoryBackend:
             executes=None,
             archive_first_height=None,
             state={"system": StateUsage(208, 1 << 20)},
-            rollups=describe_rollups(self.genesis, self.engine, self.engine.height),
+            rollups=describe_rollups(self._genesis, self.engine, self.engine.height),
         )
 
     async def get_transaction(self, item_id: bytes) -> TransactionRecord | None:
@@ -330,7 +341,7 @@ class InMemoryBackend:
         certificate = await self.get_certificate(record.height)
         if record.result.status is Status.INADMISSIBLE or certificate is None:
             return None
-        later = [r.block.commitment for r in self.records[record.height : certificate.height]]
+        later = [stored.block.commitment for stored in self.records[record.height : certificate.height]]
         return build_receipt(self.records[record.height - 1].block, later, certificate, bundle_id)
 
     async def get_blocks(self, from_height: int, until_height: int) -> tuple[BlockRecord, ...]:
@@ -342,25 +353,34 @@ class InMemoryBackend:
         return self.items[height - 1] if self.oldest_height <= height <= len(self.items) else None
 
     async def get_certificate(self, from_height: int) -> CommitmentCertificate | None:
-        certificates = (r.certificate for r in self.records[max(0, from_height - 1) :])
+        certificates = (record.certificate for record in self.records[max(0, from_height - 1) :])
         return next((certificate for certificate in certificates if certificate is not None), None)
 
     async def get_account(self, address: bytes) -> AccountResponse:
         sequences = tuple(self.engine.get_sequence(address, nonce_key) for nonce_key in range(16))
-        held = [(s.bundle.payer, s.bundle.nonce_key) for _, s in self.pending if isinstance(s, SignedBundle)]
+        held = [
+            (item.bundle.payer, item.bundle.nonce_key) for _, item in self.pending if isinstance(item, SignedBundle)
+        ]
         pending = tuple(sequence + held.count((address, nonce_key)) for nonce_key, sequence in enumerate(sequences))
         return AccountResponse(
-            address,
-            self.engine.height,
-            Amount(self.engine.get_fee_balance(address)),
-            sequences,
-            pending,
-            {},
-            self.engine.time_ms,
+            address=address,
+            height=self.engine.height,
+            fee_balance=Amount(self.engine.get_fee_balance(address)),
+            sequences=sequences,
+            pending_sequences=pending,
+            prices={},
+            time_ms=self.engine.time_ms,
         )
 
     async def get_committee(self, epoch: int | None, height: int | None = None) -> Committee:
         return self._genesis.get_committee(epoch or 0)
+
+    @property
+    def predecessors(self) -> Sequence[Genesis]:
+        return ()
+
+    async def get_first_epoch_certificate(self, genesis: Genesis) -> CommitmentCertificate | None:
+        return None
 
     async def get_epoch_changes(self, first: int, count: int, max_bytes: int) -> tuple[EpochChange, ...]:
         return ()

@@ -35,16 +35,27 @@ GENESIS = make_genesis_header(0, NETWORK_ID, 1_000, LANES)
 
 
 def make_vote(kind: RecordKind, number: int, name: int = 1) -> VoteRecord:
+    """Return a vote record of epoch 0 for the digest `make_digest(name)`."""
     return VoteRecord(kind, 0, number, make_digest(name))
 
 
 def make_digest(name: int) -> Digest:
+    """Return a number as a digest."""
     return name.to_bytes(32, "big")
 
 
 def make_batch(lane: int, position: int, parent: Digest = ZERO_DIGEST, text: bytes = b"item", epoch: int = 0) -> Batch:
+    """Return a batch with one item, which differs between lanes and positions."""
     payload = encode_payload((text + bytes([lane]) + position.to_bytes(4, "big"),))
-    header = BatchHeader(epoch, lane, position, parent, compute_payload_hash(payload), len(payload), 1)
+    header = BatchHeader(
+        epoch=epoch,
+        lane=lane,
+        position=position,
+        parent=parent,
+        payload_hash=compute_payload_hash(payload),
+        payload_bytes=len(payload),
+        item_count=1,
+    )
     return Batch(header, bytes(64), payload)
 
 
@@ -59,17 +70,26 @@ class ChainBuilder:
         self, count: int = 1, *, is_finalized: bool = True, payload: bytes = b"item", is_closing: bool = False
     ) -> list[FinalizedBlock]:
         """Add `count` blocks and return them."""
-        grown = [self._make_block(is_finalized, payload, FLAG_CLOSING * is_closing) for _ in range(count)]
+        flags = FLAG_CLOSING if is_closing else 0
+        grown = [self._make_block(is_finalized, payload, flags) for _ in range(count)]
         self.blocks.extend(grown)
         return grown
 
     def _make_block(self, is_finalized: bool, payload: bytes, flags: int) -> FinalizedBlock:
-        parent, height = self.header.get_base(LANES), self.header.height + 1
+        parent = self.header.get_base(LANES)
+        height = self.header.height + 1
         batch = make_batch(0, parent.cut[0].position + 1, parent.cut[0].digest, payload, parent.epoch)
         cut = (Tip(batch.header.position, batch.digest), parent.cut[1])
         view = parent.view + 2
         self.header = BlockHeader(
-            parent.epoch, view, height, parent.view, parent.digest, parent.time_ms + 1, flags, cut
+            epoch=parent.epoch,
+            view=view,
+            height=height,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + 1,
+            flags=flags,
+            cut=cut,
         )
         certificate = Certificate(
             VoteKind.FINALIZE, parent.epoch, view, self.header.digest, encode_signers((0, 1)), (bytes(64),) * 2
@@ -78,12 +98,20 @@ class ChainBuilder:
 
 
 def make_executed(block: FinalizedBlock, *results: ItemResult) -> ExecutedBlock:
+    """Return an execution of a block with these results and arbitrary roots."""
     header = block.header
     commitment = Commitment(
-        NETWORK_ID, header.epoch, header.height, header.digest, header.time_ms, *(make_digest(i) for i in range(6))
+        NETWORK_ID,
+        header.epoch,
+        header.height,
+        header.digest,
+        header.time_ms,
+        *(make_digest(number) for number in range(6)),
     )
     outcomes = tuple(
-        OutcomeLeaf(r.item_id, r.status, r.reason, r.fee) for r in results if r.status in (Status.COMMIT, Status.ABORT)
+        OutcomeLeaf(result.item_id, result.status, result.reason, result.fee)
+        for result in results
+        if result.status in (Status.COMMIT, Status.ABORT)
     )
     return ExecutedBlock(
         header=header,
@@ -97,14 +125,17 @@ def make_executed(block: FinalizedBlock, *results: ItemResult) -> ExecutedBlock:
 
 
 def make_snapshot(block: FinalizedBlock, state: bytes = b"state") -> SaveSnapshot:
+    """Return the effect that saves `state` as the snapshot after a block."""
     return SaveSnapshot(block.header, state, make_executed(block).commitment)
 
 
 def make_commitment_certificate(height: int, epoch: int = 0) -> CommitmentCertificate:
+    """Return a certificate for the digest `make_digest(height)`."""
     return CommitmentCertificate(epoch, height, make_digest(height), encode_signers((0, 1)), (bytes(64),) * 2)
 
 
 def make_epoch_change(block: FinalizedBlock) -> EpochChange:
+    """Return the epoch change that ends an epoch with this block."""
     certificate = make_commitment_certificate(block.header.height, block.header.epoch)
     return EpochChange(make_executed(block).commitment, certificate, (Validator("v0", bytes(32), 1),))
 
@@ -124,6 +155,7 @@ class FlakySync:
 
 
 def make_home(tmp_path: Path, disk: Disk | None = None) -> Path:
+    """Create a home with an empty store, and return its path."""
     home = tmp_path / "home"
     home.mkdir(exist_ok=True)
     initialize_store(home, GENESIS.digest, disk or Disk())

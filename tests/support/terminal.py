@@ -44,7 +44,8 @@ class Job:
     """A process whose output goes to files in `directory`."""
 
     def __init__(self, arguments: Sequence[str], directory: Path) -> None:
-        self._stdout, self._stderr = directory / "stdout", directory / "stderr"
+        self._stdout = directory / "stdout"
+        self._stderr = directory / "stderr"
         with self._stdout.open("w") as stdout, self._stderr.open("w") as stderr:
             self.process = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr)
 
@@ -66,7 +67,11 @@ class Job:
 
     def has_printed(self, *lines: str) -> bool:
         """Return whether the output has all of these lines, in which an ellipsis stands for any text."""
-        return all(re.search(f"(?m)^{'.*'.join(map(re.escape, line.split('…')))}$", self.output) for line in lines)
+        for line in lines:
+            pattern = ".*".join(re.escape(piece) for piece in line.split("…"))
+            if not re.search(f"(?m)^{pattern}$", self.output):
+                return False
+        return True
 
     def stop(self) -> None:
         """Ask the process to stop, and then kill whatever is left of it and its descendants."""
@@ -78,9 +83,9 @@ class Job:
             self.process.wait(STOP_TIMEOUT_SECONDS)
         self.process.kill()
         self.process.wait()
-        for each in descendants:
+        for descendant in descendants:
             with suppress(psutil.NoSuchProcess):
-                each.kill()
+                descendant.kill()
 
 
 class Terminal:
@@ -105,7 +110,9 @@ class Terminal:
         earlier = takewhile(lambda step: before is None or not step.is_in(before), self.pending)
         steps = [step for step in earlier if not parts or any(map(step.is_in, parts))]
         assert steps, f"no command is pending for {parts}"
-        return [self._run(step, "", {}, 0) for step in steps][-1]
+        for step in steps:
+            job = self._run(step, options="", replace={}, code=0)
+        return job
 
     def run(self, part: str, options: str = "", replace: Mapping[str, object] | None = None, code: int = 0) -> Job:
         """Run the first pending step in a part, or repeat one, and check its exit code and output.
@@ -119,12 +126,18 @@ class Terminal:
 
     def enter(self, command: str, host: str = "", code: int = 0) -> Job:
         """Run a command of the test's own, such as one that a guide asks for in prose."""
-        if is_devnet := "sequencer devnet" in command:
+        is_devnet = "sequencer devnet" in command
+        if is_devnet:
             command += " --port 0 --durability os"
         print(f"{host}$ {command}", flush=True)
         ready = [line for pattern, line in SERVERS.items() if re.match(pattern, command)]
         names = re.findall(r"(?:^| )(\w+)=", command) if re.match(r"(export )?\w+=", command) else []
-        script = f"exec {command}" if ready else f"{command}\ndeclare -p {' '.join(names)}" if names else command
+        if ready:
+            script = f"exec {command}"
+        elif names:
+            script = f"{command}\ndeclare -p {' '.join(names)}"
+        else:
+            script = command
         job = Job([*self.get_shell(host), self._variables + script], Path(mkdtemp(dir=self._scratch)))
         self._running.append(job)
         if ready:
@@ -200,9 +213,12 @@ class Terminal:
     def _substitute(self, text: str, replace: Mapping[str, object]) -> str:
         values = ({DEFAULT_RPC_URL: self.devnet["rpc"]} if self.devnet else {}) | dict(replace)
         pattern = "|".join([*map(re.escape, values), rf"{re.escape(HOST)}:(\d+)"])
-        return re.sub(
-            pattern, lambda found: self.get_address(int(found[1])) if found[1] else str(values[found[0]]), text
-        )
+
+        def get_replacement(found: re.Match[str]) -> str:
+            port = found[1]
+            return self.get_address(int(port)) if port else str(values[found[0]])
+
+        return re.sub(pattern, get_replacement, text)
 
     @staticmethod
     def _wait_for_lines(job: Job, lines: Sequence[str]) -> None:

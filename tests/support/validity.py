@@ -12,7 +12,7 @@ from sequencer.node.cargo import build_prover
 from sequencer.node.prover.program import ProverProgram
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.primitives import RollupId
-from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.ledger import ValidityLedger
 from sequencer.protocol.validity.proofs import Transition
 from sequencer.protocol.validity.state import list_genesis_balances, make_domain
 from sequencer.protocol.validity.step import NOBODY, Payment, hash_balance_key
@@ -21,7 +21,8 @@ from tests.support.core.external_rollups import DELTA, EPSILON
 
 NETWORK_ID = bytes(range(32))
 """The proofs name this network instead of a real genesis, whose id changes with the protocol."""
-FOLD_PATH, AGGREGATE_PATH = (Path(__file__).parent / "proofs" / name for name in ("fold.bin", "aggregate.bin"))
+FOLD_PATH = Path(__file__).parent / "proofs/fold.bin"
+AGGREGATE_PATH = Path(__file__).parent / "proofs/aggregate.bin"
 
 _ALICE, _BOB, _NEWCOMER = (
     hash_balance_key(make_balance_key("USD", address)) for address in (ALICE, BOB, UNFUNDED_ACCOUNT)
@@ -33,8 +34,9 @@ EPSILON_STEPS = (Payment(0, NOBODY, _NEWCOMER, 70), Payment(1, _NEWCOMER, _BOB, 
 """The delivery of the first `send`, and a transfer from its recipient."""
 
 
-def make_ledger(rollup: RollupId, steps: Sequence[Payment] = (), network_id: bytes = NETWORK_ID) -> Ledger:
-    ledger = Ledger(make_domain(network_id, rollup), list_genesis_balances(GENESIS.rollups[0].state))
+def make_ledger(rollup: RollupId, steps: Sequence[Payment] = (), network_id: bytes = NETWORK_ID) -> ValidityLedger:
+    """Return a rollup's ledger after these steps from the genesis."""
+    ledger = ValidityLedger(make_domain(network_id, rollup), list_genesis_balances(GENESIS.rollups[0].state))
     for step in steps:
         ledger.run(step)
     return ledger
@@ -43,12 +45,16 @@ def make_ledger(rollup: RollupId, steps: Sequence[Payment] = (), network_id: byt
 def make_transition(
     rollup: RollupId, earlier: Sequence[Payment], steps: Sequence[Payment], network_id: bytes = NETWORK_ID
 ) -> Transition:
-    ledgers = (make_ledger(rollup, each, network_id) for each in (earlier, [*earlier, *steps]))
-    return Transition(*(ledger.state.compute_digest(ledger.domain) for ledger in ledgers))
+    """Return the transition that `steps` cause after the `earlier` ones."""
+    before = make_ledger(rollup, earlier, network_id)
+    after = make_ledger(rollup, [*earlier, *steps], network_id)
+    return Transition(before.state.compute_digest(before.domain), after.state.compute_digest(after.domain))
 
 
 def record(program: ProverProgram) -> None:
-    def fold(ledger: Ledger, steps: Sequence[Payment], previous: bytes | None = None) -> bytes:
+    """Prove the steps, and overwrite both recorded proofs."""
+
+    def fold(ledger: ValidityLedger, steps: Sequence[Payment], previous: bytes | None = None) -> bytes:
         return program.fold(program.prove_batch(ledger.run_batch(steps)), previous)
 
     delta = make_ledger(DELTA)

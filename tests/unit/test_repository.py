@@ -61,8 +61,11 @@ def test_impure_code_is_detected(source: str) -> None:
 
 
 def walk_real_time(node: ast.AST) -> Iterator[ast.AST]:
-    """Yield the nodes outside tests that run on trio's virtual clock."""
-    if not (isinstance(node, ast.AsyncFunctionDef) and "autojump_clock" in ast.unparse(node.args)):
+    """Yield the nodes outside tests that run on trio's virtual clock, and outside the helper that requires a world."""
+    is_virtual = isinstance(node, ast.AsyncFunctionDef) and (
+        "autojump_clock" in ast.unparse(node.args) or node.name == "pass_virtual_time"
+    )
+    if not is_virtual:
         yield node
         for child in ast.iter_child_nodes(node):
             yield from walk_real_time(child)

@@ -14,7 +14,8 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import SyncEvmClient
-from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
+from sequencer.testing import Devnet
+from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess, run_json
 from tests.support.repository import ROOT
 from tests.support.tools import needs_chromium
 
@@ -32,8 +33,8 @@ window.ethereum = {
 TIMEOUT_MS = 1_000 * COMMAND_TIMEOUT_SECONDS
 
 
-def test_flash_swap_earns_a_profit_without_capital_and_passes_its_own_checks(devnet: DevnetProcess) -> None:
-    result = devnet.run_json("example", "flashswap")
+def test_flash_swap_earns_a_profit_without_capital_and_passes_its_own_checks(virtual_devnet: Devnet) -> None:
+    result = run_json(virtual_devnet, "example", "flashswap")
     assert result["passed"]
     assert int(result["profit"]) // 10**18 == 1_046
 
@@ -42,7 +43,9 @@ def test_flash_swap_earns_a_profit_without_capital_and_passes_its_own_checks(dev
 def test_page_with_only_a_provider_sends_one_transaction_and_shows_both_chains(devnet: DevnetProcess) -> None:
     from playwright.sync_api import expect, sync_playwright
 
-    key, url, methods = derive_key(5), devnet.ready["rpc"], list[str]()
+    key = derive_key(5)
+    url = devnet.ready["rpc"]
+    methods = list[str]()
     owner = get_address(key)
     arguments = encode_call("(string,string,address,uint256,uint256[])", "Wallet", "WLT", owner, 1_000, [901, 902])
     initcode = load_contract("BridgedToken").bytecode + arguments

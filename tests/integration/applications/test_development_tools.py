@@ -16,7 +16,8 @@ from tests.integration.applications.test_ethereum_tools import HERE, Project
 from tests.support.tools import NODE_MODULES, TOOL_PATH, needs_foundry, needs_node
 
 pytestmark = [pytest.mark.slow, needs_node, needs_foundry]
-SENDER, RECIPIENT = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266", "0x" + "42" * 20
+SENDER = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266"
+RECIPIENT = "0x" + "42" * 20
 
 
 @pytest.fixture(scope="module")

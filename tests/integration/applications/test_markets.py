@@ -21,9 +21,10 @@ from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, operation
 from sequencer.sdk.errors import RejectedError, ResponseError
+from sequencer.testing import Devnet
 from sequencer.vm import make_balance_key
 from tests.support.agent_launcher import OWNER, POLICY
-from tests.support.devnet import DevnetProcess
+from tests.support.devnet import DevnetProcess, run_json
 from tests.support.repository import load_snippets
 
 pytestmark = pytest.mark.slow
@@ -37,13 +38,13 @@ KILL_POINTS = [
 """A move takes at least nine responses. The journal is replaced before its bundle is sent and after it is included."""
 
 
-def test_route_example_fills_through_two_pools_and_with_a_solver(devnet: DevnetProcess) -> None:
-    result = devnet.run_json("example", "route")
+def test_route_example_fills_through_two_pools_and_with_a_solver(virtual_devnet: Devnet) -> None:
+    result = run_json(virtual_devnet, "example", "route")
     assert (result["passed"], result["hops"], result["stale"]) == (True, 2, [0, 0])
 
 
 @asynccontextmanager
-async def open_solver(devnet: DevnetProcess) -> AsyncIterator[tuple[Client, SolverClient, Account]]:
+async def open_solver(devnet: Devnet) -> AsyncIterator[tuple[Client, SolverClient, Account]]:
     """Run the guide's solver with Bob's funds, and yield clients for the node and the solver, and Carol's account."""
     async with Client(devnet.ready["validators"][0]["rpc"]) as client, trio.open_nursery() as nursery:
         await client.fetch_genesis()
@@ -59,21 +60,22 @@ async def build_next(client: Client, trader: Account, quote: Quote | None, gap: 
     return build_fill(client.genesis, trader.address, quote, 1, account.sequences[0] + gap, int(time.time()))
 
 
-async def test_guide_trades_with_pools_and_with_a_solver_and_falls_back_if_it_declines(devnet: DevnetProcess) -> None:
+async def test_guide_trades_with_pools_and_with_a_solver_and_falls_back_if_it_declines(virtual_devnet: Devnet) -> None:
     class Generous(SolverClient):
         async def quote(self, order: Order) -> Quote | None:
             quote = await super().quote(order)
             return quote and Quote(order, quote.solver, 2 * quote.amount_out)
 
-    async with open_solver(devnet) as (client, solver, trader), Generous(solver.url) as declining:
+    async with open_solver(virtual_devnet) as (client, solver, trader), Generous(solver.url) as declining:
         for each, legs in ((None, 5), (solver, 2), (declining, 5)):
             receipt = await GUIDE["sell_gold"](client, trader, 1_000, each)
             assert (receipt.status, len(receipt.leg_digests)) == (Status.COMMIT, legs)
 
 
-async def test_only_a_committed_fill_uses_up_the_limit_of_a_solver(devnet: DevnetProcess) -> None:
-    order, poor = Order(Holding("alpha", "gold"), Holding("alpha", "copper"), 30_000), Account(bytes([78]) * 32)
-    async with open_solver(devnet) as (client, solver, trader):
+async def test_only_a_committed_fill_uses_up_the_limit_of_a_solver(virtual_devnet: Devnet) -> None:
+    order = Order(Holding("alpha", "gold"), Holding("alpha", "copper"), 30_000)
+    poor = Account(bytes([78]) * 32)
+    async with open_solver(virtual_devnet) as (client, solver, trader):
         quote = await solver.quote(order)
         for payer, gap, problem in ((poor, 0, "UNFUNDED"), (trader, 1, "sequence")):
             bundle = await build_next(client, payer, quote, gap)
@@ -89,9 +91,9 @@ async def test_only_a_committed_fill_uses_up_the_limit_of_a_solver(devnet: Devne
         assert await solver.quote(order) is None
 
 
-async def test_solver_answers_malformed_requests_with_an_error(devnet: DevnetProcess) -> None:
+async def test_solver_answers_malformed_requests_with_an_error(virtual_devnet: Devnet) -> None:
     order = {"source_rollup": "a", "source_asset": "b", "target_rollup": "a", "target_asset": "c", "amount": "0"}
-    async with open_solver(devnet) as (client, solver, trader):
+    async with open_solver(virtual_devnet) as (client, solver, trader):
         for method, parameters, code in (
             ("solver_quote", order, ErrorCode.INVALID_PARAMS),
             ("solver_fill", {"bundle": "0x00", "signature": bytes(64)}, ErrorCode.INVALID_PARAMS),
@@ -105,12 +107,12 @@ async def test_solver_answers_malformed_requests_with_an_error(devnet: DevnetPro
             await solver.fill(replace(await build_next(client, trader, quote), payer=bytes(32), sequence=0), bytes(64))
 
 
-async def test_rebalance_example_needs_two_bundles_despite_a_restart_and_moved_pools(devnet: DevnetProcess) -> None:
-    async with open_solver(devnet) as (client, _, trader):
+async def test_rebalance_example_needs_two_bundles_despite_a_restart_and_moved_pools(virtual_devnet: Devnet) -> None:
+    async with open_solver(virtual_devnet) as (client, _, trader):
         swap = operation("swap", "silver", "copper", 500_000, 1)
         receipt = await client.transact(BundleBuilder(client.genesis).add_leg("beta", trader, [swap]), trader)
         assert receipt.status is Status.COMMIT
-    result = devnet.run_json("example", "rebalance")
+    result = await trio.to_thread.run_sync(run_json, virtual_devnet, "example", "rebalance")
     assert (result["passed"], result["bundles"]) == (True, 2)
 
 

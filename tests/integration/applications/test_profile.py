@@ -26,7 +26,8 @@ def network() -> Iterator[Devnet]:
 
 
 def test_large_deployments_and_parallel_reads_succeed_and_are_logged(network: Devnet) -> None:
-    url, key = network.ready["rollups"][0]["eth_rpc"], "0x" + derive_key(0).hex()
+    url = network.ready["rollups"][0]["eth_rpc"]
+    key = "0x" + derive_key(0).hex()
     command = ["node", str(Path(__file__).with_name("profile.mjs")), url, key]
     result = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_SECONDS, check=False)
     assert result.returncode == 0, result.stderr[:2_000]
@@ -47,7 +48,8 @@ def test_large_deployments_and_parallel_reads_succeed_and_are_logged(network: De
 def test_foreign_origin_or_host_is_refused_unless_it_is_allowed(
     network: Devnet, header: str, value: str, remedy: str | None
 ) -> None:
-    url, call = network.ready["rollups"][0]["eth_rpc"], {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId"}
+    url = network.ready["rollups"][0]["eth_rpc"]
+    call = {"jsonrpc": "2.0", "id": 1, "method": "eth_chainId"}
     response = httpx.post(url, json=call, headers={header: value}, trust_env=False, timeout=COMMAND_TIMEOUT_SECONDS)
     assert response.status_code == (200 if remedy is None else 403)
     assert (remedy or "0x385") in response.text

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -13,57 +11,36 @@ from pathlib import Path
 
 import pytest
 
+from sequencer.testing import ledger
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY
 from tests.support.devnet import start_devnet
 from tests.support.repository import ROOT
-from tests.support.tools import NODE_MODULES, needs_node
-
-TIMEOUT_SECONDS = 300
-"""The vectors and the mutants take about 20 s of CPU time each, and CI shares its cores."""
+from tests.support.tools import needs_node
+from tests.support.typescript import SOURCE, TIMEOUT_SECONDS, TSC, compile_package, run_node
 
 pytestmark = [pytest.mark.slow, needs_node, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
 
-SOURCE = ROOT / "clients/typescript"
-TSC = NODE_MODULES / "typescript/bin/tsc"
 ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm,outer:evm:executors=1"
+CLIENT_ROLLUP = "book:client:executors=1"
 HANDLERS = {
     *("bundle_signing", "commitment_certificate", "evm_binding", "genesis", "merkle_path", "protocol_signing"),
     *("object_decoding", "receipt_proof", "signature_verification", "state_proof", "tree_proof", "light_client"),
     *("inclusion_proof", "list_proof", "absence_proof", "effects_proof", "solvency_proof", "evidence"),
     *("executor_certificate", "data_proof", "directory_proof", "proof_request", "block_stream", "epoch_change"),
-    *("current_state", "fork_detection", "next_committee", "share_allocation"),
+    *("current_state", "fork_detection", "next_committee", "share_allocation", "successor"),
     *("pvss_encryption", "pvss_verification", "pvss_decryption"),
 }
 
 
-def run_node(directory: Path, *arguments: str | Path, **environment: str) -> str:
-    """Return the output of a Node.js program, which must succeed."""
-    result = subprocess.run(
-        ["node", *arguments],
-        cwd=directory,
-        env={**os.environ, **environment},
-        capture_output=True,
-        text=True,
-        timeout=TIMEOUT_SECONDS,
-        check=False,
-    )
-    assert result.returncode == 0, result.stdout + result.stderr
-    return result.stdout
-
-
 @pytest.fixture(scope="module")
 def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A compiled copy of the package and its tests."""
-    directory = tmp_path_factory.mktemp("typescript") / "package"
-    shutil.copytree(SOURCE, directory, ignore=shutil.ignore_patterns("dist", "node_modules"))
-    (directory / "node_modules").symlink_to(NODE_MODULES)
-    run_node(directory, TSC, "-p", "test")
-    return directory
+    return compile_package(tmp_path_factory.mktemp("typescript"))
 
 
 @pytest.fixture(scope="module")
 def rpc_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with start_devnet(tmp_path_factory.mktemp("devnet"), "--validators", "1", "--rollups", ROLLUPS) as devnet:
+    options = ["--validators", "1", "--rollups", f"{ROLLUPS},{CLIENT_ROLLUP}", "--client", f"book={ledger.COMMAND}"]
+    with start_devnet(tmp_path_factory.mktemp("devnet"), *options) as devnet:
         yield devnet.ready["validators"][0]["rpc"]
 
 

@@ -21,12 +21,15 @@ from tests.support.devnet import DevnetProcess
 from tests.support.tools import NODE_MODULES, needs_node
 
 pytestmark = [needs_node, pytest.mark.slow]  # The deployments need ten seconds of the gas budget.
-KEY, OUTSIDER_KEY = derive_key(1), derive_key(2)
+KEY = derive_key(1)
+OUTSIDER_KEY = derive_key(2)
 TRADER = get_address(KEY)
-RESERVE, AMOUNT = 10**24, 10**18
+RESERVE = 10**24
+AMOUNT = 10**18
 NO_DEADLINE = 2**64
 SWAP_GAS = 200_000
-REPLAYED, UNBOUND = "nonce too low", "transaction is (a leg of a|not bound to this) bundle"
+REPLAYED = "nonce too low"
+UNBOUND = "transaction is (a leg of a|not bound to this) bundle"
 PAIR_SLOTS = 13
 """The number of storage variables of UniswapV2Pair."""
 
@@ -100,7 +103,8 @@ async def read_state(evm: EvmClient, exchange: Exchange) -> State:
     storage = [
         await evm.request(rollup, "eth_getStorageAt", exchange.pair, hex(slot), "latest") for slot in range(PAIR_SLOTS)
     ]
-    nonce, wei = await evm.get_nonce(rollup, TRADER), await evm.get_balance(rollup, TRADER)
+    nonce = await evm.get_nonce(rollup, TRADER)
+    wei = await evm.get_balance(rollup, TRADER)
     return State(nonce, wei, trader_tokens, pair_tokens, storage)
 
 
@@ -151,7 +155,8 @@ async def test_A30_lifted_reordered_spliced_and_replayed_legs_are_refused(
 ) -> None:
     before = await read_states(evm, exchanges)
     item = await evm.sign_bundle([exchange.make_swap() for exchange in exchanges])
-    until, (first, second) = item.valid_until, item.transactions
+    until = item.valid_until
+    first, second = item.transactions
     other = await evm.sign_bundle([exchange.make_swap(minimum=2) for exchange in exchanges], valid_until=until)
     (unmarked,) = (await evm.sign_transaction(Call("evm-b", TRADER, key=OUTSIDER_KEY))).transactions
     for legs, valid_until in (

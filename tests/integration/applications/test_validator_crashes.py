@@ -22,16 +22,19 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient, SignedItem
 from sequencer.testing import Devnet
+from tests.support.waiting import pass_virtual_time
 
 ROLLUPS = ("evm-a", "evm-b")
 KEYS = [derive_key(index) for index in range(ACCOUNT_COUNT)]
 RECIPIENT = bytes([7]) * 20
-BUNDLES, BUNDLES_PER_ROUND = 200, 40
+BUNDLES = 200
+BUNDLES_PER_ROUND = 40
 VICTIMS = (["val0"], ["val1"], ["val2", "val3"], ["val0", "val1", "val2", "val3"], ["val3"])
 """The validators to kill in each round."""
 BALANCE = 2**BUNDLES
 NO_EXPIRY = 2**40
 ROUND_SECONDS = 90
+RETRY_SECONDS = 0.05
 
 
 def get_failing_leg(number: int) -> int | None:
@@ -88,10 +91,11 @@ class Round:
         for item in items:
             while not await try_submit(self.clients[name], item):
                 name = next(nodes)
+                await pass_virtual_time(RETRY_SECONDS)
             self.accepted.append(item)
             if len(self.accepted) == BUNDLES_PER_ROUND // 2:
                 for victim in self.victims:
-                    self.cluster.kill(victim)
+                    await trio.to_thread.run_sync(self.cluster.kill, victim)
                 for victim in self.victims:
                     await trio.to_thread.run_sync(self.cluster.restart, victim)  # The other senders keep going.
 
@@ -109,6 +113,13 @@ async def try_submit(evm: EvmClient, item: SignedItem) -> bool:
     return True
 
 
+def wait_for_agreement(cluster: Devnet) -> None:
+    """Wait until all nodes have the full node's latest block, and compare their commitments."""
+    height = cluster.get_height("full0")
+    cluster.wait_for_height(cluster.nodes, height)
+    assert len({cluster.get_commitment(name, height) for name in cluster.nodes}) == 1
+
+
 async def check_crashes(cluster: Devnet) -> None:
     names = [*cluster.validators, *cluster.full_nodes]
     async with AsyncExitStack() as stack:
@@ -116,7 +127,7 @@ async def check_crashes(cluster: Devnet) -> None:
         observer = clients["full0"]
         token = await deploy_token(observer)
         items = await sign_bundles(observer, token)
-        cluster.wait_for_height(names, cluster.get_height("full0"))
+        await trio.to_thread.run_sync(wait_for_agreement, cluster)
         for start, victims in zip(range(0, BUNDLES, BUNDLES_PER_ROUND), VICTIMS, strict=True):
             batch = items[start : start + BUNDLES_PER_ROUND]
             with trio.fail_after(ROUND_SECONDS):
@@ -128,10 +139,8 @@ async def check_crashes(cluster: Devnet) -> None:
         committed = [number for number in range(BUNDLES) if get_failing_leg(number) is None]
         proven = [(await observer.client.wait_for_final(item.id)).status for item in items]
         assert proven == [Status.COMMIT if number in committed else Status.ABORT for number in range(BUNDLES)]
-        height = cluster.get_height("full0")
         heads = {rollup: await observer.request(rollup, "eth_getBlockByNumber", "latest", False) for rollup in ROLLUPS}
-        cluster.wait_for_height(names, cluster.get_height("full0"))
-        assert len({cluster.get_commitment(name, height) for name in names}) == 1
+        await trio.to_thread.run_sync(wait_for_agreement, cluster)
         for evm in clients.values():
             for rollup, head in heads.items():
                 balance = await evm.read(rollup, token, "balanceOf(address)(uint256)", RECIPIENT)
@@ -143,5 +152,5 @@ async def check_crashes(cluster: Devnet) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_A32_bundles_are_neither_partial_nor_lost_when_validators_are_killed() -> None:
-    with Devnet(rollups="evm-a:evm,evm-b:evm", full_nodes=1) as cluster:
+    with Devnet(rollups="evm-a:evm,evm-b:evm", full_nodes=1, time="virtual", seed=1) as cluster:
         trio.run(check_crashes, cluster)

@@ -46,7 +46,11 @@ class InstantNode(InMemoryBackend):
     def certify(self, height: int, signers: Sequence[int] = (0, 1, 3)) -> None:
         commitment = self.records[height - 1].block.commitment
         message = compute_signing_bytes(
-            self.genesis.network_id, commitment.epoch, SignatureKind.COMMITMENT, commitment.height, commitment.digest
+            self.amended_genesis.network_id,
+            commitment.epoch,
+            SignatureKind.COMMITMENT,
+            commitment.height,
+            commitment.digest,
         )
         keys = [self.network.keys[index].key_sets[0].consensus for index in signers]
         signatures = tuple(Ed25519Signer(key).sign(message) for key in keys)
@@ -83,7 +87,8 @@ class Shell:
 
     async def run(self, *arguments: str) -> CommandResult:
         """Run a command in a worker thread, because it starts its own trio event loop."""
-        out, err = StringIO(), StringIO()
+        out = StringIO()
+        err = StringIO()
 
         def run() -> int:
             with redirect_stdout(out), redirect_stderr(err):
@@ -100,7 +105,7 @@ class Shell:
     def write_genesis(self) -> str:
         """Write the genesis file and return its path."""
         path = self.directory / "genesis.bin"
-        path.write_bytes(self.node.genesis.to_bytes())
+        path.write_bytes(self.node.amended_genesis.to_bytes())
         return str(path)
 
 
@@ -112,6 +117,7 @@ def rollups() -> str:
 
 @pytest.fixture
 async def shell(rollups: str, nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Shell:
+    """A shell whose commands reach a new `InstantNode`."""
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     node = InstantNode(generate_network(DevnetConfig(4, rollups, 5)))
     port = await nursery.start(serve_rpc, node, RpcConfig())

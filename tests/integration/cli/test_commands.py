@@ -141,7 +141,8 @@ async def test_transfer_is_signed_with_a_key_file(shell: Shell) -> None:
     ("passphrase", "expected"), [("secret", "committed"), ("wrong", "wrong_passphrase"), (None, "passphrase_required")]
 )
 async def test_encrypted_key_file_needs_its_passphrase(shell: Shell, passphrase: str | None, expected: str) -> None:
-    key, passphrase_file = shell.directory / "my.pem", shell.directory / "passphrase"
+    key = shell.directory / "my.pem"
+    passphrase_file = shell.directory / "passphrase"
     write_key(key, shell.node.network.accounts[0].seed, b"secret")
     passphrase_file.write_text(passphrase or "")
     option = ("--passphrase-file", str(passphrase_file)) if passphrase else ()
@@ -269,7 +270,7 @@ async def test_cancel_uses_the_sequence_number_and_costs_the_inclusion_fee(shell
     command = await shell.run_json("bundle", "cancel", *arguments)
     assert (before["status"], command.status, command.result["status"]) == ("pending", 0, "committed")
     cancellation = decode(shell.node.items[-1][0], SignedBundle, "item").bundle
-    assert command.result["fee"] == str(compute_fee(cancellation, shell.node.genesis.parameters))
+    assert command.result["fee"] == str(compute_fee(cancellation, shell.node.amended_genesis.parameters))
 
 
 async def test_A18_ordered_bundle_cannot_be_cancelled(shell: Shell) -> None:
@@ -443,4 +444,4 @@ async def test_load_rejects_endpoints_of_different_networks(shell: Shell, nurser
     command = await shell.run("load", "--rate", "20", "--seconds", "1", *endpoints)
     assert command.status == 2
     assert f"127.0.0.1:{port}" in command.err
-    assert other.genesis.network_id.hex() in command.err
+    assert other.amended_genesis.network_id.hex() in command.err

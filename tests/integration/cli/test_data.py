@@ -39,7 +39,8 @@ async def follow(shell: Shell, *options: str) -> list[bytes]:
 
 
 async def test_follow_prints_published_texts_lines_and_files_in_order(shell: Shell) -> None:
-    lines, blob = [b"%512d" % number for number in range(200)], b"\xff" * MAX_ENTRY_BYTES
+    lines = [b"%512d" % number for number in range(200)]
+    blob = b"\xff" * MAX_ENTRY_BYTES
     await shell.run_json("bundle", "publish", "feed", "hello", "wörld")
     packed = await shell.run_json("bundle", "publish", "feed", "--lines", write(shell, b"\n".join(lines)))
     assert [json.loads(line)["entries"] for line in packed.out.splitlines()] == [126, 74]
@@ -79,7 +80,7 @@ async def test_rollup_node_of_the_guide_reads_the_entries_that_it_published(shel
     exec(read_fenced(GUIDE, "python node")[0], program)
     entries = [bytes([number]) * 40_000 for number in range(2)]
     sender, receiver = trio.open_memory_channel[tuple[object, ...]](8)
-    async with Client(shell.url, shell.node.genesis) as client, trio.open_nursery() as nursery:
+    async with Client(shell.url, shell.node.amended_genesis) as client, trio.open_nursery() as nursery:
         nursery.start_soon(program["follow"], client, 2, lambda *block: sender.send_nowait(block))
         await program["publish"](client, Account(shell.node.network.accounts[0].seed), entries)
         assert [await receiver.receive() for _ in entries] == [(2, entries[:1]), (3, entries[1:])]

@@ -36,6 +36,7 @@ def test_example_bundle_and_example_vm_commit(tmp_path: Path, monkeypatch: pytes
             assert client.transact(builder, alice).reason.startswith("NO:mine:FULL")
 
 
+@pytest.mark.usefixtures("virtual_time")
 def test_example_fault_script_finds_no_violation() -> None:
     names: dict[str, Any] = {}
     exec(read_example(testing), names)

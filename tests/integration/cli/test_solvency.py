@@ -47,7 +47,7 @@ async def test_S9_node_with_an_alarm_serves_totals_and_all_pages_of_claims(
     ether = totals["assets"][-1]
     assert [ether[name] for name in ("asset", "supply", "withdrawn", "balances")] == ["eth", "160", "10", "150"]
     await server.result("seq_getClaims", {"payee": "0x" + PAYEE.hex()})
-    async with Client(server.url, node.genesis) as client:
+    async with Client(server.url, node.amended_genesis) as client:
         proofs = [*await client.get_claims(PAYEE), *await client.get_claims(RECOVERY, 0)]
     assert len({proof.claim.id for proof in proofs}) == len(proofs) == OTHER_ACCOUNTS + 3
     assert {proof.compute_root() for proof in proofs} == {(bytes.fromhex(ether["root"][2:]), 160)}
@@ -60,8 +60,9 @@ async def test_S8_saved_proof_verifies_offline_until_it_is_altered(
     node: InMemoryBackend, nursery: trio.Nursery, shell: Shell, tmp_path: Path
 ) -> None:
     shell = replace(shell, url=f"http://127.0.0.1:{await nursery.start(serve_rpc, node, RpcConfig())}")
-    file, genesis = tmp_path / "alice.proof", tmp_path / "bridge.bin"
-    genesis.write_bytes(node.genesis.to_bytes())
+    file = tmp_path / "alice.proof"
+    genesis = tmp_path / "bridge.bin"
+    genesis.write_bytes(node.amended_genesis.to_bytes())
     fetch = ("proof", "get", "solvency", "--asset", "eth", "--out", str(file), "--address")
     assert (await shell.run_json(*fetch, "0x" + BOB.hex())).status != 0
     saved = await shell.run_json(*fetch, "0x" + ALICE.hex())

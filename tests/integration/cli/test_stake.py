@@ -31,7 +31,8 @@ def test_validators_join_rotate_leave_return_and_are_slashed_as_in_the_guide(
             f"the keys of {homes}",
         )
 
-    cli, owner = JsonCli(capsys), "net/accounts/val0-stake.pem"
+    cli = JsonCli(capsys)
+    owner = "net/accounts/val0-stake.pem"
     # A validator that gets little CPU must not be jailed.
     terminal.run("devnet", "--rollups alpha --param jail_min_views=10000", {"--epoch-seconds 5": "--epoch-seconds 1"})
     assert "BELOW_MINIMUM" in cli("stake", "bond", 1, "--key", "alice", code=1)["reason"]
@@ -64,7 +65,9 @@ def test_validators_join_rotate_leave_return_and_are_slashed_as_in_the_guide(
 
 def make_evidence(home: Home, view: int) -> bytes:
     """Return two conflicting votes of the first validator's genesis key."""
-    signer, kind, votes = home.keys.key_sets[0].to_private_keys().signer, SignatureKind.NOTARIZE, []
+    signer = home.keys.key_sets[0].to_private_keys().signer
+    kind = SignatureKind.NOTARIZE
+    votes = []
     for digest in (b"a" * 32, b"b" * 32):
         signature = signer.sign(compute_signing_bytes(home.genesis.network_id, 0, kind, view, digest))
         votes.append(SignedDigest(kind, 0, 0, view, digest, signature))
@@ -75,6 +78,7 @@ def make_evidence(home: Home, view: int) -> bytes:
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
+@pytest.mark.usefixtures("virtual_time")
 def test_K3_staking_example_adds_a_validator_and_slashes_a_double_voter(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["example", "staking", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["committee"] == ["val0", "val1", "val2", "val4"]

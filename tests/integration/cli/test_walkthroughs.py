@@ -128,7 +128,8 @@ def test_solvency_proof_of_a_devnet_account_verifies(terminal: Terminal) -> None
 def test_devnet_starts_from_the_state_of_anvil_and_obeys_its_controls(terminal: Terminal) -> None:
     terminal.run("sequencer new")
     assert Path("my-app/foundry.toml").exists()
-    anvil, contract = terminal.run("anvil --dump-state", "--port 0"), "0x" + "77" * 20
+    anvil = terminal.run("anvil --dump-state", "--port 0")
+    contract = "0x" + "77" * 20
     (address,) = re.findall("Listening on (.*)", anvil.output)
     call(f"http://{address}", "anvil_setCode", contract, "0x5f00")
     terminal.stop(anvil)

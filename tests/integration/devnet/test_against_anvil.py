@@ -46,7 +46,8 @@ COUNTER, FORWARDER, REVERTER, EMPTY, OUTSIDER, COINBASE = (f"0x{byte:02x}" + "00
 SENDERS = [*map(to_hex, list(derive_accounts())[:3]), OUTSIDER]
 TARGETS = [COUNTER, FORWARDER, REVERTER, EMPTY]
 
-CALLER, CALLVALUE = b"\x33", b"\x34"
+CALLER = b"\x33"
+CALLVALUE = b"\x34"
 BLOCK_OPCODES = b"\x41\x42\x43"
 """COINBASE, TIMESTAMP and NUMBER."""
 COUNT = op("SSTORE", 0, op("ADD", 1, op("SLOAD", 0)))
@@ -66,7 +67,8 @@ PROBE = b"\xa6" * 20
 IGNORED_FIELDS = {"blockHash", "blobGasPrice", "abortReason", "revertData"}
 BLOCK_FIELDS = ("number", "timestamp", "miner", "gasLimit", "gasUsed", "baseFeePerGas", "logsBloom", "transactions")
 
-senders, targets = st.sampled_from(SENDERS), st.sampled_from(TARGETS)
+senders = st.sampled_from(SENDERS)
+targets = st.sampled_from(TARGETS)
 addresses = st.sampled_from([*TARGETS, *SENDERS, COINBASE])
 amounts = st.integers(0, 1_000)
 ages = st.integers(0, 7)

@@ -20,12 +20,14 @@ from tests.support.tools import TOOL_PATH, needs_foundry
 pytestmark = [pytest.mark.slow, needs_foundry]
 MNEMONIC = "abandon " * 11 + "about"
 CHAIN_ID = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "eth_chainId"})
-ALLOWED, FOREIGN = "https://ide.example", "https://evil.example"
+ALLOWED = "https://ide.example"
+FOREIGN = "https://evil.example"
 
 
 @pytest.fixture(scope="module")
 def network() -> Iterator[Devnet]:
-    options, rollups = ("--l1", "anvil", "--allow-origin", ALLOWED), "a:evm,b:evm:executors=1"
+    options = ("--l1", "anvil", "--allow-origin", ALLOWED)
+    rollups = "a:evm,b:evm:executors=1"
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PATH", TOOL_PATH)
         with Devnet(
@@ -64,7 +66,8 @@ def test_each_chain_answers_an_allowed_page_at_the_root_of_its_port(network: Dev
     with httpx.Client(verify=False, headers=headers, trust_env=False, timeout=SECONDS) as http:
         for url, chain_id in list_chains(network).items():
             assert not urlsplit(url).path
-            preflight, response = http.options(url), http.post(url, content=CHAIN_ID)
+            preflight = http.options(url)
+            response = http.post(url, content=CHAIN_ID)
             assert {each.headers["access-control-allow-origin"] for each in (preflight, response)} == {origin}
             assert response.json()["result"] == ask_websocket(url, origin) == chain_id
 

@@ -20,9 +20,10 @@ from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.supervision.samples import SampleSender
 from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.load.generator import Phase
-from sequencer.testing.load.mixed import run_mixed_load, wait_for_height
+from sequencer.testing.load.mixed import run_mixed_load
 from sequencer.testing.rpc import call
 from tests.support.terminal import Terminal
+from tests.support.waiting import sleep_between_polls
 
 pytestmark = pytest.mark.slow
 
@@ -60,8 +61,11 @@ def test_bench_compares_encrypted_and_plain_transfers_in_one_run() -> None:
 
 def test_load_and_samples_reach_every_kind_of_rollup_without_the_accounts_of_anvil() -> None:
     rollups = "alpha,feed:data,far:transfer:executors=1:security=validity,a:evm,b:evm,c:evm:executors=1"
-    with Devnet(validators=1, rollups=rollups, options=["--param", "max_blocking_ticks=64"]) as devnet:
-        url, executor = devnet.get_url("val0"), devnet.get_url("c-0")
+    with Devnet(
+        validators=1, rollups=rollups, options=["--param", "max_blocking_ticks=64"], time="virtual", seed=1
+    ) as devnet:
+        url = devnet.get_url("val0")
+        executor = devnet.get_url("c-0")
         for _ in range(2):  # The second run must continue from the nonces of the first.
             report = trio.run(run_mixed_load, [url], Phase(70, 2), 0.5, None, [executor])
             assert (report.load.final, report.load.mismatches) == (140, [])
@@ -86,7 +90,9 @@ async def send_samples(urls: list[str]) -> None:
 async def count_executed(network: BenchNetwork, url: str) -> int:
     """Sum the sequence numbers in a validator's state, which does not depend on the client's counts."""
     async with Client(url) as client:
-        await wait_for_height(client, network.generator.tracker.height)
+        with trio.fail_after(60):
+            while (await client.get_status()).height < network.generator.tracker.height:
+                await sleep_between_polls()
         return sum([sum((await client.get_account(address)).sequences) for address, _ in network.genesis.fee_balances])
 
 

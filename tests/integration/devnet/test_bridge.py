@@ -40,7 +40,8 @@ def cli(devnet: Devnet, capsys: pytest.CaptureFixture[str]) -> JsonCli:
 
 
 async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_deposit(devnet: Devnet) -> None:
-    key, victim = derive_key(2), bytes(range(20))
+    key = derive_key(2)
+    victim = bytes(range(20))
     async with connect(devnet, "val0") as bridge:
         l1 = bridge.contract.l1
 

@@ -16,7 +16,8 @@ from tests.support.terminal import Terminal
 from tests.support.tools import needs_engine, needs_foundry
 
 pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
-KEY, BOB = f"0x{derive_key(0).hex()}", f"0x{get_address(derive_key(1)).hex()}"
+KEY = f"0x{derive_key(0).hex()}"
+BOB = f"0x{get_address(derive_key(1)).hex()}"
 
 
 @pytest.mark.guide("bridge", "example bridge")
@@ -47,7 +48,8 @@ def test_B10_commands_deposit_withdraw_force_and_exit_from_a_home_and_a_proof_fi
     assert cli(*by_home)["status"] == "nothing_due"
 
     cli("fault", "restart", "val3")
-    status, payee = cli("bridge", "status"), f"0x{get_address(derive_key(4)).hex()}"
+    status = cli("bridge", "status")
+    payee = f"0x{get_address(derive_key(4)).hex()}"
     assert status["frozen"]
     source = ("--rpc", terminal.devnet["validators"][3]["rpc"], "--epoch", status["anchored_epochs"] - 1)
     cli("proof", "get", "solvency", "--address", payee, "--asset", "eth", "--out", "proof", *source)

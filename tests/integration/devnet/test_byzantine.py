@@ -1,8 +1,7 @@
-"""Byzantine validators as real processes."""
+"""Byzantine validators as whole nodes."""
 
 from __future__ import annotations
 
-from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
@@ -19,7 +18,7 @@ pytestmark = pytest.mark.slow
 CORRECT = ("val0", "val1", "val2")
 UNPUNISHED = ("equivocating_leader", "selective_finalizer", "conflicting_voter", "false_have", "flooding_peer")
 """Behaviours that send no provably invalid message, so that the validator stays connected."""
-OPTIONS = ("--durability", "os", "--param", "idle_ms=200")
+OPTIONS = ("--param", "idle_ms=200")
 MAX_SECONDS = 60
 
 
@@ -44,7 +43,9 @@ def send_bundle(devnet: Devnet, name: str, sequence: int) -> None:
 
 def test_correct_validators_agree_and_hold_evidence_while_six_behaviours_fire() -> None:
     behaviours = (*UNPUNISHED, "withholding_lane")
-    with Devnet(byzantine={"val3": ",".join(behaviours)}, options=OPTIONS) as devnet:
+    with Devnet(
+        rollups="alpha", byzantine={"val3": ",".join(behaviours)}, options=OPTIONS, time="virtual", seed=1
+    ) as devnet:
         sequences = count()
 
         def have_all_fired() -> bool:
@@ -62,18 +63,10 @@ def test_correct_validators_agree_and_hold_evidence_while_six_behaviours_fire() 
         assert {offender for name in CORRECT for _, offender in get_offences(devnet, name)} == {"val3"}
 
 
-def does_chain_fork() -> bool:
-    """Return whether a correct validator of a new devnet detects a fork."""
+def test_two_colluding_validators_in_four_fork_the_chain() -> None:
     byzantine = dict.fromkeys(("val2", "val3"), "equivocating_leader,echoing_voter")
-    with Devnet(byzantine=byzantine, options=("--durability", "os")) as devnet, suppress(TimeoutError):
+    with Devnet(byzantine=byzantine, rollups="alpha", time="virtual", seed=1) as devnet:
         # A validator may exit soon after it notices the fork, so its log is more reliable than its status.
         logs = [devnet.get_home(name) / "events.jsonl" for name in ("val0", "val1")]
         signs = ("a quorum certified a different commitment", "does not descend from the head", "certifies two blocks")
         wait_until(lambda: any(sign in log.read_text() for log in logs for sign in signs), MAX_SECONDS, "a fork")
-        return True
-    return False
-
-
-def test_two_colluding_validators_in_four_fork_the_chain() -> None:
-    """The attack is random and starts while the validators are still connecting, so one attempt can fail."""
-    assert any(does_chain_fork() for _ in range(3))

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.slow, needs_engine]
 )
 def test_options_apply_to_the_first_block(options: str, interval: int | None, statuses: list[str]) -> None:
     arguments = *options.split(), "--timestamp-interval", "700", "--base-fee", "5"
-    with Devnet(1, "a:evm,b:evm", options=arguments, profile="development") as devnet:
+    with Devnet(1, "a:evm,b:evm", options=arguments, profile="development", time="virtual", seed=1) as devnet:
 
         def ask(method: str, *params: object) -> Any:
             (response,) = call_batch(devnet.ready["rollups"][1]["eth_rpc"], method, [list(params)], SECONDS)

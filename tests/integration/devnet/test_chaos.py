@@ -17,7 +17,7 @@ from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing import Devnet
 from sequencer.testing.chaos import external_state, runner, workload
 from sequencer.testing.chaos.checker import Checker, ViolationError
-from sequencer.testing.chaos.schedule import Episode, Network, draw_schedule
+from sequencer.testing.chaos.schedule import ChaosNetwork, Episode, draw_schedule
 from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.rpc import call
 from tests.support.geth import needs_geth
@@ -25,7 +25,8 @@ from tests.support.terminal import Terminal
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
-SEED, MINUTES = 1, 0.15
+SEED = 1
+MINUTES = 0.15
 
 
 @pytest.mark.guide("fault-injection", "--report chaos.html")
@@ -34,7 +35,7 @@ def test_short_chaos_run_injects_its_schedule_without_violations(terminal: Termi
     assert result["violations"] == []
     kinds = [
         fault.kind
-        for episode in draw_schedule(SEED, 60 * MINUTES, Network(4, DEFAULT_ROLLUPS))
+        for episode in draw_schedule(SEED, 60 * MINUTES, ChaosNetwork(4, DEFAULT_ROLLUPS))
         for fault in episode.faults
     ]
     assert result["faults"] == dict.fromkeys(kinds, 1)
@@ -58,10 +59,10 @@ def test_chaos_run_that_kills_all_validators_during_an_upgrade_has_no_violations
 ) -> None:
     monkeypatch.setattr(runner, "EPOCH_SECONDS", 5)
     seed = 10
-    (episode,) = draw_schedule(seed, 60 * MINUTES, Network(4, "alpha,beta", has_upgrades=True))
+    (episode,) = draw_schedule(seed, 60 * MINUTES, ChaosNetwork(4, "alpha,beta", has_upgrades=True, is_virtual=True))
     assert "partition" in str(episode.faults[0])  # Only then are accepted bundles sure to be unordered at the halt.
     options = ["--rollups", "alpha,beta", "--minutes", str(MINUTES), "--seed", str(seed)]
-    status = main(["chaos", "--upgrades", "--json", *options])
+    status = main(["chaos", "--upgrades", "--time", "virtual", "--json", *options])
     result = json.loads(capsys.readouterr().out)
     assert (status, result["violations"]) == (0, [])
     assert result["faults"] == {"upgrade": 1, "kill_all": 1}
@@ -71,7 +72,9 @@ def test_chaos_run_that_kills_all_validators_during_an_upgrade_has_no_violations
 def test_chaos_fails_when_nodes_apply_half_a_bundle(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    mutant = Devnet(validators=1, rollups="alpha,beta", options=("--mutant", "abort_skips_a_rollup"))
+    mutant = Devnet(
+        validators=1, rollups="alpha,beta", options=("--mutant", "abort_skips_a_rollup"), time="virtual", seed=1
+    )
     monkeypatch.setattr(runner, "Devnet", lambda **_: mutant)
     # Five episodes without faults give the workload time to send a bundle that aborts.
     monkeypatch.setattr(runner, "draw_schedule", lambda *_: [Episode(0, 0, ())] * 5)
@@ -81,7 +84,7 @@ def test_chaos_fails_when_nodes_apply_half_a_bundle(
     assert "did not commit, but took effect on ['alpha'] of ['alpha', 'beta']" in details[0]
 
 
-def test_checker_fails_when_an_accepted_bundle_is_lost_the_chain_stalls_or_a_node_exits(
+def test_checker_fails_when_an_accepted_bundle_is_lost_or_the_chain_stalls(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     lost: list[object] = []
@@ -93,7 +96,7 @@ def test_checker_fails_when_an_accepted_bundle_is_lost_the_chain_stalls_or_a_nod
         return call(url, method, *positional, **named)
 
     monkeypatch.setattr(workload, "call", lose_first_bundle)
-    with Devnet(validators=1, rollups="alpha,beta") as devnet:
+    with Devnet(validators=1, rollups="alpha,beta", time="virtual", seed=1) as devnet:
         checker = Checker(devnet)
         with pytest.raises(ViolationError, match=r"Durability .* val0 accepted bundle"), checker:  # noqa: PT012
             checker.wait_for_commits()
@@ -104,10 +107,13 @@ def test_checker_fails_when_an_accepted_bundle_is_lost_the_chain_stalls_or_a_nod
             devnet.kill("val0")
             checker.recovery_seconds = 1
             checker.wait_for_commits()
-        devnet.heal()
-        with pytest.raises(ViolationError, match="exited by itself"), Checker(devnet):  # noqa: PT012
-            os.kill(devnet.get_pid("val0"), signal.SIGKILL)
-            wait_until(lambda: devnet.states["val0"] == "dead", 60, "val0 to exit")
+
+
+def test_checker_fails_when_a_process_exits_without_an_injected_fault() -> None:
+    devnet = Devnet(validators=1, rollups="alpha,beta")
+    with devnet, pytest.raises(ViolationError, match="exited by itself"), Checker(devnet):  # noqa: PT012
+        os.kill(devnet.get_pid("val0"), signal.SIGKILL)
+        wait_until(lambda: devnet.states["val0"] == "dead", 60, "val0 to exit")
 
 
 def test_checker_covers_external_evm_and_data_rollups_and_notices_a_lost_leg(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -121,7 +127,9 @@ def test_checker_covers_external_evm_and_data_rollups_and_notices_a_lost_leg(mon
         decisions = (each.decision for each in checker.workload.submissions if each.group == group)
         return any(each and (reason in each.reason if reason else each.is_committed) for each in decisions)
 
-    with Devnet(validators=1, rollups="alpha,feed:data,inner:evm,a:evm:executors=1,b:evm:executors=1") as devnet:
+    with Devnet(
+        validators=1, rollups="alpha,feed:data,inner:evm,a:evm:executors=1,b:evm:executors=1", time="virtual", seed=1
+    ) as devnet:
         with Checker(devnet) as checker:
             wait_until(lambda: has_outcome("a+b", "NO:b:REVERT") and has_outcome("feed+alpha", ""), 60, "outcomes")
             devnet.kill("b-0")
@@ -166,8 +174,8 @@ def test_checker_follows_the_bridge_and_a_key_rotation_and_notices_lost_ether(mo
 
 def test_checker_fails_with_two_byzantine_validators_of_four() -> None:
     accomplices = {"val2": "val3", "val3": "val2"}
-    with Devnet(rollups="alpha,beta") as devnet:
-        checker = Checker(devnet, byzantine=accomplices)
+    with Devnet(rollups="alpha,beta", time="virtual", seed=1) as devnet:
+        checker = Checker(devnet, rate=2, byzantine=accomplices)
         # A correct validator that detects the fork exits, sometimes before the checker has seen its alarm.
         with pytest.raises(ViolationError, match=r"Agreement|does not descend"), checker:  # noqa: PT012
             # The attack starts only now, because it would otherwise stop the network before the checker starts.
@@ -182,6 +190,6 @@ def test_checker_fails_with_two_byzantine_validators_of_four() -> None:
 def test_validity_rollup_that_has_had_all_its_bundles_is_not_taken_for_stalled(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workload, "MAX_PAYMENTS", 3)
     rollups = "alpha,rho:transfer:executors=1:security=validity"
-    with Devnet(validators=1, rollups=rollups) as devnet, Checker(devnet) as checker:
+    with Devnet(validators=1, rollups=rollups, time="virtual", seed=1) as devnet, Checker(devnet) as checker:
         wait_until(lambda: checker.workload.is_finished("rho"), 60, "the last payment")
     assert sum("rho" in each.marker.rollups for each in checker.workload.submissions) == 3

@@ -17,7 +17,10 @@ MAX_SECONDS = 120
 
 def test_payments_deadlines_and_epochs_go_on_and_health_reports_the_difference() -> None:
     rollups = "alpha,inner:evm,outer:evm:executors=1"
-    with Devnet(2, rollups, options=["--epoch-seconds", "2"]) as devnet, devnet.client() as client:
+    with (
+        Devnet(2, rollups, options=["--epoch-seconds", "2"], time="virtual", seed=1) as devnet,
+        devnet.client() as client,
+    ):
         for name in ("val0", "val1"):
             devnet.clock_skew(name, 3_600)
         devnet.wait_for_height(["val0"], devnet.get_height("val0") + 4)

@@ -45,7 +45,8 @@ def test_bundle_across_a_plugin_and_a_builtin_rollup_commits_or_aborts_as_a_whol
     devnet: DevnetProcess, directory: Path, rollup: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = devnet.ready["executors"][0]["rpc"]
-    draft, proof = directory / "bundle.json", directory / f"{rollup}.proof"
+    draft = directory / "bundle.json"
+    proof = directory / f"{rollup}.proof"
     draft.write_text((EXAMPLE / "bundle.json").read_text().replace('"mine"', f'"{rollup}"'))
 
     def run(*arguments: object) -> dict[str, object]:
@@ -89,7 +90,8 @@ def test_plugin_state_from_the_guide_survives_a_crash_and_a_clean_restart(
 
     install_example(tmp_path / "site")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
-    home, draft = ("--home", "counter-demo"), str(EXAMPLE / "bundle.json")
+    home = ("--home", "counter-demo")
+    draft = str(EXAMPLE / "bundle.json")
 
     def read_counter(devnet: DevnetProcess) -> int:
         return int(devnet.call(devnet.ready["rpc"], "seq_getState", rollup="mine", key="counter/visits")["value"])

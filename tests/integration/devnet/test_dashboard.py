@@ -218,7 +218,8 @@ def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network
     )
     number = int(receipt["blockNumber"], 16)
     page.goto(network.ready["dashboard"])
-    title, articles = page.locator("#details h2"), page.locator("#details article")
+    title = page.locator("#details h2")
+    articles = page.locator("#details article")
     expect(page.locator("#endpoints")).to_contain_text(f"{network.ready['rpc']}/evm/evm-b")
 
     search(page, aborted.id.hex())

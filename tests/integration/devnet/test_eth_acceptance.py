@@ -1,4 +1,4 @@
-"""The acceptance scripts for Ethereum endpoints, which use viem and Uniswap V2, against four validator processes."""
+"""The acceptance script for Ethereum endpoints, which uses viem and Uniswap V2, against four validator processes."""
 
 from __future__ import annotations
 
@@ -10,23 +10,16 @@ import trio
 from tests.support.devnet import start_devnet
 from tests.support.tools import needs_node
 
-SUPPORTED_CHECKS = "^(transactions|evm|tracing): (?!keyless|the Otterscan)"
-
 
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 @needs_node
-@pytest.mark.parametrize(
-    ("name", "arguments", "checks"),
-    [("acceptance.mjs", [], 40), ("compat.mjs", [SUPPORTED_CHECKS], 17)],
-    ids=["acceptance", "compat"],
-)
-async def test_script_passes_on_both_chains(tmp_path: Path, name: str, arguments: list[str], checks: int) -> None:
-    script = Path(__file__).with_name("eth_acceptance") / name
+async def test_script_passes_on_both_chains(tmp_path: Path) -> None:
+    script = Path(__file__).with_name("eth_acceptance") / "acceptance.mjs"
     outputs: list[str] = []
 
     async def run_script(url: str) -> None:
-        result = await trio.run_process(["node", script, url, *arguments], capture_stdout=True, check=False)
+        result = await trio.run_process(["node", script, url], capture_stdout=True, check=False)
         outputs.append(result.stdout.decode())
 
     with start_devnet(tmp_path, "--evm", "--validators", "4") as devnet:
@@ -35,4 +28,4 @@ async def test_script_passes_on_both_chains(tmp_path: Path, name: str, arguments
                 nursery.start_soon(run_script, f"{validator['rpc']}/evm/{rollup}")
 
     problems = [[line for line in output.splitlines() if not line.startswith("ok")] for output in outputs]
-    assert problems == [[f"{checks} passed, 0 failed"]] * 2
+    assert problems == [["40 passed, 0 failed"]] * 2

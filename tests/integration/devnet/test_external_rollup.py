@@ -1,4 +1,4 @@
-"""A devnet with an external rollup, whose executor runs in a separate process."""
+"""A devnet with an external rollup, whose executor runs in a separate node."""
 
 from __future__ import annotations
 
@@ -19,8 +19,9 @@ from examples.markets.solver_server import SolverServer
 from examples.route import trade
 from examples.session import ExampleSession
 from sequencer.sdk import Account, Client
+from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
-from tests.support.devnet import DevnetProcess, start_devnet
+from tests.support.devnet import DevnetProcess, run_json, start_devnet
 
 pytestmark = pytest.mark.slow
 
@@ -65,7 +66,8 @@ def test_executor_attests_bundles_and_retains_its_state_across_a_restart(tmp_pat
 
 async def exit_through_a_solver(url: str) -> list[int]:
     """Sell gold on delta to a solver that pays on alpha, and return the changes to the trader's two balances."""
-    source, target = Holding("delta", "gold"), Holding("alpha", "gold")
+    source = Holding("delta", "gold")
+    target = Holding("alpha", "gold")
     async with Client(url) as client, trio.open_nursery() as nursery:
         genesis = await client.fetch_genesis()
         accounts = {each.name: Account(each.seed) for each in await client.get_dev_accounts()}
@@ -80,29 +82,22 @@ async def exit_through_a_solver(url: str) -> list[int]:
 
 
 def test_examples_and_a_fast_exit_pass_with_an_external_rollup(tmp_path: Path) -> None:
-    with start_devnet(tmp_path, "--validators", "1", "--rollups", "alpha,beta,delta:executors=1") as devnet:
+    with Devnet(1, "alpha,beta,delta:executors=1", profile="development", time="virtual", seed=1) as devnet:
         executor = devnet.ready["executors"][0]["rpc"]
-        swapped = devnet.run_json("example", "external_swap", "--rpc", executor)
+        swapped = run_json(devnet, "example", "external_swap", "--rpc", executor)
         assert (swapped["passed"], swapped["rollup"], swapped["swapped"]) == (True, "delta", "COMMIT")
-        guarded = devnet.run_json("example", "guard")
+        guarded = run_json(devnet, "example", "guard")
         assert guarded["passed"]
         assert guarded["aborted"].startswith("ABORT NO:delta:BELOW_MINIMUM")
         assert trio.run(exit_through_a_solver, executor) == [-1_000, 990]
-        devnet.stop(signal.SIGINT)
 
 
 def test_A23_data_leg_that_an_executor_decided_is_served_from_disk_at_the_decision_height(tmp_path: Path) -> None:
-    home = ("--home", str(tmp_path / "net"))
     legs = [
         {"rollup": "feed", "signer": "alice", "entries": ["0xabcd"]},
         {"rollup": "delta", "signer": "alice", "operations": []},
     ]
     (tmp_path / "draft.json").write_text(json.dumps({"payer": "alice", "legs": legs}))
-    with start_devnet(tmp_path, "--validators", "1", "--rollups", "feed:data,delta:executors=1", *home) as first:
-        joint = first.run_json("bundle", "send", str(tmp_path / "draft.json"))
-        assert joint["status"] == "committed"
-        last = first.run_json("bundle", "publish", "feed", "hello")
-        first.stop(signal.SIGINT)
 
     async def read(url: str) -> list[tuple[bytes, ...]]:
         async with Client(url) as client:
@@ -111,6 +106,9 @@ def test_A23_data_leg_that_an_executor_decided_is_served_from_disk_at_the_decisi
                 blocks = [await anext(stream) for _ in range(joint["height"], last["height"])]
         return [publication.entries for block in blocks for publication in block.publications]
 
-    with start_devnet(tmp_path, *home) as second:
-        assert trio.run(read, second.ready["rpc"]) == [(b"\xab\xcd",), (b"hello",)]
-        second.stop(signal.SIGINT)
+    with Devnet(1, "feed:data,delta:executors=1", profile="development", time="virtual", seed=1) as devnet:
+        joint = run_json(devnet, "bundle", "send", str(tmp_path / "draft.json"))
+        assert joint["status"] == "committed"
+        last = run_json(devnet, "bundle", "publish", "feed", "hello")
+        devnet.restart("val0")
+        assert trio.run(read, devnet.ready["rpc"]) == [(b"\xab\xcd",), (b"hello",)]

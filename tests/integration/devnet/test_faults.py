@@ -1,4 +1,7 @@
-"""Each fault verb has its effect on real node processes, and the control server refuses web pages."""
+"""Each fault verb has its effect on real node processes, and the control server refuses web pages.
+
+`test_fault_scripts.py` covers disk errors and two-way partitions on real processes.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +51,8 @@ def count_peers(devnet: Devnet) -> list[int]:
 
 
 def test_killed_node_stays_dead_until_it_is_restarted(pair: Devnet) -> None:
-    pid, height = pair.get_pid("val0"), pair.get_height("val0")
+    pid = pair.get_pid("val0")
+    height = pair.get_height("val0")
     pair.kill("val0")
     assert not psutil.pid_exists(pid)
     assert not pair.is_responding("val0")
@@ -91,15 +95,6 @@ def test_network_fault_keeps_blocks_from_a_follower_until_healed(
     assert pair.get_height("full0") <= height + 1  # The validator may have sent a block before it executed it.
     pair.heal()
     pair.wait_for_height(["full0"], height + LAG_BLOCKS)
-
-
-def test_disk_errors_stop_a_node_until_healed(pair: Devnet) -> None:
-    height = pair.get_height("val0")
-    pair.disk_errors("val0")
-    wait_until(lambda: pair.states["val0"] == "dead", MAX_SECONDS, "val0 to stop")
-    assert "Input/output error" in pair.get_output_path("val0").read_text()
-    pair.heal()
-    pair.wait_for_height(["val0"], height + 3)
 
 
 def test_command_injects_a_fault_and_the_devnet_prints_it(pair: Devnet, capsys: pytest.CaptureFixture[str]) -> None:
@@ -145,14 +140,16 @@ def test_invalid_call_names_the_field(pair: Devnet, method: str, parameters: dic
 def test_cross_origin_non_json_or_oversized_request_is_refused(
     pair: Devnet, headers: dict[str, str], padding: int, status: int
 ) -> None:
-    url, body = f"{pair.ready['control']}/control", json.dumps(KILL) + " " * padding
+    url = f"{pair.ready['control']}/control"
+    body = json.dumps(KILL) + " " * padding
     response = httpx.post(url, content=body, headers={"content-type": "application/json", **headers}, trust_env=False)
     assert response.status_code == status
     assert pair.states["val0"] == "running"
 
 
 def test_same_origin_request_is_served_on_loopback_and_nodes_have_no_fault_methods(pair: Devnet) -> None:
-    origin, call = pair.ready["control"], {**KILL, "method": "fault_list", "params": {}}
+    origin = pair.ready["control"]
+    call = {**KILL, "method": "fault_list", "params": {}}
     assert origin.startswith("http://127.0.0.1:")
     response = httpx.post(f"{origin}/control", json=call, headers={"origin": origin}, trust_env=False)
     assert [node["role"] for node in response.json()["result"]["nodes"]] == ["validator", "full_node"]
@@ -160,7 +157,7 @@ def test_same_origin_request_is_served_on_loopback_and_nodes_have_no_fault_metho
         pair.call("val0", "fault_list")
 
 
-@pytest.mark.devnet(rollups="alpha")
+@pytest.mark.devnet(rollups="alpha", time="virtual", seed=1)
 def test_partition_stalls_the_chain_across_a_restart_until_healed(devnet: Devnet) -> None:
     wait_until(lambda: count_peers(devnet) == [3] * 4, MAX_SECONDS, "all connections")
     devnet.partition(["val0", "val1"], ["val2", "val3"])
@@ -187,7 +184,7 @@ def test_pytest_plugin_loads_nothing_else() -> None:
 
 
 def test_added_full_node_serves_as_the_seed_of_another() -> None:
-    with Devnet(validators=1, rollups="alpha") as devnet:
+    with Devnet(validators=1, rollups="alpha", time="virtual", seed=1) as devnet:
         devnet.add_full_node("first", find_free_addresses(1)[0].port)
         devnet.add_full_node("second", find_free_addresses(1)[0].port, seeds=["first"])
         devnet.wait_until_synced("second", ["val0"], 90)
@@ -208,4 +205,5 @@ def test_added_nodes_are_supervised_and_take_every_fault() -> None:
             with pytest.raises(DevnetError, match="node: "):
                 devnet.control("node_add", node=name)
         pids = [devnet.get_pid(name) for name in ("late", "new")]
+        devnet.pause("new")  # The devnet must still shut down cleanly.
     assert not any(map(psutil.pid_exists, pids))

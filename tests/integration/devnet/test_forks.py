@@ -59,7 +59,8 @@ from tests.support.tools import TOOL_PATH, make_empty_cache, needs_engine, needs
 
 pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
 STORE, READER, HASHES, POINTER, HOLDER = (f"0x{digit * 40}" for digit in "abcde")
-MULTICALL, PREDEPLOY = to_hex(MULTICALL_ADDRESS), to_hex(min(SUPERCHAIN_PREDEPLOYS))
+MULTICALL = to_hex(MULTICALL_ADDRESS)
+PREDEPLOY = to_hex(min(SUPERCHAIN_PREDEPLOYS))
 ARGUMENT = apply(0x35, 0)
 CODES = {
     # Returns slot 0, and replaces it with the argument.
@@ -164,7 +165,8 @@ def b(a: Chain, upstreams: list[Chain]) -> Chain:
 
 
 def test_cold_swap_equals_that_of_anvil_and_a_warm_one_makes_no_request(a: Chain) -> None:
-    receipt, calls = a.exchange.swap(a.url), list(a.proxy.calls)
+    receipt = a.exchange.swap(a.url)
+    calls = list(a.proxy.calls)
     assert (receipt["status"], len(receipt["logs"])) == ("0x1", 4)
     assert a.exchange.swap(a.url)["status"] == "0x1"
     assert a.proxy.calls == calls == list(dict.fromkeys(calls))
@@ -223,7 +225,8 @@ def test_history_joins_the_upstream_at_the_pin(network: Devnet, a: Chain) -> Non
     assert ask(a.url, "eth_getTransactionReceipt", later["transactionHash"]) is None
     assert ask(a.url, "eth_getBlockByHash", later["blockHash"], False) is None
     query = {"fromBlock": hex(a.pin - 1), "address": a.exchange.tokens[0]}
-    watched, swap = ask(a.url, "eth_newFilter", query), a.exchange.swap(a.url)
+    watched = ask(a.url, "eth_newFilter", query)
+    swap = a.exchange.swap(a.url)
     assert [int(log["blockNumber"], 16) - a.pin for log in ask(a.url, "eth_getLogs", query)] == [-1, 0, 1]
     assert ask(a.url, "eth_getFilterChanges", watched) == swap["logs"][:1]
     trace = ask(a.url, "debug_traceTransaction", swap["transactionHash"], {"tracer": "callTracer"})
@@ -238,7 +241,8 @@ def test_history_joins_the_upstream_at_the_pin(network: Devnet, a: Chain) -> Non
     ("method", "fault"), [("eth_getBalance", "0x"), ("eth_getCode", "none"), ("eth_getBlockReceipts", None)]
 )
 def test_null_or_malformed_history_is_requested_again(a: Chain, method: str, fault: str | None) -> None:
-    parameters, answers = [hex(a.pin)] if "Block" in method else [STORE, hex(a.pin - 1)], iter([{"result": fault}])
+    parameters = [hex(a.pin)] if "Block" in method else [STORE, hex(a.pin - 1)]
+    answers = iter([{"result": fault}])
     a.proxy.intercept = lambda call: next(answers, None) if call["method"] == method else None
     assert ask(a.url, method, *parameters) == ask(a.proxy.target, method, *parameters)
     assert ask(a.url, "eth_getTransactionByBlockNumberAndIndex", hex(a.pin), "0x9") is None
@@ -289,7 +293,8 @@ async def test_encrypted_bundle_of_an_upstream_account_reads_cold_values(network
 
 
 def test_500_random_transactions_have_the_results_of_anvil(a: Chain) -> None:
-    key, transactions = UPSTREAM_KEYS[0], []
+    key = UPSTREAM_KEYS[0]
+    transactions = []
     for nonce in range(500):
         random = (generator := Generator(1_000 + nonce)).random
         call = bytes.fromhex(random.choice(list(RANDOM_CODES))[2:]), random.randbytes(68)
@@ -299,7 +304,8 @@ def test_500_random_transactions_have_the_results_of_anvil(a: Chain) -> None:
         transactions.append(sign_transaction(Transaction(to=to, data=data, gas=gas, value=nonce % 2, **fields), key))
     hashes = [[to_hex(each.hash)] for each in transactions]
     with run_anvil(a.list_anvil_options()) as anvil:
-        urls, slots = (a.url, anvil.url), dict[str, set[str]]()
+        urls = (a.url, anvil.url)
+        slots = dict[str, set[str]]()
         for url in urls:
             ask(url, "evm_setAutomine", False)
             ask(url, "anvil_setCoinbase", HOLDER)
@@ -351,7 +357,9 @@ def read_agreed_copy(network: Devnet, digest: str) -> int:
 
 
 def test_A56_validators_agree_although_each_gets_another_value(network: Devnet, a: Chain) -> None:
-    digest, values, barrier = prepare_miss(a, 101), count(5), threading.Barrier(4, timeout=MAX_SECONDS)
+    digest = prepare_miss(a, 101)
+    values = count(5)
+    barrier = threading.Barrier(4, timeout=MAX_SECONDS)
 
     def lie(call: Json) -> Json | None:
         if call["method"] != "eth_getStorageAt":
@@ -369,7 +377,9 @@ def test_A56_ordered_transaction_outlasts_an_outage(network: Devnet, a: Chain, i
     def get_status() -> Any:
         return network.call("val0", "seq_status", MAX_SECONDS)
 
-    bought, digest = a.count_bought(), prepare_miss(a, slot := 102 + is_killed)
+    bought = a.count_bought()
+    slot = 103 if is_killed else 102
+    digest = prepare_miss(a, slot)
     a.proxy.intercept = lambda call: 503
     with suppress(CallError):
         call_batch(a.url, "evm_mine", [[]], 2)
@@ -388,7 +398,8 @@ def test_A56_ordered_transaction_outlasts_an_outage(network: Devnet, a: Chain, i
 def test_killed_devnet_resumes_without_its_provider_but_not_without_its_cache(
     tmp_path: Path, upstreams: list[Chain]
 ) -> None:
-    (proxy, exchange, _, _), home = upstreams[1], f"--home={tmp_path / 'home'}"
+    proxy, exchange, _, _ = upstreams[1]
+    home = f"--home={tmp_path / 'home'}"
     with (
         run_proxy(proxy.target) as old,
         start_devnet(tmp_path, home, "--validators=1", "--rollups=a:evm", f"--fork=a={old.url}") as devnet,

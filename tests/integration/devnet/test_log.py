@@ -15,7 +15,8 @@ from sequencer.testing.devnet.api import Devnet, wait_until
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.slow
-CONTRACT, REVERTING = "0x" + "c0" * 20, "0x" + "c1" * 20
+CONTRACT = "0x" + "c0" * 20
+REVERTING = "0x" + "c1" * 20
 
 
 def invoke(address: bytes, signature: str, *arguments: object) -> bytes:
@@ -35,7 +36,8 @@ def test_console_output_appears_once_and_a_temporary_devnet_still_has_disk_fault
         rpc.call_batch(near, "eth_estimateGas", [[{"to": CONTRACT}], [{"to": REVERTING}]], COMMAND_TIMEOUT_SECONDS)
         sent = rpc.call(near, "eth_sendTransaction", {"to": CONTRACT})
         failed = rpc.call(near, "eth_sendTransaction", {"to": REVERTING, "gas": hex(500_000)})
-        last, log = rpc.call(far, "eth_sendTransaction", {"to": REVERTING}), devnet.directory / "devnet.log"
+        last = rpc.call(far, "eth_sendTransaction", {"to": REVERTING})
+        log = devnet.directory / "devnet.log"
         wait_until(lambda: last in log.read_text(), COMMAND_TIMEOUT_SECONDS, "the last transaction in the log")
         sources = re.findall(r"evm-a  (\w+).*\n +near 1\n +\[evm-b\] far\n", log.read_text())
         assert sorted(sources) == sorted(["eth_call", "eth_estimateGas", sent, failed])

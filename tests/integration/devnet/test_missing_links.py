@@ -1,8 +1,8 @@
-"""Real nodes keep serving their clients while links between them stay broken (F7-F9)."""
+"""Whole nodes keep serving their clients while links between them stay broken (F7-F9)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 import pytest
 
@@ -10,22 +10,13 @@ from sequencer.cli.main import main
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.devnet(rollups="alpha", full_nodes=1, profile="public", time="virtual", seed=1),
+]
 
 MAX_SECONDS = 90
 TRANSFER = ("account", "send", "--from", "alice", "--to", "bob", "--amount", "1")
-
-
-@pytest.fixture(scope="module")
-def shared_devnet() -> Iterator[Devnet]:
-    with Devnet(validators=4, rollups="alpha", full_nodes=1) as devnet:
-        yield devnet
-
-
-@pytest.fixture
-def devnet(shared_devnet: Devnet) -> Devnet:
-    shared_devnet.heal()
-    return shared_devnet
 
 
 def break_links(devnet: Devnet, node: str, others: Sequence[str]) -> None:

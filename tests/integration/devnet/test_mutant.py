@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.devnet import start_devnet
+from sequencer.testing import Devnet
+from tests.support.devnet import run_cli
 
 pytestmark = pytest.mark.slow
 
@@ -21,9 +22,7 @@ def test_mutant_keeps_half_of_an_aborted_bundle(tmp_path: Path) -> None:
     ]
     draft = tmp_path / "draft.json"
     draft.write_text(json.dumps({"payer": "alice", "legs": legs}))
-    options = ("--validators", "1", "--rollups", "alpha,beta", "--mutant", "abort_skips_a_rollup")
-    with start_devnet(tmp_path, *options) as devnet:
-        result = devnet.run("bundle", "send", str(draft), "--json")
+    with Devnet(1, "alpha,beta", options=["--mutant", "abort_skips_a_rollup"], time="virtual", seed=1) as devnet:
+        result = run_cli(devnet, "bundle", "send", str(draft), "--json")
         assert json.loads(result.stdout)["status"] == "aborted"
-        url = devnet.ready["validators"][0]["rpc"]
-        assert devnet.call(url, "seq_getState", rollup="alpha", key="kv/half")["value"] == "1"
+        assert devnet.call("val0", "seq_getState", rollup="alpha", key="kv/half")["value"] == "1"

@@ -162,7 +162,8 @@ def test_encrypted_bundle_commits_through_a_full_node_while_a_validator_is_stopp
     devnet: DevnetProcess, tmp_path: Path
 ) -> None:
     (file := tmp_path / "bundle.json").write_text(EXAMPLE_DRAFT)
-    faults, url = Devnet.attach(devnet.ready_file), devnet.ready["full_nodes"][0]["rpc"]
+    faults = Devnet.attach(devnet.ready_file)
+    url = devnet.ready["full_nodes"][0]["rpc"]
     faults.pause("val3")
     try:
         result = devnet.run_json("bundle", "send", str(file), "--encrypt", "--rpc", url)

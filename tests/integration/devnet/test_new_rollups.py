@@ -13,7 +13,7 @@ import pytest
 
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
-from sequencer.node.executor.geth import GETH_VERSION
+from sequencer.node.executor.geth.connection import GETH_VERSION
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, SyncClient, operation
@@ -26,7 +26,8 @@ from tests.support.tools import needs_foundry
 
 pytestmark = pytest.mark.slow
 
-KEY, RECIPIENT = derive_key(0), b"\x77" * 20
+KEY = derive_key(0)
+RECIPIENT = b"\x77" * 20
 MAX_ATTEMPTS = 200
 OPTIONS = (
     *("--validators", "1", "--rollups", "alpha", "--epoch-seconds", "2", "--param", "idle_ms=100"),
@@ -161,7 +162,8 @@ def test_A53_rollups_register_and_get_a_new_executor_after_pruning(tmp_path: Pat
         assert proof is not None
         with SyncClient(successor, genesis) as light:
             wait_for_height(light, client.get_status().height)
-            receipt, names = light.verify_receipt(proof, bundle_id), light.sync_rollups()
+            receipt = light.verify_receipt(proof, bundle_id)
+            names = light.sync_rollups()
         assert [names.get_rollup(each).name for each in receipt.rollups] == ["ledger", "alpha", "news"]
 
 

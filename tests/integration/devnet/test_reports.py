@@ -40,7 +40,9 @@ def run_python(directory: Path, *arguments: str) -> subprocess.CompletedProcess[
 
 
 def test_violation_keeps_the_logs_and_names_the_node_the_bundle_and_the_faults(failures: Path) -> None:
-    devnet = Devnet(validators=1, rollups="alpha,beta", options=["--mutant", "abort_skips_a_rollup"])
+    devnet = Devnet(
+        validators=1, rollups="alpha,beta", options=["--mutant", "abort_skips_a_rollup"], time="virtual", seed=1
+    )
     with pytest.raises(ViolationError) as raised, devnet, Checker(devnet) as checker:  # noqa: PT012
         devnet.delay("val0", 7)
         while not checker.violations:
@@ -53,7 +55,7 @@ def test_violation_keeps_the_logs_and_names_the_node_the_bundle_and_the_faults(f
 
 
 def test_fixture_keeps_the_devnet_of_a_failed_test_and_of_no_other(tmp_path: Path, failures: Path) -> None:
-    marker = 'import pytest\npytestmark = pytest.mark.devnet(validators=1, rollups="alpha")\n'
+    marker = 'import pytest\npytestmark = pytest.mark.devnet(validators=1, rollups="alpha", time="virtual", seed=1)\n'
     tests = "def test_passes(devnet): pass\ndef test_fails(devnet): pytest.fail('<b>')\n"
     (tmp_path / "test_user.py").write_text(marker + tests)
     output = run_python(tmp_path, "-m", "pytest", "-q").stdout

@@ -42,7 +42,8 @@ def test_killed_parent_leaves_no_orphan_even_if_a_node_is_paused(tmp_path: Path)
 
 def test_devnet_stops_when_the_script_that_started_it_is_killed(tmp_path: Path) -> None:
     script = "from sequencer.testing import Devnet\nwith Devnet(1, 'alpha'):\n print(flush=True)\n input()"
-    command, environment = [sys.executable, "-c", script], {**os.environ, "TMPDIR": str(tmp_path)}
+    command = [sys.executable, "-c", script]
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment) as parent:
         assert parent.stdout is not None
         parent.stdout.readline()

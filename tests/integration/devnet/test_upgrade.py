@@ -19,7 +19,7 @@ from tests.support.devnet import start_devnet
 @pytest.mark.slow
 def test_upgraded_devnet_publishes_its_new_genesis_and_admits_a_new_node(capsys: pytest.CaptureFixture[str]) -> None:
     run = JsonCli(capsys)
-    with Devnet(validators=1, rollups="alpha", options=["--param", "epoch_ms=1000"]) as devnet:
+    with Devnet(validators=1, rollups="alpha", options=["--param", "epoch_ms=1000"], time="virtual", seed=1) as devnet:
         genesis = Path(devnet.ready["genesis"])
         plan = devnet.directory / "plan.toml"
         last_epoch = run("status", "--rpc", devnet.ready["rpc"])["epoch"] + 4

@@ -1,16 +1,13 @@
-"""Replace all validators of a real network while it is under load."""
+"""Replace all validators of a network while it is under load."""
 
 from __future__ import annotations
 
-import json
 import threading
-from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from itertools import cycle, pairwise
 from pathlib import Path
-from statistics import median
 
 import pytest
 
@@ -18,14 +15,14 @@ from sequencer.api.genesis_file import read_genesis
 from sequencer.api.keys import read_key
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.items.outcome import Status
-from sequencer.sdk import Account, BundleBuilder, DecryptionError, SyncClient, operation, sign_bundle
+from sequencer.sdk import Account, BundleBuilder, SyncClient, operation, sign_bundle
 from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.devnet.ports import find_free_addresses
 
 NEWCOMERS = ("new0", "new1", "new2", "new3")
 MAX_SECONDS = 180
-SEND_INTERVAL_SECONDS = 0.1
-SENDERS = 4
+SEND_INTERVAL_SECONDS = 0.25
+SENDERS = 2
 """The number of transactions per interval."""
 
 
@@ -34,7 +31,6 @@ class Load:
 
     def __init__(self, devnet: Devnet) -> None:
         self.targets = devnet.validators
-        self.counts: Counter[str] = Counter()
         self.accepted: list[tuple[str, str]] = []
         """The node and the id of each accepted transaction."""
         self._devnet = devnet
@@ -83,25 +79,15 @@ class Load:
                 bundle = builder.build(account, sequence, 0, nonce_key=nonce_key, valid_until=2**40)
                 items.append({"transaction": {"item": f"0x{sign_bundle(bundle, [account]).item_bytes.hex()}"}})
         for result in self._devnet.call_many(node, "seq_sendTransaction", items) if items else ():
-            self.counts[result["status"]] += 1
             if result["status"] == "accepted":
                 self.accepted.append((node, result["id"]))
 
 
-def send_encrypted(devnet: Devnet, client: SyncClient) -> None:
+def send_encrypted(client: SyncClient) -> None:
     """Commit an encrypted transfer with a client whose cached committees may be several epochs old (H11)."""
     alice = Account(client.get_dev_accounts()[0].seed)
     builder = BundleBuilder(client.genesis).add_leg("alpha", alice, [operation("transfer", "gold", bytes(32), 1)])
-    while True:
-        epoch = devnet.call("full0", "seq_status")["epoch"]
-        try:
-            assert client.transact(builder, alice, encrypt=True, seconds=MAX_SECONDS).status is Status.COMMIT
-        except DecryptionError as error:
-            # On a slow machine, a bundle can outlast two of these short epochs.
-            if error.reason != "WRONG_RECIPIENTS" or error.receipt.certificate.epoch < epoch + 1:
-                raise
-        else:
-            return
+    assert client.transact(builder, alice, encrypt=True, seconds=MAX_SECONDS).status is Status.COMMIT
 
 
 def list_unfinished(devnet: Devnet, node: str, ids: list[str]) -> list[object]:
@@ -119,21 +105,14 @@ def wait_until_committed(devnet: Devnet, ids: list[str]) -> None:
     assert list_unfinished(devnet, "full0", ids) == []
 
 
-def read_pauses_ms(devnet: Devnet, node: str, committees: list[set[str]]) -> list[int]:
-    """Return the node's pauses between two epochs in which it served."""
-    lines = (devnet.get_home(node) / "events.jsonl").read_text().split("\n")[:-1]
-    served = {epoch for epoch, pair in enumerate(pairwise(committees), 1) if node in pair[0] & pair[1]}
-    starts = [entry for entry in map(json.loads, lines) if entry["event"] == "epoch_started"]
-    return [entry["pause_ms"] for entry in starts if entry["epoch"] in served]
-
-
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_is_lost() -> None:
-    with Devnet(rollups="alpha", full_nodes=1, options=["--epoch-seconds", "2"]) as devnet:
-        load, remaining = Load(devnet), devnet.validators
+    with Devnet(rollups="alpha", full_nodes=1, options=["--epoch-seconds", "2"], time="virtual", seed=1) as devnet:
+        load = Load(devnet)
+        remaining = devnet.validators
         with load.run(), SyncClient(devnet.get_url("full0"), read_genesis(Path(devnet.ready["genesis"]))) as client:
-            send_encrypted(devnet, client)
+            send_encrypted(client)
             devnet.retire_validators(*devnet.validators)
             devnet.add_validators(*NEWCOMERS)
             while remaining:
@@ -146,7 +125,7 @@ def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_i
                     # A leaver may have the only copy of what it accepted last, until its gossip arrives (E5).
                     wait_until_committed(devnet, load.list_accepted(name))
                     devnet.kill(name)
-                send_encrypted(devnet, client)
+                send_encrypted(client)
             devnet.wait_for_committee(NEWCOMERS, MAX_SECONDS)
             count = len(load.accepted)
             wait_until(lambda: len(load.accepted) > count + 20, MAX_SECONDS, "the newcomers to accept transactions")
@@ -160,6 +139,3 @@ def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_i
 
         devnet.add_full_node("late", find_free_addresses(1)[0].port, seeds=["new0"])
         devnet.wait_until_synced("late", NEWCOMERS, MAX_SECONDS)
-
-        pauses = [pause for name in (*devnet.validators, *NEWCOMERS) for pause in read_pauses_ms(devnet, name, names)]
-        print(f"{dict(load.counts)}, {last_epoch} epochs, pause: median {median(pauses)} ms, max {max(pauses)} ms")

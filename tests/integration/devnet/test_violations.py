@@ -59,7 +59,9 @@ def test_diverged_nodes_are_reported_with_the_key_and_both_values(
 
 @pytest.mark.parametrize("event", ["error", "SIGTERM", "teardown"])
 def test_violation_comes_before_a_later_event(event: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    devnet = Devnet(1, "alpha,beta", options=["--mutant", "abort_skips_a_rollup"])
+    seed = None if event == "SIGTERM" else 1
+    options = ["--mutant", "abort_skips_a_rollup"]
+    devnet = Devnet(1, "alpha,beta", options=options, time="real" if seed is None else "virtual", seed=seed)
     with (  # noqa: PT012
         pytest.raises(ViolationError, match=r"^(Atomicity|Conservation)") as raised,
         devnet,

@@ -18,7 +18,7 @@ from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, FOREVER
 async def decide(node: EthNode, raws: list[bytes], **options: object) -> Any:
     """Send a bundle, wait for its proof, and return its report."""
     sent = await node.call("seq_sendRawBundle", {"txs": raws, "validUntil": FOREVER, **options}, path="/")
-    async with node.cluster.nodes[node.name].client as client:
+    async with node.homes.client(node.name) as client:
         await client.wait_for_final(keccak(raws[-1]))
     return await node.call("seq_getRawBundle", sent["bundleHash"])
 
@@ -52,8 +52,8 @@ async def test_abort_is_explained_and_proven_after_a_restart(node: EthNode, tmp_
         assert [leg["status"] for leg in legs] == ["succeeded", "failed", "skipped"]
         assert (legs[1]["error"], legs[1]["revertData"]) == ("execution reverted: no way", "0x" + NO_WAY.hex())
 
-    await node.cluster.kill()
-    await node.cluster.start()
+    await node.homes.kill()
+    await node.homes.start()
 
     assert await node.call("seq_getRawBundle", hashes[2]) == report
     receipt = await node.call("eth_getTransactionReceipt", hashes[0])
@@ -65,7 +65,7 @@ async def test_abort_is_explained_and_proven_after_a_restart(node: EthNode, tmp_
     for digest in (trace["id"], hashes[1], receipt["blockHash"]):
         assert await node.call("seq_findIds", digest[:11], path="/") == [digest]
     assert all(text in steps for text in ("no way", *hashes))
-    verifier = OfflineVerifier(node.cluster.genesis, None, None, None, allow_unbonded=False)
+    verifier = OfflineVerifier(node.homes.genesis, None, None, None, allow_unbonded=False)
     verify_response(proof := bytes.fromhex(trace["proof"][2:]), {"kind": "outcome", "id": hashes[1]}, verifier.light)
     (path := tmp_path / "receipt").write_bytes(proof)
     (verified,) = verify_path(path, verifier, None)

@@ -31,10 +31,12 @@ async def test_tree_links_messages_across_chains_and_decodes_errors(
     node: EthNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     arguments = encode_call("(string,string,address,uint256,uint256[])", "Gold", "GLD", ALICE, 100, [CHAIN_A, CHAIN_B])
-    initcode, make = load_contract("BridgedToken").bytecode + arguments, node.wallet.make
+    initcode = load_contract("BridgedToken").bytecode + arguments
+    make = node.wallet.make
     for chain_id in (CHAIN_A, CHAIN_B):
         await node.transact(make(chain_id, to=CREATE2_DEPLOYER, data=bytes(32) + initcode, gas=2_000_000))
-    token, reverter = compute_create2_address(bytes(32), initcode), await node.deploy(REVERTER, CHAIN_B)
+    token = compute_create2_address(bytes(32), initcode)
+    reverter = await node.deploy(REVERTER, CHAIN_B)
     (tmp_path / "out" / "Sale.sol").mkdir(parents=True)
     (tmp_path / "out" / "Sale.sol" / "Sale.json").write_text(json.dumps({"abi": [TOO_LATE]}))
     (tmp_path / "out" / "other.json").write_text("[1]")
@@ -94,7 +96,8 @@ def test_errors_and_logs_are_decoded_or_left_in_hex() -> None:
     assert "overflow" in decoder.describe_error(encode_call("Panic(uint256)", 0x11))
     truncated = encode_call("TooLate(uint256)", 5)[:9]
     assert to_hex(truncated) in decoder.describe_error(truncated)
-    topics, data = [keccak(b"Set(string,bool[])"), keccak(b"a")], encode_call("(bool[])", [True])
+    topics = [keccak(b"Set(string,bool[])"), keccak(b"a")]
+    data = encode_call("(bool[])", [True])
     assert decoder.describe_log(topics, data) == f"Set(key: {to_hex(topics[1])}, [true])"
     assert to_hex(topics[0]) in decoder.describe_log(topics[:1], data)
 

@@ -18,22 +18,24 @@ from sequencer.node.home.home import change_setting
 from sequencer.node.rpc.eth import objects
 from sequencer.protocol.ethereum.transaction import LEGACY
 from sequencer.sdk.abi import encode_call
+from sequencer.testing.devnet.virtual.world import World
 from tests.integration.eth.conftest import LOGGER, REVERTER, ROLLUPS, EthNode
 from tests.support.core.evm import ALICE, BOB, sign
-from tests.support.node_cluster import NAMES, NodeCluster
+from tests.support.homes import NAMES, Homes
+from tests.support.node_calls import get_commitments, get_height, wait_for_height
 
 B = "/evm/evm-b"
 OUTSIDER = bytes([9]) * 20
 
 
-async def start(nursery: trio.Nursery, home: Path, http: httpx.AsyncClient, names: tuple[str, ...]) -> EthNode:
-    await (cluster := NodeCluster(home, nursery, names, rollups=ROLLUPS, is_development=True)).start()
-    return EthNode(cluster, http)
+async def start(world: World, home: Path, http: httpx.AsyncClient, names: tuple[str, ...]) -> EthNode:
+    await (homes := Homes(home, world, names, rollups=ROLLUPS, is_development=True)).start()
+    return EthNode(homes, http)
 
 
 @pytest.fixture
-async def devnet(nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
-    return await start(nursery, tmp_path, http, ("val0",))
+async def devnet(world: World, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
+    return await start(world, tmp_path, http, ("val0",))
 
 
 async def send(node: EthNode, path: str = "/evm/evm-a", /, **fields: object) -> Any:
@@ -46,12 +48,12 @@ async def get_head(node: EthNode, path: str = "/evm/evm-a") -> Any:
 
 
 async def test_archive_never_serves_the_state_of_a_reverted_block(
-    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+    world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, is_development=True)
-    change_setting(cluster.get_home("val0"), "storage.archive", "true")
-    await cluster.start()
-    node = EthNode(cluster, http)
+    homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, is_development=True)
+    change_setting(homes.get_home("val0"), "storage.archive", "true")
+    await homes.start()
+    node = EthNode(homes, http)
     for value in map(hex, range(1, 5)):
         snapshot = await node.call("evm_snapshot")
         receipt = await send(node, to=OUTSIDER, value=value)
@@ -105,7 +107,8 @@ async def test_edits_are_readable_at_once_and_a_later_block_replays_on_them(devn
 
 async def test_revert_hides_later_blocks_and_lets_filters_see_their_replacements(devnet: EthNode) -> None:
     await devnet.call("anvil_setCode", BOB, LOGGER)
-    snapshot, watch = await devnet.call("evm_snapshot"), await devnet.call("eth_newFilter", {})
+    snapshot = await devnet.call("evm_snapshot")
+    watch = await devnet.call("eth_newFilter", {})
     first, second = [await send(devnet, data=bytes([number]) * 32) for number in (1, 2)]
     await send(devnet, B)
     assert len(await devnet.call("eth_getFilterChanges", watch)) == 2
@@ -127,7 +130,8 @@ async def test_revert_hides_later_blocks_and_lets_filters_see_their_replacements
 
 
 async def test_filter_continues_from_the_lowest_of_several_reverts_between_two_polls(devnet: EthNode) -> None:
-    snapshot, watch = await devnet.call("evm_snapshot"), await devnet.call("eth_newBlockFilter")
+    snapshot = await devnet.call("evm_snapshot")
+    watch = await devnet.call("eth_newBlockFilter")
     await devnet.call("anvil_mine", "0x2")
     assert len(await devnet.call("eth_getFilterChanges", watch)) == 2
     await devnet.call("evm_revert", snapshot)
@@ -137,12 +141,15 @@ async def test_filter_continues_from_the_lowest_of_several_reverts_between_two_p
 
 
 async def test_reset_returns_to_block_0_and_a_dump_brings_back_the_accounts(devnet: EthNode) -> None:
-    genesis, code = await get_head(devnet), LOGGER + bytes(140_000)
+    genesis = await get_head(devnet)
+    code = LOGGER + bytes(140_000)
     for _ in range(2):
-        instance, snapshot = (await devnet.call("hardhat_metadata"))["instanceId"], await devnet.call("evm_snapshot")
+        instance = (await devnet.call("hardhat_metadata"))["instanceId"]
+        snapshot = await devnet.call("evm_snapshot")
         await devnet.call("anvil_setCode", OUTSIDER, code)
         await devnet.call("anvil_setStorageAt", OUTSIDER, "0x1", "0x5")
-        receipt, dump = await send(devnet), await devnet.call("anvil_dumpState")
+        receipt = await send(devnet)
+        dump = await devnet.call("anvil_dumpState")
         await devnet.call("anvil_reset", {"forking": {"blockNumber": None}})
         assert (await get_head(devnet), await devnet.call("eth_getCode", OUTSIDER)) == (genesis, "0x")
         assert await devnet.call("eth_getTransactionReceipt", receipt["transactionHash"]) is None
@@ -194,7 +201,7 @@ async def test_each_mined_block_has_its_own_timestamp_and_state(devnet: EthNode)
 async def test_transactions_wait_without_automine_and_share_the_mined_block(devnet: EthNode) -> None:
     await devnet.call("evm_setAutomine", False)
     hashes = [await devnet.call("eth_sendTransaction", {"to": BOB}) for _ in range(3)]
-    await devnet.cluster.wait_for_height(await devnet.cluster.get_height("val0") + 3)
+    await wait_for_height(devnet.homes, await get_height(devnet.homes, "val0") + 3)
     assert (await devnet.call("hardhat_getAutomine"), await devnet.call("eth_blockNumber")) == (False, "0x0")
     await devnet.call("evm_mine")
     head = await get_head(devnet)
@@ -238,23 +245,25 @@ async def test_unlocked_account_signs_messages_and_typed_data(devnet: EthNode) -
 
 @pytest.mark.slow
 async def test_four_validators_agree_on_concurrent_controls_and_on_a_revert_after_a_restart(
-    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+    world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
-    first = await start(nursery, tmp_path, http, NAMES)
-    cluster, nodes = first.cluster, [EthNode(first.cluster, http, name) for name in NAMES]
+    first = await start(world, tmp_path, http, NAMES)
+    homes = first.homes
+    nodes = [EthNode(first.homes, http, name) for name in NAMES]
     async with trio.open_nursery() as calls:
         for node in nodes[:2]:
             calls.start_soon(node.call, "evm_mine")
-    await cluster.wait_for_height(max([await cluster.get_height(name) for name in NAMES]))
-    snapshot, head = await first.call("evm_snapshot"), await get_head(first)
+    await wait_for_height(homes, max([await get_height(homes, name) for name in NAMES]))
+    snapshot = await first.call("evm_snapshot")
+    head = await get_head(first)
     assert head["number"] == "0x2"
     await send(first)
-    await cluster.kill(*NAMES)
-    await cluster.start()
+    await homes.kill(*NAMES)
+    await homes.start()
     assert await nodes[2].call("evm_revert", snapshot)
-    await cluster.wait_for_height(height := await cluster.get_height(nodes[2].name) + 1)
+    await wait_for_height(homes, height := await get_height(homes, nodes[2].name) + 1)
     assert [await get_head(node) for node in nodes] == [head] * 4
-    assert len({tuple(await cluster.get_commitments(name, height - 1)) for name in NAMES}) == 1
+    assert len({tuple(await get_commitments(homes, name, height - 1)) for name in NAMES}) == 1
 
 
 async def test_unlocked_account_with_code_can_send_only_while_it_is_impersonated(devnet: EthNode) -> None:

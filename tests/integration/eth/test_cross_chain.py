@@ -17,7 +17,6 @@ from sequencer.api.mnemonic import derive_key
 from sequencer.cli.commands import bundle, proof
 from sequencer.cli.common import CommandError
 from sequencer.cli.main import main
-from sequencer.cli.tracing.call_tree import TRACER
 from sequencer.node.home.home import change_setting
 from sequencer.node.rpc.eth.tracing.crossings import UNDONE_REMOTELY
 from sequencer.node.rpc.eth.tracing.parity_traces import NO_VM_TRACE
@@ -27,11 +26,13 @@ from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, SWITCH_ADDRES
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.sdk.abi import encode_call
+from sequencer.testing.devnet.virtual.world import World
 from tests.integration.eth.conftest import LOGGER, NO_WAY, REVERTER, ROLLUPS, EthNode
 from tests.integration.eth.test_bundles import decide
 from tests.integration.eth.test_traces import CALLS, COUNTER, word
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B
-from tests.support.node_cluster import NodeCluster
+from tests.support.homes import Homes
+from tests.support.waiting import sleep_between_polls
 
 B = "/evm/evm-b"
 RELAY = bytes.fromhex("365f5f375f5f365f5f61b0d35af100")
@@ -43,6 +44,7 @@ WORKER = bytes.fromhex("5f546001015f555f5fa05f5f5f5f60015f54611000015af150646001
 FAILING_RELAY = bytes.fromhex("365f5f375f5f365f5f61b0d35af1600760206103e8a15f5ffd")
 """Passes its input on to `Calls`, logs a word of untouched memory with the topic 7, and reverts."""
 WHOLE_TREE = {"tracer": "callTracer", "tracerConfig": {"allChains": True}}
+TRACER = {"tracer": "callTracer", "tracerConfig": {"withLog": True, "allChains": True}}
 
 
 def remote(target: bytes, data: bytes = b"", chain_id: int = CHAIN_B) -> dict[str, Any]:
@@ -62,7 +64,8 @@ async def read_count(node: EthNode, counter: bytes, block: str) -> int:
 
 
 async def test_calls_and_estimates_reach_the_other_chain_and_leave_nothing_there(node: EthNode) -> None:
-    counter, reverter = await node.deploy(COUNTER, CHAIN_B), await node.deploy(REVERTER, CHAIN_B)
+    counter = await node.deploy(COUNTER, CHAIN_B)
+    reverter = await node.deploy(REVERTER, CHAIN_B)
     call = {"from": ALICE, **remote(counter)}
     gas = int(await node.call("eth_estimateGas", call), 16)
     await node.wait_for_next_block()
@@ -90,14 +93,14 @@ async def test_calls_and_estimates_reach_the_other_chain_and_leave_nothing_there
 
 @pytest.mark.parametrize("is_archive", [False, True])
 async def test_old_block_sees_the_other_chain_at_its_height_or_fails_without_that_state(
-    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch, is_archive: bool
+    world: World, tmp_path: Path, http: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch, is_archive: bool
 ) -> None:
     monkeypatch.setattr("sequencer.execution.engine.history.PROOF_HEIGHTS", 32)
     monkeypatch.setattr("sequencer.execution.engine.history.PROOF_MS", 0)
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, is_development=True)
-    change_setting(cluster.get_home("val0"), "storage.archive", json.dumps(is_archive))
-    await cluster.start()
-    node = EthNode(cluster, http)
+    homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, is_development=True)
+    change_setting(homes.get_home("val0"), "storage.archive", json.dumps(is_archive))
+    await homes.start()
+    node = EthNode(homes, http)
     counter = await node.deploy(COUNTER, CHAIN_B)
     local = await node.transact(node.wallet.make())
     first = await node.transact(node.wallet.make(**remote(counter)))
@@ -166,13 +169,16 @@ async def test_log_or_call_that_halts_leaves_no_undone_log(node: EthNode) -> Non
 
 
 async def test_system_transaction_is_in_every_read_and_links_to_its_source(node: EthNode) -> None:
-    logger, on_b = await node.deploy(LOGGER, CHAIN_B), partial(node.call, path=B)
+    logger = await node.deploy(LOGGER, CHAIN_B)
+    on_b = partial(node.call, path=B)
     log_filter = await on_b("eth_newFilter", {"address": logger})
     # Storing zero changes no state, so the block of evm-b has only a log.
     source = await node.transact(node.wallet.make(**remote(logger, bytes(32))))
     (link,) = source["remoteTransactions"]
-    digest, receipt = link["hash"], await on_b("eth_getTransactionReceipt", link["hash"])
-    number, nobody = receipt["blockNumber"], to_hex(bytes(20))
+    digest = link["hash"]
+    receipt = await on_b("eth_getTransactionReceipt", link["hash"])
+    number = receipt["blockNumber"]
+    nobody = to_hex(bytes(20))
 
     assert link["chainId"] == hex(CHAIN_B)
     assert receipt["sourceTransaction"] == {"chainId": hex(CHAIN_A), "hash": source["transactionHash"]}
@@ -195,11 +201,14 @@ async def test_system_transaction_is_in_every_read_and_links_to_its_source(node:
 async def test_trace_omits_other_chains_unless_the_whole_tree_is_requested(
     node: EthNode, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    counter, relay = await node.deploy(COUNTER), await node.deploy(RELAY, CHAIN_B)
+    counter = await node.deploy(COUNTER)
+    relay = await node.deploy(RELAY, CHAIN_B)
     call = remote(relay, remote(counter, chain_id=CHAIN_A)["data"])
     simulated = await node.call("debug_traceCall", call, "pending", WHOLE_TREE)
     receipt = await node.transact(node.wallet.make(gas=300_000, **call))
-    digest, a, b = receipt["transactionHash"], hex(CHAIN_A), hex(CHAIN_B)
+    digest = receipt["transactionHash"]
+    a = hex(CHAIN_A)
+    b = hex(CHAIN_B)
     expected = [(a, to_hex(CALLS_ADDRESS)), (b, to_hex(relay)), (b, to_hex(CALLS_ADDRESS)), (a, to_hex(counter))]
 
     assert "remoteTransactions" not in receipt  # Nothing has changed on evm-b.
@@ -244,7 +253,8 @@ async def test_system_transaction_is_traced_like_the_same_call_made_on_its_chain
     assert source_contract == contract
     before = (await node.transact(node.wallet.make(CHAIN_B, to=contract, value=9, gas=500_000)))["blockNumber"]
     source = await node.transact(node.wallet.make(to=contract, data=remote(contract)["data"], value=1_000, gas=500_000))
-    digest, alias = source["remoteTransactions"][0]["hash"], to_hex(compute_alias(CHAIN_A, contract))
+    digest = source["remoteTransactions"][0]["hash"]
+    alias = to_hex(compute_alias(CHAIN_A, contract))
     direct = {"from": alias, "to": contract}
     # Only a real transaction touches its sender and the coinbase.
     ignored = {"gas", "gasUsed", "gasCost", alias, await on_b("eth_coinbase")}
@@ -297,7 +307,8 @@ async def test_call_that_an_omitted_frame_undoes_has_an_error(node: EthNode) -> 
 async def test_cli_names_the_other_chain_only_if_the_revert_began_there(
     node: EthNode, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    reverter, quitter = await node.deploy(REVERTER, CHAIN_B), await node.deploy(RELAY[:-1] + bytes.fromhex("5f5ffd"))
+    reverter = await node.deploy(REVERTER, CHAIN_B)
+    quitter = await node.deploy(RELAY[:-1] + bytes.fromhex("5f5ffd"))
     monkeypatch.setenv("ETH_PRIVATE_KEY", to_hex(derive_key(0)))
     for target in CALLS_ADDRESS, quitter:
         leg = "--leg", "evm-a", to_hex(target), to_hex(remote(reverter, NO_WAY)["data"])
@@ -307,7 +318,8 @@ async def test_cli_names_the_other_chain_only_if_the_revert_began_there(
 
 
 async def test_delegating_to_calls_is_not_shown_as_a_crossing(node: EthNode) -> None:
-    delegator, counter = await node.deploy(DELEGATOR, CHAIN_B), await node.deploy(COUNTER)
+    delegator = await node.deploy(DELEGATOR, CHAIN_B)
+    counter = await node.deploy(COUNTER)
     call = remote(delegator, remote(counter, chain_id=CHAIN_A)["data"])
     *_, last = walk(await node.call("debug_traceCall", call, "latest", WHOLE_TREE))
     assert (last["to"], last["chainId"]) == (to_hex(SWITCH_ADDRESS), hex(CHAIN_B))
@@ -316,7 +328,8 @@ async def test_delegating_to_calls_is_not_shown_as_a_crossing(node: EthNode) -> 
 async def test_replay_follows_the_log_across_chains_and_the_whole_tree_of_a_system_transaction_is_its_source(
     node: EthNode,
 ) -> None:
-    counter, reverter = await node.deploy(COUNTER, CHAIN_B), await node.deploy(REVERTER)
+    counter = await node.deploy(COUNTER, CHAIN_B)
+    reverter = await node.deploy(REVERTER)
     make = node.wallet.make
     undone = await decide(node, node.wallet.bind(make(**remote(counter)), make(CHAIN_B, to=counter), make(to=reverter)))
     trace = await node.call("debug_traceTransaction", undone["legs"][1]["hash"], CALLS, path=B)
@@ -341,9 +354,10 @@ async def test_effects_proof_shows_the_logs_of_both_chains_offline(
     hashes = [receipt["transactionHash"], receipt["remoteTransactions"][0]["hash"]]
     with trio.fail_after(30):
         while not (await node.call("seq_getTransactionReceipt", hashes[0], path="/"))["proof"]:
-            await trio.lowlevel.checkpoint()
-    genesis, files = tmp_path / "trusted.bin", [tmp_path / f"{digest}.proof" for digest in hashes]
-    genesis.write_bytes(node.cluster.genesis.to_bytes())
+            await sleep_between_polls()
+    genesis = tmp_path / "trusted.bin"
+    files = [tmp_path / f"{digest}.proof" for digest in hashes]
+    genesis.write_bytes(node.homes.genesis.to_bytes())
     for digest, file in zip(hashes, files, strict=True):
         await trio.to_thread.run_sync(partial(proof.get, "effects", file, digest, genesis_file=genesis, url=node.url))
     for command in (partial(proof.receipt, hashes[1], files[1]), partial(proof.get, "outcome", files[1], hashes[1])):

@@ -11,14 +11,17 @@ import trio
 from sequencer.api.contracts import CREATE2_DEPLOYER, compute_create2_address
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.sdk.abi import encode_call
+from sequencer.testing.devnet.virtual.world import World
 from tests.integration.eth.conftest import ROLLUPS, EthNode, start_node
 from tests.support.core.contracts import SALT, SUPPLY, make_bridged_token
 from tests.support.core.evm import ALICE, CHAIN_A, CHAIN_B, sign
-from tests.support.node_cluster import NodeCluster
+from tests.support.homes import Homes
+from tests.support.node_calls import get_height, read_log, wait_for_height
 
 PATHS = {CHAIN_A: "/evm/evm-a", CHAIN_B: "/evm/evm-b"}
 TOKEN = compute_create2_address(SALT, make_bridged_token())
-ROUNDS, TRANSFERS_PER_ROUND = 10, 20
+ROUNDS = 10
+TRANSFERS_PER_ROUND = 20
 TOO_LITTLE_GAS = 60_000
 """Enough to burn the tokens, but not to mint them."""
 
@@ -37,11 +40,11 @@ def make_transfer(node: EthNode, number: int) -> Transaction:
 
 @pytest.mark.slow
 async def test_calls_stay_atomic_while_validators_crash_and_a_node_joins_by_state_sync(
-    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch
+    world: World, tmp_path: Path, http: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sequencer.node.node.MAINTENANCE_SECONDS", 0.05)
-    cluster = NodeCluster(tmp_path, nursery, retain_heights=64, rollups=ROLLUPS)
-    node = await start_node(cluster, http)
+    homes = Homes(tmp_path, world, retain_heights=64, rollups=ROLLUPS)
+    node = await start_node(homes, http)
     for chain_id in PATHS:
         await node.transact(
             node.wallet.make(chain_id, to=CREATE2_DEPLOYER, data=SALT + make_bridged_token(), gas=2**22)
@@ -51,27 +54,27 @@ async def test_calls_stay_atomic_while_validators_crash_and_a_node_joins_by_stat
         if turn == ROUNDS // 2:
             with trio.fail_after(120):
                 while (await node.call("seq_status", path="/"))["oldest_height"] <= 1:
-                    await cluster.wait_for_height(await cluster.get_height("val0") + 1, "val0")
-            await cluster.start_full_node("full")
+                    await wait_for_height(homes, await get_height(homes, "val0") + 1, "val0")
+            await homes.start_full_node("full")
         transfers = [make_transfer(node, turn * TRANSFERS_PER_ROUND + index) for index in range(TRANSFERS_PER_ROUND)]
-        victim, path = cluster.names[1 + turn % 3], PATHS[transfers[0].chain_id or 0]
+        victim = homes.names[1 + turn % 3]
+        path = PATHS[transfers[0].chain_id or 0]
         for transfer in transfers:
             await node.call("eth_sendRawTransaction", transfer.raw, path=path)
-        await cluster.kill(victim)
+        await homes.kill(victim)
         for transfer in transfers:
             receipt = await node.poll("eth_getTransactionReceipt", transfer.hash, path=path)
             assert receipt["status"] == hex(transfer.gas != TOO_LITTLE_GAS)
-        await cluster.start(victim)
-        await cluster.wait_for_height(await cluster.get_height("val0"), victim)
+        await homes.start(victim)
+        await wait_for_height(homes, await get_height(homes, "val0"), victim)
 
     # A block's hash covers all earlier ones.
     heads = {path: await node.call("eth_getBlockByNumber", "latest", False, path=path) for path in PATHS.values()}
     moved = ROUNDS // 2 * (TRANSFERS_PER_ROUND * 4 // 5) * (1_000 - 1)
-    for name in (*cluster.names, "full"):
-        await cluster.wait_for_height(await cluster.get_height("val0"), name)
-        other = EthNode(cluster, http, name)
+    for name in (*homes.names, "full"):
+        await wait_for_height(homes, await get_height(homes, "val0"), name)
+        other = EthNode(homes, http, name)
         assert [await read_supply(other, chain_id) for chain_id in PATHS] == [SUPPLY - moved, moved]
         for path, head in heads.items():
             assert (await other.call("eth_getBlockByNumber", head["number"], False, path=path))["hash"] == head["hash"]
-    assert any(entry["event"] == "snapshot_installed" for entry in cluster.read_log("full"))
-    nursery.cancel_scope.cancel()
+    assert any(entry["event"] == "snapshot_installed" for entry in read_log(homes, "full"))

@@ -8,7 +8,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-import trio
 
 from examples.mixed import HOLDER, KEY, OTHER_KEY, SUPPLY, deploy_token
 from sequencer.execution.atomicity.meters import Meters
@@ -22,8 +21,9 @@ from sequencer.sdk import BundleBuilder, operation
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.errors import ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError
-from sequencer.testing.devnet.traffic.signer import Payer, Signer
-from tests.support.node_cluster import NodeCluster
+from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
+from sequencer.testing.devnet.virtual.world import World
+from tests.support.homes import Homes
 
 ROLLUPS = "left:evm:executors=1,right:evm:executors=1,inner:evm,alpha"
 RECIPIENT = bytes([7]) * 20
@@ -31,32 +31,32 @@ SECONDS = 120
 
 
 @pytest.fixture
-async def cluster(nursery: trio.Nursery, tmp_path: Path) -> NodeCluster:
+async def homes(world: World, tmp_path: Path) -> Homes:
     """Archive nodes, each of which knows the executors that started before it."""
-    parameters, urls = {"max_blocking_ticks": 256}, list[str]()
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, parameters=parameters, is_development=True)
+    parameters = {"max_blocking_ticks": 256}
+    urls = list[str]()
+    homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, parameters=parameters, is_development=True)
     for name in ("right-0", "left-0", "val0"):
-        change_setting(cluster.get_home(name), "rpc.executors", json.dumps(urls))
-        await cluster.start(name)
-        addresses = cluster.nodes[name].addresses
-        assert addresses is not None
-        urls.append(f"{name.removesuffix('-0')}={addresses.rpc}")
-    return cluster
+        change_setting(homes.get_home(name), "rpc.executors", json.dumps(urls))
+        await homes.start(name)
+        urls.append(f"{name.removesuffix('-0')}={homes.get_url(name)}")
+    return homes
 
 
 @pytest.fixture
-async def evm(cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[EvmClient]:
+async def evm(homes: Homes, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[EvmClient]:
     for module in ("sdk.evm.wrappers", "node.rpc.eth.gateway.payer"):  # A busy machine must not cause timeouts.
         monkeypatch.setattr(f"sequencer.{module}.DEFAULT_DECIDE_WITHIN", 256)
-    async with EvmClient(cluster.nodes["val0"].client) as client:
+    async with EvmClient(homes.client("val0")) as client:
         yield client
 
 
 @pytest.mark.slow
 async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_rollups(
-    cluster: NodeCluster, evm: EvmClient
+    homes: Homes, evm: EvmClient
 ) -> None:
-    token, alice = await deploy_token(evm, ["left", "right", "inner"]), cluster.accounts["alice"]
+    token = await deploy_token(evm, ["left", "right", "inner"])
+    alice = homes.accounts["alice"]
 
     def bridge(destination: str, claimant: bytes = HOLDER, gas: int | None = None) -> list[Call]:
         send = encode_call("bridge(uint256,address,uint256)", evm.get_rollup(destination).chain_id, HOLDER, 10)
@@ -69,7 +69,7 @@ async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_roll
     assert {log["transactionHash"] for log in await evm.request("right", "eth_getFilterChanges", logs)} == {
         "0x" + outcome.item.hashes[1].hex()
     }
-    with pytest.raises(ResponseError, match="no such message"):  # The gateway pays for no predictable abort.
+    with pytest.raises(RevertedError, match="no such message"):  # The gateway pays for no predictable abort.
         await evm.send_bundle(bridge("right", RECIPIENT, 200_000))
     with pytest.raises(RevertedError) as aborted:
         await evm.send_bundle(bridge("right", RECIPIENT, 200_000), payer=alice, seconds=SECONDS)
@@ -79,7 +79,7 @@ async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_roll
         await evm.send_bundle(bridge("inner", RECIPIENT, 200_000), payer=alice, seconds=SECONDS)
 
     await evm.send_bundle(bridge("inner"), seconds=SECONDS)
-    builder = BundleBuilder(cluster.genesis).add_leg("alpha", alice, [operation("set", "kv/mixed", 1)])
+    builder = BundleBuilder(homes.genesis).add_leg("alpha", alice, [operation("set", "kv/mixed", 1)])
     mixed = (await evm.send_bundle([builder, *bridge("inner")], payer=alice, seconds=SECONDS)).item
     assert mixed is not None
     for rollup, digest in zip(("left", "inner"), mixed.hashes, strict=True):
@@ -102,8 +102,8 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
     for item in reversed(items):
         await evm.submit(item)
     assert (await evm.wait(items[-1], SECONDS)).is_committed
-    receipts = [await evm.request("left", "eth_getTransactionReceipt", item.id) for item in items]
-    assert len({receipt["wrapperId"] for receipt in receipts}) == 6
+    reports = [await evm.request("left", "seq_getRawBundle", item.id) for item in items]
+    assert len({report["wrapperId"] for report in reports}) == 6
     balances = [await evm.request("left", "eth_getBalance", RECIPIENT, hex(number)) for number in range(13)]
     assert balances == list(map(hex, range(13)))
     assert await evm.request("left", "trace_transaction", items[3].id)
@@ -116,18 +116,16 @@ async def test_A39_plain_transactions_beyond_the_gas_budget_all_run_and_are_arch
         await evm.request("left", "eth_sendRawTransaction", sign_transaction(courier, COURIER_KEY).raw)
 
 
-async def test_A36_stolen_leg_in_a_plain_wrapper_gets_no_receipt_and_no_report(
-    cluster: NodeCluster, evm: EvmClient
-) -> None:
+async def test_A36_stolen_leg_in_a_plain_wrapper_gets_no_receipt_and_no_report(homes: Homes, evm: EvmClient) -> None:
     item = await evm.sign_bundle([Call(name, RECIPIENT, key=KEY, value=5) for name in ("left", "right")])
     stolen = item.transactions[0]
     with pytest.raises(ResponseError, match="seq_sendRawBundle"):
         await evm.request("left", "eth_sendRawTransaction", stolen.raw)
-    thief = Payer(cluster.accounts["alice"], 0, 0)
-    wrapper = Signer(cluster.genesis).wrap_plain(evm.get_rollup("left"), [stolen], thief)
+    thief = TrafficPayer(homes.accounts["alice"], 0, 0)
+    wrapper = TrafficSigner(homes.genesis).wrap_plain(evm.get_rollup("left"), [stolen], thief)
     await evm.client.send(wrapper)
     assert (await evm.client.wait_for_final(wrapper.id, SECONDS)).status is Status.COMMIT
-    async with cluster.nodes["left-0"].client as executor:
+    async with homes.client("left-0") as executor:
         await executor.wait_for_final(wrapper.id, SECONDS)
     assert (await evm.request("left", "seq_getRawBundle", wrapper.id))["legs"] == []
     for method in ("eth_getTransactionReceipt", "seq_getRawBundle"):
@@ -138,10 +136,10 @@ async def test_A36_stolen_leg_in_a_plain_wrapper_gets_no_receipt_and_no_report(
     assert [await evm.get_balance(name, RECIPIENT) for name in ("left", "right")] == [5, 5]
 
 
-async def test_H5_encrypted_calls_run_on_external_rollups(cluster: NodeCluster, evm: EvmClient) -> None:
+async def test_H5_encrypted_calls_run_on_external_rollups(homes: Homes, evm: EvmClient) -> None:
     calls = [Call(name, RECIPIENT, key=KEY, value=5, gas=25_300) for name in ("left", "right")]
-    await evm.send_bundle(calls, encrypt=True, payer=cluster.accounts["alice"], seconds=SECONDS)
-    outcome = await evm.transact(calls[0], encrypt=True, payer=cluster.accounts["alice"], seconds=SECONDS)
+    await evm.send_bundle(calls, encrypt=True, payer=homes.accounts["alice"], seconds=SECONDS)
+    outcome = await evm.transact(calls[0], encrypt=True, payer=homes.accounts["alice"], seconds=SECONDS)
     assert len(outcome.legs) == 1
     assert [await evm.get_balance(name, RECIPIENT) for name in ("left", "right")] == [10, 5]
 
@@ -171,13 +169,13 @@ async def test_A39_gateway_passes_a_raised_price_on_and_accepts_the_tip_that_it_
 
 
 async def test_A39_gateway_sends_bundles_while_the_prices_of_slots_and_keys_are_raised(
-    cluster: NodeCluster, evm: EvmClient, monkeypatch: pytest.MonkeyPatch
+    homes: Homes, evm: EvmClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def get_price(meters: Meters, namespace: RollupId, resource: Resource) -> int:
         return 200 * MIN_PRICE if resource in (Resource.SLOTS, Resource.KEYS) else MIN_PRICE
 
     def list_raised_prices(meters: Meters) -> list[tuple[RollupId, Resource, int]]:
-        return [(rollup.id, Resource.SLOTS, 200 * MIN_PRICE) for rollup in cluster.genesis.rollups]
+        return [(rollup.id, Resource.SLOTS, 200 * MIN_PRICE) for rollup in homes.genesis.rollups]
 
     calls = [Call(name, RECIPIENT, key=KEY, value=1, gas=100_000) for name in ("left", "inner")]
     monkeypatch.setattr(Meters, "get_price", get_price)
@@ -186,13 +184,13 @@ async def test_A39_gateway_sends_bundles_while_the_prices_of_slots_and_keys_are_
     assert (await evm.send_bundle(calls, seconds=SECONDS)).is_committed
 
 
-async def test_O5_transaction_that_waits_in_a_gateway_survives_its_restart(cluster: NodeCluster) -> None:
-    async with EvmClient(cluster.nodes["left-0"].client) as evm:
+async def test_O5_transaction_that_waits_in_a_gateway_survives_its_restart(homes: Homes) -> None:
+    async with EvmClient(homes.client("left-0")) as evm:
         calls = [Call("left", RECIPIENT, key=KEY, value=1, gas=100_000, nonce=nonce) for nonce in range(2)]
         first, second = [await evm.sign_transaction(call) for call in calls]
         await evm.submit(second)
-    await cluster.kill("left-0")
-    await cluster.start("left-0")
-    async with EvmClient(cluster.nodes["left-0"].client) as evm:
+    await homes.kill("left-0")
+    await homes.start("left-0")
+    async with EvmClient(homes.client("left-0")) as evm:
         await evm.submit(first)
         assert (await evm.wait(second, SECONDS)).is_committed

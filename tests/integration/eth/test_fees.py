@@ -6,25 +6,26 @@ from pathlib import Path
 
 import httpx
 import pytest
-import trio
 
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.sdk.builder import Account
 from sequencer.sdk.evm import Call, EvmClient
+from sequencer.testing.devnet.virtual.world import World
 from tests.integration.eth.conftest import LOGGER, ROLLUPS, EthNode, start_node
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, KEYS
-from tests.support.node_cluster import NodeCluster
+from tests.support.homes import Homes
+from tests.support.node_calls import get_metrics
 
 BURNER = b"\xfe"
 """Consumes all of its gas at once."""
 
 
 @pytest.fixture
-async def congested(nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
+async def congested(world: World, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
     """Return a node whose rollup evm-a has used several seconds of gas beyond its burst."""
     parameters = {"evm_gas_per_second": 200_000, "evm_gas_burst": 2**24}
-    node = await start_node(NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, parameters=parameters), http)
+    node = await start_node(Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, parameters=parameters), http)
     burner = await node.deploy(BURNER)
     for gas in (16_000_000, 1_400_000):
         await node.transact(node.wallet.make(to=burner, gas=gas))
@@ -43,7 +44,8 @@ async def test_blocks_receipts_and_suggestions_follow_the_base_fee(congested: Et
 
     assert outcome.item is not None
     receipt = await node.call("eth_getTransactionReceipt", outcome.item.id)
-    number, price = int(receipt["blockNumber"], 16), int(receipt["effectiveGasPrice"], 16)
+    number = int(receipt["blockNumber"], 16)
+    price = int(receipt["effectiveGasPrice"], 16)
     block = await node.call("eth_getBlockByNumber", number, True)
     assert price == int(block["baseFeePerGas"], 16) + 7 == int(block["transactions"][0]["gasPrice"], 16)
     assert price > MIN_BASE_FEE + 7
@@ -54,7 +56,7 @@ async def test_blocks_receipts_and_suggestions_follow_the_base_fee(congested: Et
 
 
 async def test_metrics_show_the_base_fee_of_each_rollup(congested: EthNode) -> None:
-    congested_fee, idle_fee = await congested.cluster.get_metrics("val0", "sequencer_base_fee_wei")
+    congested_fee, idle_fee = await get_metrics(congested.homes, "val0", "sequencer_base_fee_wei")
     assert congested_fee > idle_fee == MIN_BASE_FEE
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 import tarfile
 from functools import cache
+from pathlib import Path
 from typing import Any
 
+import httpx
 import pytest
 import trio
 import yaml
@@ -15,22 +17,25 @@ from jsonschema import Draft201909Validator
 from sequencer.api.encoding import to_json
 from sequencer.api.ethereum import MAX_CALL_AUTHORIZATIONS, format_authorization
 from sequencer.node.rpc.eth import filters, logs
-from sequencer.node.rpc.eth.chain import Chain
+from sequencer.node.rpc.eth.chain import EthChain
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import SET_CODE
-from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, EthNode
+from tests.integration.eth.conftest import LOGGER, LOOP, NO_WAY, REVERTER, ROLLUPS, EthNode, start_node
 from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, FOREVER, KEYS, sign
+from tests.support.homes import Homes
 from tests.support.repository import ROOT
 from tests.support.tools import ETHEREUM_DATA, needs_ethereum_data
 
-ONE, TWO = (1).to_bytes(32), (2).to_bytes(32)
+ONE = (1).to_bytes(32)
+TWO = (2).to_bytes(32)
 
 
 @needs_ethereum_data
 async def test_results_match_the_schemas_of_execution_apis(node: EthNode) -> None:
-    validators, checked = load_result_validators(), set()
+    validators = load_result_validators()
+    checked = set()
 
     async def check(method: str, *params: object) -> Any:
         result = await node.call(method, *params)
@@ -87,11 +92,12 @@ def list_specified_methods() -> set[str]:
 async def test_every_specified_method_exists(node: EthNode) -> None:
     for method in list_specified_methods():
         assert (await node.ask(method)).get("error", {}).get("code") in (None, -32602), method
-    assert await node.call("seq_networkId", path="/") == "0x" + node.cluster.genesis.network_id.hex()
+    assert await node.call("seq_networkId", path="/") == "0x" + node.homes.genesis.network_id.hex()
 
 
 async def test_odd_parameters_cause_no_internal_error(node: EthNode) -> None:
-    most, account = hex(2**256 - 1), "0x" + ALICE.hex()
+    most = hex(2**256 - 1)
+    account = "0x" + ALICE.hex()
     values = (None, True, -1, 0, 1.5, "", "0x", "é", most, hex(2**64 - 1), account, [[None]], {account: {"code": 1}})
     fields = "from to gas gasPrice maxPriorityFeePerGas value input nonce accessList authorizationList chainId"
     calls = [{"from": ALICE, "chainId": 901, name: value} for name in fields.split() for value in values]
@@ -118,7 +124,8 @@ async def test_invalid_transactions_get_geths_messages_and_change_nothing(node: 
         return sign(node.wallet.make(**{"nonce": 1, **fields})).raw
 
     await node.transact(node.wallet.make())
-    balance, parked = await node.call("eth_getBalance", ALICE), make(nonce=3)
+    balance = await node.call("eth_getBalance", ALICE)
+    parked = make(nonce=3)
     await node.call("eth_sendRawTransaction", parked)
     cases = {
         "already known": parked,
@@ -163,7 +170,8 @@ async def test_state_is_addressed_by_number_hash_and_eip_1898_object(node: EthNo
     logger = await node.deploy(LOGGER)
     first = await node.transact(node.wallet.make(to=logger, data=ONE))
     await node.transact(node.wallet.make(to=logger, data=TWO))
-    number, digest = first["blockNumber"], first["blockHash"]
+    number = first["blockNumber"]
+    digest = first["blockHash"]
 
     async def read(block: object) -> int:
         return int(await node.call("eth_getStorageAt", "0x" + logger.hex().upper(), "0x0", block), 16)
@@ -177,7 +185,8 @@ async def test_state_is_addressed_by_number_hash_and_eip_1898_object(node: EthNo
 
 
 async def test_call_reports_reverts_and_applies_overrides(node: EthNode) -> None:
-    call, overrides = {"to": BOB, "input": NO_WAY}, {"0x" + BOB.hex(): {"code": REVERTER}}
+    call = {"to": BOB, "input": NO_WAY}
+    overrides = {"0x" + BOB.hex(): {"code": REVERTER}}
     for method in ("eth_call", "eth_estimateGas"):
         error = (await node.ask(method, call, "latest", overrides))["error"]
         assert error == {"code": 3, "message": "execution reverted: no way", "data": "0x" + NO_WAY.hex()}
@@ -189,7 +198,8 @@ async def test_call_reports_reverts_and_applies_overrides(node: EthNode) -> None
 
 
 async def test_call_has_its_own_gas_cap_and_an_estimate_has_that_of_a_transaction(node: EthNode) -> None:
-    remaining, hungry = bytes.fromhex("5a5f5260205ff3"), bytes.fromhex("6240000051")  # The latter needs 34 million gas.
+    remaining = bytes.fromhex("5a5f5260205ff3")
+    hungry = bytes.fromhex("6240000051")  # It needs 34 million gas.
     call = {"to": BOB, "gas": hex(2**60)}
     assert int(await node.call("eth_call", call, None, {"0x" + BOB.hex(): {"code": remaining}}), 16) == 49_978_998
 
@@ -254,21 +264,27 @@ async def test_header_fields_hash_to_the_block_hash_and_a_call_sees_its_randomne
     assert seen == block["mixHash"] == "0x" + keccak(header.parent_hash).hex()
 
 
-async def test_endless_calls_let_the_chain_advance(node: EthNode) -> None:
+async def test_endless_calls_let_the_chain_advance(
+    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+) -> None:
+    """The node runs on loopback, because the calls would take no virtual time."""
+    node = await start_node(Homes(tmp_path, nursery, ("val0",), rollups=ROLLUPS), http)
+
     async def call_repeatedly() -> None:
         while True:
             await node.ask("eth_call", {"to": BOB}, "latest", {"0x" + BOB.hex(): {"code": LOOP}})
 
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(call_repeatedly)
+    async with trio.open_nursery() as calls:
+        calls.start_soon(call_repeatedly)
         for _ in range(2):
             assert (await node.transact(node.wallet.make()))["status"] == "0x1"
-        nursery.cancel_scope.cancel()
+        calls.cancel_scope.cancel()
 
 
 async def test_conditional_transaction_needs_its_conditions(node: EthNode) -> None:
     logger = await node.deploy(LOGGER)
-    raw, method = sign(node.wallet.make(to=logger, data=ONE)).raw, "eth_sendRawTransactionConditional"
+    raw = sign(node.wallet.make(to=logger, data=ONE)).raw
+    method = "eth_sendRawTransactionConditional"
 
     def expect(state: object) -> dict[str, object]:
         return {"knownAccounts": {"0x" + logger.hex(): state}}
@@ -323,19 +339,21 @@ async def test_only_a_devnets_ethereum_endpoints_accept_local_pages(node: EthNod
         response = await node.http.options(url, headers={"origin": origin, "access-control-request-method": "POST"})
         return response.headers["access-control-allow-origin"] if response.is_success else None
 
-    await node.cluster.start_full_node("full")  # Its home has no devnet accounts.
-    local, path = "http://localhost:5173", "/evm/evm-a"
+    await node.homes.start_full_node("full")  # Its home has no devnet accounts.
+    local = "http://localhost:5173"
+    path = "/evm/evm-a"
     assert await get_allowed_origin(node.url + path, local) == local
     assert await get_allowed_origin(node.url + path, "http://localhost.example.org") is None
     assert await get_allowed_origin(node.url, local) is None
-    assert await get_allowed_origin(EthNode(node.cluster, node.http, "full").url + path, local) is None
+    assert await get_allowed_origin(EthNode(node.homes, node.http, "full").url + path, local) is None
 
 
 async def test_stored_block_above_the_head_is_not_returned(node: EthNode, monkeypatch: pytest.MonkeyPatch) -> None:
     """The store can have a block before the node publishes it as the head."""
     logger = await node.deploy(LOGGER)
     receipt = await node.transact(node.wallet.make(to=logger, data=bytes(32)))
-    number, digest = receipt["blockNumber"], receipt["blockHash"]
+    number = receipt["blockNumber"]
+    digest = receipt["blockHash"]
     queries: list[tuple[Any, ...]] = [
         ("eth_getBlockByNumber", number, False),
         ("eth_getBlockByHash", digest, False),
@@ -345,13 +363,13 @@ async def test_stored_block_above_the_head_is_not_returned(node: EthNode, monkey
         ("eth_getLogs", {"blockHash": digest}),
     ]
 
-    def get_earlier_head(chain: Chain) -> Header:
+    def get_earlier_head(chain: EthChain) -> Header:
         header = chain.backend.get_recent_header(chain.rollup.id, int(number, 16) - 1)
         assert header is not None
         return header
 
     with monkeypatch.context() as unpublished:
-        unpublished.setattr(Chain, "head", property(get_earlier_head))
+        unpublished.setattr(EthChain, "head", property(get_earlier_head))
         for query in queries:
             response = await node.ask(*query)
             assert not response.get("result"), query

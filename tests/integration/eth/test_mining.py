@@ -10,17 +10,18 @@ import pytest
 import trio
 
 from sequencer.node.rpc.eth.development import waiting_list
+from sequencer.testing.devnet.virtual.world import World
 from tests.integration.eth.conftest import LOGGER, EthNode
 from tests.integration.eth.test_controls import B, get_head, send, start
 from tests.support.core.evm import ALICE, BOB
-from tests.support.node_cluster import NAMES
+from tests.support.homes import NAMES
 
 RECIPIENT = bytes([7]) * 20
 
 
 @pytest.fixture
-async def manual(nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
-    node = await start(nursery, tmp_path, http, ("val0",))
+async def manual(world: World, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
+    node = await start(world, tmp_path, http, ("val0",))
     await node.call("evm_setAutomine", False)
     return node
 
@@ -38,7 +39,9 @@ async def mine(node: EthNode) -> Any:
 async def test_block_is_ordered_by_tip_and_then_by_arrival_as_far_as_nonces_allow(manual: EthNode) -> None:
     equal = [await submit(manual, sender) for sender in (ALICE, BOB, ALICE)]
     assert await mine(manual) == equal
-    low, high, middle = await submit(manual), await submit(manual, gwei=9), await submit(manual, BOB, 5)
+    low = await submit(manual)
+    high = await submit(manual, gwei=9)
+    middle = await submit(manual, BOB, 5)
     assert await mine(manual) == [middle, low, high]
     assert await manual.call("eth_blockNumber", path=B) == "0x2"
 
@@ -68,14 +71,16 @@ async def test_waiting_transaction_is_replaced_only_by_a_higher_fee_and_can_be_d
     await submit(manual)
     cheap = {"to": BOB, "nonce": "0x0", "gasPrice": hex(2 * 10**9)}
     assert "underpriced" in (await manual.fail("eth_sendTransaction", cheap))[1]
-    replacement, dropped = await submit(manual, gwei=3, nonce="0x0"), await submit(manual, BOB)
+    replacement = await submit(manual, gwei=3, nonce="0x0")
+    dropped = await submit(manual, BOB)
     assert await manual.call("anvil_dropTransaction", dropped, path=B) is None
     assert await manual.call("anvil_dropTransaction", dropped) == dropped
     assert await mine(manual) == [replacement]
 
 
 async def test_revert_drops_only_the_transactions_that_arrived_after_its_snapshot(manual: EthNode) -> None:
-    earlier, snapshot = await submit(manual), await manual.call("evm_snapshot")
+    earlier = await submit(manual)
+    snapshot = await manual.call("evm_snapshot")
     await submit(manual, BOB)
     await manual.call("evm_revert", snapshot)
     assert await mine(manual) == [earlier]
@@ -110,18 +115,18 @@ async def test_highest_nonce_drops_a_waiting_transaction_and_leaves_the_node_run
 
 
 async def test_mining_without_a_quorum_returns_only_once_the_block_exists(
-    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+    world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
-    node = await start(nursery, tmp_path, http, NAMES)
+    node = await start(world, tmp_path, http, NAMES)
     await node.call("evm_setAutomine", False)
     hashes = [await submit(node, data=bytes(30_000)) for _ in range(3)]
 
     async def check_block() -> None:
         assert await mine(node) == hashes
 
-    await node.cluster.kill(*NAMES[2:])
+    await node.homes.kill(*NAMES[2:])
     async with trio.open_nursery() as calls:
         calls.start_soon(check_block)
-        await node.cluster.start(*NAMES[2:])
-    other = EthNode(node.cluster, http, NAMES[3])
+        await node.homes.start(*NAMES[2:])
+    other = EthNode(node.homes, http, NAMES[3])
     assert (await other.poll("eth_getBlockByNumber", "0x1", False))["transactions"] == hashes

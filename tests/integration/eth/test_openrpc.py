@@ -20,12 +20,13 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
     """`EthNode.ask` validates each call."""
     logger = await node.deploy(LOGGER)
     raws = node.wallet.bind(node.wallet.make(to=logger, data=bytes(32)), node.wallet.make(CHAIN_B))
-    bundle, digest = {"txs": raws, "validUntil": hex(FOREVER)}, keccak(raws[0])
+    bundle = {"txs": raws, "validUntil": hex(FOREVER)}
+    digest = keccak(raws[0])
     unsigned = {"txs": [{"chainId": hex(CHAIN_A), "from": ALICE, "to": logger}], "conditions": [{"chainId": CHAIN_A}]}
     for each in (bundle, unsigned):
         assert (await node.call("seq_simulateRawBundle", each, path="/"))["legs"][0]["logs"]
     await node.call("seq_sendRawBundle", bundle, path="/")
-    async with node.cluster.nodes[node.name].client as client:
+    async with node.homes.client(node.name) as client:
         await client.wait_for_final(digest)
 
     item = {"item": b"\x00"}
@@ -43,7 +44,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_getClaims": [bytes(20)],
         "seq_getEpochChanges": [0],
         "seq_getRollupState": [0],
-        "seq_getGethBlocks": [1, 1],
+        "seq_getClientBlocks": [1, 1],
         "dev_getEntries": ["system"],
         "dev_getRoots": [],
     }
@@ -52,7 +53,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_sendTransaction": -32003,
         "seq_sendBundle": -32003,
         "seq_getRollupState": -32001,
-        "seq_getGethBlocks": -32001,
+        "seq_getClientBlocks": -32001,
         "seq_getBacklog": -32602,
         "seq_getProvenBalances": -32602,
         "seq_subscribe": -32004,

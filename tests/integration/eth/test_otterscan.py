@@ -52,7 +52,8 @@ async def test_frames_operations_and_creator_omit_or_include_what_was_undone(nod
         ("SELFDESTRUCT", 2, "0x3"),
         ("CREATE2", 1, "0x0"),
     ]
-    destroyed, created = frames[3]["to"], frames[5]["to"]
+    destroyed = frames[3]["to"]
+    created = frames[5]["to"]
     operations = await node.call("ots_getInternalOperations", digest)
     assert [(each["type"], each["from"], each["to"]) for each in operations] == [
         (0, to_hex(ALICE), to_hex(factory)),

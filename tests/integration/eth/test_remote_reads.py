@@ -14,10 +14,11 @@ from sequencer.api.encoding import to_hex
 from sequencer.node.home.home import change_setting
 from sequencer.protocol.chain.directory import RollupRequest
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.testing.devnet.virtual.world import World
 from tests.integration.eth.conftest import ROLLUPS, EthNode
 from tests.integration.node.test_registration import wait_for_rollup
 from tests.support.core.evm import CHAIN_B
-from tests.support.node_cluster import NodeCluster
+from tests.support.homes import Homes
 from tests.support.remote_reads import ORACLE, READER, Reading, make_read, parse_reading
 
 B = "/evm/evm-b"
@@ -27,11 +28,11 @@ FUTURE = 4_000_000_000
 
 
 @pytest.fixture
-async def devnet(nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, is_development=True)
-    change_setting(cluster.get_home("val0"), "storage.archive", "true")
-    await cluster.start()
-    node = EthNode(cluster, http)
+async def devnet(world: World, tmp_path: Path, http: httpx.AsyncClient) -> EthNode:
+    homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, is_development=True)
+    change_setting(homes.get_home("val0"), "storage.archive", "true")
+    await homes.start()
+    node = EthNode(homes, http)
     await node.call("anvil_setCode", ADDRESS, READER)
     await node.call("anvil_setCode", ADDRESS, ORACLE, path=B)
     return node
@@ -113,11 +114,11 @@ async def test_only_set_time_can_go_below_the_head_of_another_chain(devnet: EthN
 @pytest.mark.slow
 @pytest.mark.parametrize("is_development", [False, True])
 async def test_registered_chain_is_absent_from_earlier_blocks_and_never_reads_the_future(
-    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient, is_development: bool
+    world: World, tmp_path: Path, http: httpx.AsyncClient, is_development: bool
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups=ROLLUPS, epoch_ms=1_000, is_development=is_development)
-    await cluster.start()
-    node = EthNode(cluster, http)
+    homes = Homes(tmp_path, world, ("val0",), rollups=ROLLUPS, epoch_ms=1_000, is_development=is_development)
+    await homes.start()
+    node = EthNode(homes, http)
     if is_development:
         await node.call("evm_increaseTime", 1_000)
     else:
@@ -125,8 +126,8 @@ async def test_registered_chain_is_absent_from_earlier_blocks_and_never_reads_th
     oracle = await node.deploy(ORACLE, CHAIN_B)
     await node.transact(node.wallet.make(CHAIN_B, to=oracle, data=b"\1"))
     request = RollupRequest("late", "evm", state_quota=1 << 28, call_group=1)
-    async with cluster.nodes["val0"].client as client:
-        await client.register_rollup(cluster.accounts["alice"], request)
+    async with homes.client("val0") as client:
+        await client.register_rollup(homes.accounts["alice"], request)
         with trio.fail_after(60):
             await wait_for_rollup(client, "late")
     on_late = partial(node.call, path="/evm/late")

@@ -102,7 +102,8 @@ async def test_overrides_replace_all_storage_and_the_block(node: EthNode) -> Non
 
 async def test_simulated_blocks_form_a_chain_and_carry_their_state(node: EthNode) -> None:
     head = await node.call("eth_getBlockByNumber", "latest", False)
-    first, calls = int(head["number"], 16) + 1, [{"to": TARGET}] * 2
+    first = int(head["number"], 16) + 1
+    calls = [{"to": TARGET}] * 2
     request = [
         {"stateOverrides": with_code(COUNTER), "calls": calls},
         {"blockOverrides": {"number": hex(first + 2)}, "stateOverrides": {to_hex(BOB): {"state": {}}}, "calls": calls},
@@ -127,7 +128,8 @@ async def test_simulated_transfers_appear_between_the_logs(node: EthNode) -> Non
     code = bytes.fromhex(f"5f5fa05f5f5f5f600273{CAROL.hex()}5af15f5fa0")  # Logs, sends 2 wei, and logs again.
     block = {"stateOverrides": with_code(code), "calls": [{"from": ALICE, "to": TARGET, "value": 5}]}
     (result,) = await node.call("eth_simulateV1", {"blockStateCalls": [block], "traceTransfers": True})
-    ether, own = "0x" + "ee" * 20, (to_hex(TARGET), "0x")
+    ether = "0x" + "ee" * 20
+    own = (to_hex(TARGET), "0x")
     logs = result["calls"][0]["logs"]
     assert [(log["address"], log["data"]) for log in logs] == [(ether, word(5)), own, (ether, word(2)), own]
     assert logs[2]["topics"][1:] == [word(int.from_bytes(each)) for each in (TARGET, CAROL)]
@@ -167,7 +169,8 @@ async def test_access_list_names_inner_slots_and_predicts_the_gas(node: EthNode)
 
 
 async def test_transaction_behind_a_gap_times_out_and_is_queued_until_the_gap_closes(node: EthNode) -> None:
-    first, second = sign(node.wallet.make()), sign(node.wallet.make())
+    first = sign(node.wallet.make())
+    second = sign(node.wallet.make())
     error = (await node.ask("eth_sendRawTransactionSync", second.raw, 1))["error"]
     assert (error["code"], error["data"]) == (4, to_hex(second.hash))
     queued = {"1": await node.call("eth_getTransactionByHash", second.hash)}

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import httpx
 import pytest
-import trio
 
 from examples.mixed import HOLDER, KEY
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.sdk.evm.signing import bind_and_sign
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
+from sequencer.testing.devnet.virtual.world import World
 from tests.integration.eth.conftest import EthNode, start_node
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, EvmHarness
-from tests.support.node_cluster import NodeCluster
+from tests.support.homes import Homes
 
 STORE = bytes.fromhex("6020355f3555")
 """Stores the second word of its input in the slot that the first one names."""
@@ -25,11 +25,11 @@ def store(slot: int, value: int = 2**255) -> bytes:
     return slot.to_bytes(32) + value.to_bytes(32)
 
 
-def make_cluster(directory: Path, nursery: trio.Nursery, room: int, other: str = "evm") -> NodeCluster:
+def make_homes(directory: Path, world: World, room: int, other: str = "evm") -> Homes:
     """Return a network in which evm-a has `room` bytes left."""
     genesis = generate_network(DevnetConfig(1, "evm-a:evm,evm-b:evm", 7)).genesis
     quota = EvmHarness(genesis).engine.get_state_bytes(genesis.rollups[0].id) + room
-    return NodeCluster(directory, nursery, ("val0",), rollups=f"evm-a:evm:state_quota={quota},evm-b:{other}")
+    return Homes(directory, world, ("val0",), rollups=f"evm-a:evm:state_quota={quota},evm-b:{other}")
 
 
 async def get_warnings(node: EthNode) -> list[str]:
@@ -39,9 +39,9 @@ async def get_warnings(node: EthNode) -> list[str]:
 
 
 async def test_full_chain_says_so_until_an_entry_is_deleted(
-    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+    world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
-    node = await start_node(make_cluster(tmp_path, nursery, 1_000), http)
+    node = await start_node(make_homes(tmp_path, world, 1_000), http)
     assert await get_warnings(node) == ["state_filling:evm-a"]
     contract = await node.deploy(STORE)
     calls = [{"from": ALICE, "to": contract, "input": store(slot)} for slot in range(8)]
@@ -64,9 +64,9 @@ async def test_full_chain_says_so_until_an_entry_is_deleted(
 
 
 async def test_full_chain_serves_calls_and_estimates_that_need_no_room(
-    nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+    world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
-    node = await start_node(make_cluster(tmp_path, nursery, 0), http)
+    node = await start_node(make_homes(tmp_path, world, 0), http)
     payment = {"from": ALICE, "to": NEWCOMER, "value": "0x1"}
     assert (await node.fail("eth_estimateGas", payment))[1].startswith("state full")
     assert [await node.call("eth_call", payment, tag) for tag in ("latest", "pending")] == ["0x", "0x"]
@@ -77,22 +77,22 @@ async def test_full_chain_serves_calls_and_estimates_that_need_no_room(
 
 @pytest.mark.parametrize("other", ["evm", "evm:executors=1"])
 async def test_simulated_bundle_with_a_leg_that_does_not_fit_aborts(
-    other: str, nursery: trio.Nursery, tmp_path: Path, http: httpx.AsyncClient
+    other: str, world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
-    node = await start_node(cluster := make_cluster(tmp_path, nursery, 0, other), http)
-    for name in cluster.executor_names:
-        await cluster.start(name)
-        node = EthNode(cluster, http, name)
+    node = await start_node(homes := make_homes(tmp_path, world, 0, other), http)
+    for name in homes.executor_names:
+        await homes.start(name)
+        node = EthNode(homes, http, name)
         await node.poll("eth_getBlockByNumber", "0x1", False)
     chains = CHAIN_A, CHAIN_B
     for recipient, reason in ((BOB, ""), (NEWCOMER, "STATE_FULL")):
         calls = [{"chainId": each, "from": HOLDER, "to": recipient, "value": "0x1"} for each in chains]
         assert (await node.call("seq_simulateRawBundle", {"txs": calls}))["reason"] == reason
-    if cluster.executor_names:  # A gateway would pay for the abort.
+    if homes.executor_names:  # A gateway would pay for the abort.
         legs = [
             Transaction(chain_id=each, sender=HOLDER, gas=30_000, max_fee_per_gas=10**11, to=NEWCOMER, value=1)
             for each in chains
         ]
-        signed = bind_and_sign(cluster.genesis.network_id, legs, [KEY, KEY], 2**33).transactions
+        signed = bind_and_sign(homes.genesis.network_id, legs, [KEY, KEY], 2**33).transactions
         bundle = {"txs": [each.raw for each in signed], "validUntil": hex(2**33)}
         assert (await node.fail("seq_sendRawBundle", bundle))[1].startswith("state full")

@@ -42,7 +42,8 @@ async def send_bundle(node: EthNode, *legs: Transaction) -> list[Any]:
 async def test_every_tracer_gives_a_transaction_the_same_trace_alone_and_in_its_block(node: EthNode) -> None:
     outer, counter = await deploy_nested(node)
     _, receipt = await send_bundle(node, node.wallet.make(to=outer), node.wallet.make(to=outer, data=b"four"))
-    digest, traces = receipt["transactionHash"], {}
+    digest = receipt["transactionHash"]
+    traces = {}
 
     for tracer in (None, *TRACERS):
         traces[tracer] = await node.call("debug_traceTransaction", digest, {"tracer": tracer, "timeout": "5s"})
@@ -50,7 +51,8 @@ async def test_every_tracer_gives_a_transaction_the_same_trace_alone_and_in_its_
             block = await node.call(f"debug_traceBlockBy{suffix}", receipt[f"block{suffix}"], {"tracer": tracer})
             assert block[1] == {"txHash": digest, "result": traces[tracer]}
 
-    calls, opcodes = traces["callTracer"], traces[None]
+    calls = traces["callTracer"]
+    opcodes = traces[None]
     assert (calls["gasUsed"], calls["output"], calls["calls"][0]["to"]) == (
         receipt["gasUsed"],
         word(2),
@@ -66,9 +68,11 @@ async def test_every_tracer_gives_a_transaction_the_same_trace_alone_and_in_its_
 async def test_parity_methods_list_select_and_replay_calls(node: EthNode) -> None:
     outer, counter = await deploy_nested(node)
     _, receipt = await send_bundle(node, node.wallet.make(to=outer), node.wallet.make(to=outer))
-    digest, number = receipt["transactionHash"], receipt["blockNumber"]
+    digest = receipt["transactionHash"]
+    number = receipt["blockNumber"]
 
-    calls, block = await node.call("trace_transaction", digest), await node.call("trace_block", number)
+    calls = await node.call("trace_transaction", digest)
+    block = await node.call("trace_block", number)
     assert [(call["traceAddress"], call["action"]["to"]) for call in calls] == [
         ([], to_hex(outer)),
         ([0], to_hex(counter)),
@@ -97,7 +101,8 @@ async def test_parity_methods_list_select_and_replay_calls(node: EthNode) -> Non
 
 async def test_traced_calls_take_overrides_build_on_each_other_and_change_nothing(node: EthNode) -> None:
     counter = await node.deploy(COUNTER)
-    call, overrides = {"to": counter}, {to_hex(counter): {"stateDiff": {"0x0": "0x7"}}}
+    call = {"to": counter}
+    overrides = {to_hex(counter): {"stateDiff": {"0x0": "0x7"}}}
 
     assert (await node.call("debug_traceCall", call, "latest", CALLS | {"stateOverrides": overrides}))[
         "output"
@@ -120,10 +125,12 @@ async def test_traced_calls_take_overrides_build_on_each_other_and_change_nothin
 
 
 async def test_legs_of_an_aborted_bundle_are_undone_failed_or_not_run(node: EthNode) -> None:
-    counter, reverter = await node.deploy(COUNTER), await node.deploy(REVERTER)
+    counter = await node.deploy(COUNTER)
+    reverter = await node.deploy(REVERTER)
     legs = [node.wallet.make(to=to, data=NO_WAY) for to in (counter, counter, reverter, counter)]
     receipts = await send_bundle(node, *legs)
-    hashes, number = [receipt["transactionHash"] for receipt in receipts], receipts[0]["blockNumber"]
+    hashes = [receipt["transactionHash"] for receipt in receipts]
+    number = receipts[0]["blockNumber"]
 
     *ran, skipped = await node.call("debug_traceBlockByNumber", number, CALLS)
 

@@ -19,29 +19,32 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import Account, BundleBuilder, Client, operation, request_funds, sign_bundle
 from sequencer.sdk.errors import DroppedError, RejectedError, ResponseError
 from sequencer.sdk.faucet import FaucetError
-from tests.support.node_cluster import NodeCluster
+from sequencer.testing.devnet.virtual.world import World
+from tests.support.homes import Homes
+from tests.support.node_calls import get_gold
+from tests.support.waiting import sleep_between_polls
 
 ERIN = Account(bytes(32))
 
 
 @pytest.fixture
-async def cluster(nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> NodeCluster:
+async def homes(world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Homes:
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))
     monkeypatch.setenv("SEQUENCER_KEYRING", str(tmp_path / "keys"))
-    cluster = NodeCluster(tmp_path, nursery, ("val0",))
-    await cluster.start()
-    return cluster
+    homes = Homes(tmp_path, world, ("val0",))
+    await homes.start()
+    return homes
 
 
 @pytest.fixture
-async def client(cluster: NodeCluster) -> AsyncIterator[Client]:
-    async with cluster.nodes["val0"].client as client:
+async def client(homes: Homes) -> AsyncIterator[Client]:
+    async with homes.client("val0") as client:
         yield client
 
 
-def sign_payment(cluster: NodeCluster, amount: int, sequence: int = 0, valid_until: int | None = None) -> SignedBundle:
-    alice = cluster.accounts["alice"]
-    builder = BundleBuilder(cluster.genesis).add_payment(alice, ERIN.address, amount)
+def sign_payment(homes: Homes, amount: int, sequence: int = 0, valid_until: int | None = None) -> SignedBundle:
+    alice = homes.accounts["alice"]
+    builder = BundleBuilder(homes.genesis).add_payment(alice, ERIN.address, amount)
     return sign_bundle(builder.build(alice, sequence, 0, valid_until=valid_until), [alice])
 
 
@@ -68,37 +71,38 @@ async def test_new_key_can_send_after_the_faucet(client: Client, capsys: pytest.
     assert await run(client, f"bundle trace {paid['id']}") == 0
 
 
-async def test_identical_concurrent_commands_each_pay(cluster: NodeCluster, client: Client) -> None:
+async def test_identical_concurrent_commands_each_pay(homes: Homes, client: Client) -> None:
     async with trio.open_nursery() as nursery:
         for _ in range(4):
             nursery.start_soon(run, client, "account send --from alice --to bob --amount 5")
-    assert await cluster.get_gold("val0", "bob") == 1_000_020
+    assert await get_gold(homes, "val0", "bob") == 1_000_020
 
 
-async def test_identical_concurrent_sdk_calls_each_pay(cluster: NodeCluster, client: Client) -> None:
+async def test_identical_concurrent_sdk_calls_each_pay(homes: Homes, client: Client) -> None:
     async with trio.open_nursery() as nursery:
         for _ in range(4):
-            nursery.start_soon(client.pay, cluster.accounts["alice"], ERIN.address, 5)
+            nursery.start_soon(client.pay, homes.accounts["alice"], ERIN.address, 5)
     assert (await client.get_state_proof("fee_balance", address=ERIN.address)).value == 20
 
 
-async def test_A26_transact_with_no_wait_aborts_behind_a_pending_bundle(nursery: trio.Nursery, tmp_path: Path) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups="alpha,gamma:transfer:executors=1")
-    await cluster.start("val0")
-    alice, write = cluster.accounts["alice"], [operation("set", "kv/hot", 1)]
-    holder = BundleBuilder(cluster.genesis).add_leg("alpha", alice, write).add_leg("gamma", alice, [])
-    async with cluster.nodes["val0"].client as client:
+async def test_A26_transact_with_no_wait_aborts_behind_a_pending_bundle(world: World, tmp_path: Path) -> None:
+    homes = Homes(tmp_path, world, ("val0",), rollups="alpha,gamma:transfer:executors=1")
+    await homes.start("val0")
+    alice = homes.accounts["alice"]
+    write = [operation("set", "kv/hot", 1)]
+    holder = BundleBuilder(homes.genesis).add_leg("alpha", alice, write).add_leg("gamma", alice, [])
+    async with homes.client("val0") as client:
         signed = sign_bundle(holder.build(alice, 0, 0, decide_within=256), [alice])
         await client.call("seq_sendTransaction", {"transaction": {"item": "0x" + signed.item_bytes.hex()}})
-        builder = BundleBuilder(cluster.genesis).add_leg("alpha", alice, write)
+        builder = BundleBuilder(homes.genesis).add_leg("alpha", alice, write)
         assert (await client.transact(builder, alice, no_wait=True)).reason == "CONTENDED"
 
 
 async def test_faucet_pays_competing_clients_once_each(
-    cluster: NodeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+    homes: Homes, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def request() -> None:
-        async with cluster.nodes["val0"].client as own:
+        async with homes.client("val0") as own:
             await request_funds(own, ERIN.address, fee_amount=5, asset_amount=0)
 
     monkeypatch.setattr("sequencer.sdk.faucet.MAX_NONCE_KEY", 0)
@@ -108,29 +112,30 @@ async def test_faucet_pays_competing_clients_once_each(
     assert (await client.get_account(ERIN.address)).fee_balance == 20
 
 
-async def test_node_without_devnet_accounts_has_no_faucet(cluster: NodeCluster) -> None:
-    await cluster.start_full_node("full0")
-    async with cluster.nodes["full0"].client as client:
+async def test_node_without_devnet_accounts_has_no_faucet(homes: Homes) -> None:
+    await homes.start_full_node("full0")
+    async with homes.client("full0") as client:
         with pytest.raises(FaucetError):
             await request_funds(client, ERIN.address)
 
 
-async def test_A27_mempool_reserves_the_amounts_of_payments(cluster: NodeCluster, client: Client) -> None:
-    await client.send(sign_payment(cluster, USER_FEE_BALANCE * 3 // 5, sequence=1))
+async def test_A27_mempool_reserves_the_amounts_of_payments(homes: Homes, client: Client) -> None:
+    await client.send(sign_payment(homes, USER_FEE_BALANCE * 3 // 5, sequence=1))
     with pytest.raises(RejectedError) as caught:
-        await client.send(sign_payment(cluster, USER_FEE_BALANCE * 3 // 5, sequence=2))
+        await client.send(sign_payment(homes, USER_FEE_BALANCE * 3 // 5, sequence=2))
     assert caught.value.reason == "UNFUNDED"
 
 
-async def test_second_submission_is_reported_as_known(cluster: NodeCluster, client: Client, tmp_path: Path) -> None:
-    parked = sign_payment(cluster, 1, sequence=1)
+async def test_second_submission_is_reported_as_known(homes: Homes, client: Client, tmp_path: Path) -> None:
+    parked = sign_payment(homes, 1, sequence=1)
     assert [result.already_known for result in await client.send_many([parked, parked])] == [False, True]
     (tmp_path / "signed").write_text(json.dumps({"item": "0x" + parked.item_bytes.hex()}))
     assert await run(client, f"bundle send {tmp_path}/signed --no-wait") == 2
 
 
-async def test_wait_for_an_ordered_loser_ends_as_replaced(cluster: NodeCluster, client: Client) -> None:
-    winner, loser = sign_payment(cluster, 1), sign_payment(cluster, 2)
+async def test_wait_for_an_ordered_loser_ends_as_replaced(homes: Homes, client: Client) -> None:
+    winner = sign_payment(homes, 1)
+    loser = sign_payment(homes, 2)
     await client.send_many([winner, loser])
     with pytest.raises(DroppedError) as caught:
         await client.wait_for_final(loser.id)
@@ -138,13 +143,13 @@ async def test_wait_for_an_ordered_loser_ends_as_replaced(cluster: NodeCluster, 
     assert (await client.wait_for_final(winner.id)).status is Status.COMMIT
 
 
-async def test_rpc_wait_ends_when_the_transaction_is_replaced(cluster: NodeCluster, client: Client) -> None:
-    parked = sign_payment(cluster, 1, sequence=1)
+async def test_rpc_wait_ends_when_the_transaction_is_replaced(homes: Homes, client: Client) -> None:
+    parked = sign_payment(homes, 1, sequence=1)
 
     async def replace() -> None:
         while (await client.get_receipt(parked.id)).status != "pending":
-            await trio.lowlevel.checkpoint()
-        await client.send(sign_payment(cluster, 2, sequence=1))
+            await sleep_between_polls()
+        await client.send(sign_payment(homes, 2, sequence=1))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(replace)
@@ -155,8 +160,8 @@ async def test_rpc_wait_ends_when_the_transaction_is_replaced(cluster: NodeClust
     assert (caught.value.code, caught.value.data["status"]) == (ErrorCode.DROPPED, "replaced")
 
 
-async def test_send_and_wait_ends_when_the_transaction_expires(cluster: NodeCluster, client: Client) -> None:
-    parked = sign_payment(cluster, 1, sequence=1, valid_until=int(time.time()) + 2)
+async def test_send_and_wait_ends_when_the_transaction_expires(homes: Homes, client: Client) -> None:
+    parked = sign_payment(homes, 1, sequence=1, valid_until=int(time.time()) + 2)
     with pytest.raises(DroppedError) as caught:
         await client.send_and_wait(parked)
     assert caught.value.reason == "expired"
@@ -173,34 +178,35 @@ async def test_timeout_reports_the_id(
 
 
 async def test_one_node_cannot_end_a_wait_with_a_false_status(
-    cluster: NodeCluster, client: Client, monkeypatch: pytest.MonkeyPatch
+    homes: Homes, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    signed = sign_payment(cluster, 1)
+    signed = sign_payment(homes, 1)
 
     async def lie(method: str, parameters: object, path: str = "") -> object:
         unproven = {"failures": [], "is_final": False, "legs": None, "proof": None}
         return {"id": "0x" + signed.id.hex(), "status": "replaced", **unproven}
 
-    async with Client([client.endpoint.url] * 2, cluster.genesis) as both:
+    async with Client([client.endpoint.url] * 2, homes.genesis) as both:
         monkeypatch.setattr(both.endpoint, "call", lie)
         assert (await both.send_and_wait(signed)).status is Status.COMMIT
         both.switch_endpoint()
         assert (await both.wait_for_final(signed.id)).status is Status.COMMIT
 
 
-async def test_O5_held_transaction_survives_a_crash_and_its_receipt_proves_the_fee(cluster: NodeCluster) -> None:
-    held, path = sign_payment(cluster, 1, sequence=1), cluster.get_home("val0") / JOURNAL_FILE
-    async with cluster.nodes["val0"].client as client:
+async def test_O5_held_transaction_survives_a_crash_and_its_receipt_proves_the_fee(homes: Homes) -> None:
+    held = sign_payment(homes, 1, sequence=1)
+    path = homes.get_home("val0") / JOURNAL_FILE
+    async with homes.client("val0") as client:
         await client.call("seq_sendTransaction", {"transaction": {"item": "0x" + held.item_bytes.hex()}})
         before = (await client.get_account(held.bundle.payer)).fee_balance
     torn = path.read_bytes() + b"torn"
-    await cluster.kill()
+    await homes.kill()
     path.write_bytes(torn)
-    await cluster.start()
-    async with cluster.nodes["val0"].client as client:
-        receipts = [await client.send_and_wait(sign_payment(cluster, 1, sequence)) for sequence in (0, 2)]
+    await homes.start()
+    async with homes.client("val0") as client:
+        receipts = [await client.send_and_wait(sign_payment(homes, 1, sequence)) for sequence in (0, 2)]
         receipts.append(await client.send_and_wait(held))
         after = (await client.get_account(held.bundle.payer)).fee_balance
     assert before - after == sum(1 + each.fee for each in receipts)
-    await cluster.kill()
+    await homes.get_virtual_node("val0").stop()
     assert path.read_bytes() == b""

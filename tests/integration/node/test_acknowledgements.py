@@ -25,15 +25,15 @@ from sequencer.node.store.disk import AppendFile
 from sequencer.node.store.interface import StoreEffect
 from sequencer.node.store.node_store import JOURNAL_FILE, NodeStore
 from sequencer.protocol.errors import StoreError
-from sequencer.protocol.ethereum.state import Account as EthereumAccount
+from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.host.effects import Effect, PersistBatch, PersistBlock
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk import BundleBuilder, sign_bundle
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.evm import Call, EvmClient
-from tests.support.node_cluster import NodeCluster
-from tests.support.waiting import wait_until
+from tests.support.homes import Homes
+from tests.support.waiting import sleep_between_polls, wait_until
 
 SECONDS = 60
 
@@ -77,55 +77,54 @@ def writes(monkeypatch: pytest.MonkeyPatch) -> Iterator[Writes]:
 
 
 @pytest.fixture
-async def cluster(
-    nursery: trio.Nursery, tmp_path: Path, writes: Writes, monkeypatch: pytest.MonkeyPatch
-) -> NodeCluster:
+async def homes(nursery: trio.Nursery, tmp_path: Path, writes: Writes, monkeypatch: pytest.MonkeyPatch) -> Homes:
+    """A validator on loopback, because these tests fail and block the real writer thread of its store."""
     monkeypatch.setattr(transaction_journal, "ROTATION_SECONDS", 0.02)
     monkeypatch.setattr(group_commit, "FAILURE_GRACE_SECONDS", 1)  # A busy machine must still deliver the errors.
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups="alpha,left:evm:executors=1")
-    await cluster.start()
-    return cluster
+    homes = Homes(tmp_path, nursery, ("val0",), rollups="alpha,left:evm:executors=1")
+    await homes.start()
+    return homes
 
 
-def sign_payment(cluster: NodeCluster, sequence: int) -> SignedBundle:
-    alice = cluster.accounts["alice"]
-    builder = BundleBuilder(cluster.genesis).add_payment(alice, cluster.accounts["bob"].address, 1)
+def sign_payment(homes: Homes, sequence: int) -> SignedBundle:
+    alice = homes.accounts["alice"]
+    builder = BundleBuilder(homes.genesis).add_payment(alice, homes.accounts["bob"].address, 1)
     return sign_bundle(builder.build(alice, sequence, 0, valid_until=2**62), [alice])
 
 
-async def call(cluster: NodeCluster, method: str, params: Any, *, node: str = "val0", path: str = "") -> Any:
+async def call(homes: Homes, method: str, params: Any, *, node: str = "val0", path: str = "") -> Any:
     """Return a result or an error code, without retrying."""
-    async with cluster.nodes[node].client as client:
+    async with homes.client(node) as client:
         try:
             return await client.endpoint.call(method, params, path)
         except ResponseError as error:
             return error.code
 
 
-async def send(cluster: NodeCluster, sequence: int) -> object:
+async def send(homes: Homes, sequence: int) -> object:
     """Send a payment, and return its status or the error code."""
-    item = sign_payment(cluster, sequence).item_bytes
-    answer = await call(cluster, "seq_sendTransaction", {"transaction": {"item": "0x" + item.hex()}})
+    item = sign_payment(homes, sequence).item_bytes
+    answer = await call(homes, "seq_sendTransaction", {"transaction": {"item": "0x" + item.hex()}})
     return answer["status"] if isinstance(answer, dict) else answer
 
 
-async def send_until_stopped(cluster: NodeCluster, sequence: int) -> None:
+async def send_until_stopped(homes: Homes, sequence: int) -> None:
     with suppress(UnreachableError):
-        await send(cluster, sequence)
+        await send(homes, sequence)
 
 
-async def check_held_payment_runs_after_restart(cluster: NodeCluster) -> None:
+async def check_held_payment_runs_after_restart(homes: Homes) -> None:
     """Start the node and fill the gap in front of the payment with sequence number 1, which is not sent again."""
-    await cluster.start()
-    await send(cluster, 0)
-    async with cluster.nodes["val0"].client as client:
-        assert (await client.wait_for_final(sign_payment(cluster, 1).id, 20)).status is Status.COMMIT
+    await homes.start()
+    await send(homes, 0)
+    async with homes.client("val0") as client:
+        assert (await client.wait_for_final(sign_payment(homes, 1).id, 20)).status is Status.COMMIT
 
 
-async def wait_for_failure(cluster: NodeCluster, name: str = "val0") -> None:
+async def wait_for_failure(homes: Homes, name: str = "val0") -> None:
     with trio.fail_after(SECONDS):
-        await cluster.nodes[name].ended.wait()
-    assert isinstance(cluster.nodes[name].failure, StoreError)
+        await homes.nodes[name].wait()
+    assert isinstance(homes.nodes[name].failure, StoreError)
 
 
 def fail_once(monkeypatch: pytest.MonkeyPatch, file_name: str, fault: str) -> None:
@@ -147,78 +146,78 @@ def fail_once(monkeypatch: pytest.MonkeyPatch, file_name: str, fault: str) -> No
 
 @pytest.mark.parametrize("fault", ["full", "sync", "torn"])
 async def test_O5_failed_append_ends_the_acknowledgements_and_keeps_the_earlier_ones(
-    cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch, fault: str
+    homes: Homes, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
-    assert await send(cluster, 1) == "held"
+    assert await send(homes, 1) == "held"
     fail_once(monkeypatch, JOURNAL_FILE, fault)
-    assert await send(cluster, 2) == ErrorCode.UNAVAILABLE
+    assert await send(homes, 2) == ErrorCode.UNAVAILABLE
     with suppress(UnreachableError):
-        assert await send(cluster, 3) == ErrorCode.UNAVAILABLE  # The disk works again.
-    await wait_for_failure(cluster)
-    await check_held_payment_runs_after_restart(cluster)
+        assert await send(homes, 3) == ErrorCode.UNAVAILABLE  # The disk works again.
+    await wait_for_failure(homes)
+    await check_held_payment_runs_after_restart(homes)
 
 
-async def test_O5_held_transaction_survives_the_failed_write_of_its_batch(cluster: NodeCluster, writes: Writes) -> None:
-    assert await send(cluster, 1) == "held"
+async def test_O5_held_transaction_survives_the_failed_write_of_its_batch(homes: Homes, writes: Writes) -> None:
+    assert await send(homes, 1) == "held"
     writes.fails = lambda effect: isinstance(effect, PersistBatch)
-    assert await send(cluster, 0) == ErrorCode.UNAVAILABLE
-    await wait_for_failure(cluster)
+    assert await send(homes, 0) == ErrorCode.UNAVAILABLE
+    await wait_for_failure(homes)
     writes.fails = lambda effect: False
-    await check_held_payment_runs_after_restart(cluster)
+    await check_held_payment_runs_after_restart(homes)
 
 
 @pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
 async def test_O5_held_transaction_survives_while_its_batch_waits_for_a_slow_disk(
-    cluster: NodeCluster, nursery: trio.Nursery, writes: Writes, is_killed: bool
+    homes: Homes, nursery: trio.Nursery, writes: Writes, is_killed: bool
 ) -> None:
-    assert await send(cluster, 1) == "held"
+    assert await send(homes, 1) == "held"
     writes.hangs = lambda effect: True
     await wait_until(lambda: writes.is_hanging)
-    nursery.start_soon(send_until_stopped, cluster, 0)
-    held = sign_payment(cluster, 1).item_bytes
+    nursery.start_soon(send_until_stopped, homes, 0)
+    held = sign_payment(homes, 1).item_bytes
     await wait_until(lambda: held in writes.batched)
-    journal = cluster.get_home("val0") / JOURNAL_FILE
+    journal = homes.get_home("val0") / JOURNAL_FILE
     with trio.move_on_after(5 * transaction_journal.ROTATION_SECONDS) as watching:
         await wait_until(lambda: held not in journal.read_bytes())
     assert watching.cancelled_caught, "a rotation dropped the transaction before its batch was written"
     before_stop = journal.read_bytes()
 
-    cluster.nodes["val0"].scope.cancel()
+    homes.nodes["val0"].kill()
     await wait_all_tasks_blocked()
     writes.resumed.set()
-    await cluster.kill()
+    await homes.kill()
     if is_killed:
         journal.write_bytes(before_stop)
-    await check_held_payment_runs_after_restart(cluster)
+    await check_held_payment_runs_after_restart(homes)
 
 
-async def test_query_waits_until_the_block_that_it_reports_is_on_disk(cluster: NodeCluster, writes: Writes) -> None:
-    params = {"address": "0x" + cluster.accounts["alice"].address.hex()}
+async def test_query_waits_until_the_block_that_it_reports_is_on_disk(homes: Homes, writes: Writes) -> None:
+    params = {"address": "0x" + homes.accounts["alice"].address.hex()}
     writes.hangs = lambda effect: isinstance(effect, PersistBlock) and bool(effect.block.batches)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(send, cluster, 0)
+        nursery.start_soon(send, homes, 0)
         await wait_until(lambda: writes.is_hanging)
         with trio.move_on_after(0.3) as waiting:
-            await call(cluster, "seq_getAccount", params)
-        status = await call(cluster, "seq_status", {})
+            await call(homes, "seq_getAccount", params)
+        status = await call(homes, "seq_status", {})
         writes.resumed.set()
     assert waiting.cancelled_caught
-    account = await call(cluster, "seq_getAccount", params)
+    account = await call(homes, "seq_getAccount", params)
     assert account["sequences"][0] == 1
     assert account["height"] > status["height"]
 
 
 async def test_O5_gateway_acknowledges_only_what_it_has_written_and_keeps_it_at_a_raised_price(
-    cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch
+    homes: Homes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def call_gateway(method: str, data: bytes) -> Any:
-        return await call(cluster, method, ["0x" + data.hex()], node="left-0", path="/evm/left")
+        return await call(homes, method, ["0x" + data.hex()], node="left-0", path="/evm/left")
 
     async def send_unwritten() -> None:
         assert await call_gateway("eth_sendRawTransaction", unwritten.transactions[0].raw) == ErrorCode.UNAVAILABLE
 
-    await cluster.start("left-0")
-    async with EvmClient(cluster.nodes["left-0"].client) as evm:
+    await homes.start("left-0")
+    async with EvmClient(homes.client("left-0")) as evm:
         written = await evm.sign_transaction(Call("left", bytes(20), key=KEY, gas=100_000, nonce=1))
         unwritten = await evm.sign_transaction(Call("left", bytes(20), key=KEY, gas=100_000, nonce=2))
         await evm.submit(written)
@@ -226,36 +225,36 @@ async def test_O5_gateway_acknowledges_only_what_it_has_written_and_keeps_it_at_
     async with trio.open_nursery() as nursery:
         nursery.start_soon(send_unwritten)
         nursery.start_soon(send_unwritten)  # This one must not get "already known".
-    await wait_for_failure(cluster, "left-0")
+    await wait_for_failure(homes, "left-0")
 
     monkeypatch.setattr(Payer, "get_surcharge", lambda payer, rollup: 10**18)
-    await cluster.start("left-0")
+    await homes.start("left-0")
     with trio.fail_after(20):
         while await call_gateway("eth_getTransactionByHash", written.hashes[0]) is None:
-            await trio.lowlevel.checkpoint()
+            await sleep_between_polls()
 
 
 async def test_O5_gateway_keeps_a_transaction_that_its_state_refuses_until_it_has_caught_up(
-    cluster: NodeCluster, monkeypatch: pytest.MonkeyPatch
+    homes: Homes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After a crash, geth can lack the block that funded the sender."""
     was_read = trio.Event()
 
-    async def read_unfunded_account(source: LocalSource, address: bytes) -> EthereumAccount:
+    async def read_unfunded_account(source: LocalSource, address: bytes) -> EvmAccount:
         was_read.set()
-        return EthereumAccount()
+        return EvmAccount()
 
-    await cluster.start("left-0")
-    async with EvmClient(cluster.nodes["left-0"].client) as evm:
+    await homes.start("left-0")
+    async with EvmClient(homes.client("left-0")) as evm:
         held = await evm.sign_transaction(Call("left", bytes(20), key=KEY, gas=100_000, nonce=1))
         await evm.submit(held)
-    await cluster.kill("left-0")
+    await homes.kill("left-0")
 
     with trio.fail_after(60):
         with monkeypatch.context() as patch:
             patch.setattr(LocalSource, "read_account", read_unfunded_account)
-            await cluster.start("left-0")
+            await homes.start("left-0")
             await was_read.wait()
         parameters = ["0x" + held.hashes[0].hex()]
-        while await call(cluster, "eth_getTransactionByHash", parameters, node="left-0", path="/evm/left") is None:
-            await trio.lowlevel.checkpoint()
+        while await call(homes, "eth_getTransactionByHash", parameters, node="left-0", path="/evm/left") is None:
+            await sleep_between_polls()

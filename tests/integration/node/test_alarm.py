@@ -15,7 +15,9 @@ from sequencer.node import node
 from sequencer.node.runtime.driver import Driver
 from sequencer.node.store.node_store import ALARM_FILE
 from sequencer.protocol.host.effects import RaiseAlarm
-from tests.support.node_cluster import NodeCluster, RunningNode
+from sequencer.testing.devnet.virtual.world import World
+from tests.support.homes import Homes
+from tests.support.node_calls import read_votes, send_transfer
 from tests.support.store import open_store
 
 ZERO = "0x" + "00" * 32
@@ -29,11 +31,10 @@ QUERIES = {
 }
 
 
-async def assert_serves_only_its_status(running: RunningNode) -> None:
-    assert running.addresses is not None
+async def assert_serves_only_its_status(homes: Homes, name: str) -> None:
     async with (
-        httpx.AsyncClient(verify=False, base_url=running.addresses.rpc, timeout=60) as http,
-        running.client as client,
+        httpx.AsyncClient(verify=False, base_url=homes.get_url(name), timeout=60) as http,
+        homes.client(name) as client,
     ):
         with trio.fail_after(60):
             assert "event: error" in (await http.get("/events")).text  # The stream ends at the alarm.
@@ -45,31 +46,29 @@ async def assert_serves_only_its_status(running: RunningNode) -> None:
 
 
 async def test_E2_diverged_node_serves_no_results(
-    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",))
-    await cluster.start()
+    homes = Homes(tmp_path, world, ("val0",))
+    await homes.start()
 
     def make_rejecting_driver(**arguments: Any) -> Driver:
         arguments["verify_batch"] = lambda cases: [False] * len(cases)
         return Driver(**arguments)
 
     monkeypatch.setattr(node, "Driver", make_rejecting_driver)
-    await cluster.start_full_node("rejecting")
-    await cluster.transfer("val0", 1)
-    await assert_serves_only_its_status(cluster.nodes["rejecting"])
-    nursery.cancel_scope.cancel()
+    await homes.start_full_node("rejecting")
+    await send_transfer(homes, "val0", 1)
+    await assert_serves_only_its_status(homes, "rejecting")
 
 
-async def test_C2_alarm_survives_a_restart_until_the_operator_clears_it(nursery: trio.Nursery, tmp_path: Path) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",))
-    with closing(open_store(cluster.get_home("val0"))) as store:
+async def test_C2_alarm_survives_a_restart_until_the_operator_clears_it(world: World, tmp_path: Path) -> None:
+    homes = Homes(tmp_path, world, ("val0",))
+    with closing(open_store(homes.get_home("val0"))) as store:
         store.perform([RaiseAlarm("two blocks of one view are final")])
-    await cluster.start()
-    await assert_serves_only_its_status(cluster.nodes["val0"])
-    await cluster.kill()
-    assert not cluster.read_votes("val0")
-    (cluster.get_home("val0") / ALARM_FILE).unlink()
-    await cluster.start()
-    await cluster.transfer("val0", 1)
-    nursery.cancel_scope.cancel()
+    await homes.start()
+    await assert_serves_only_its_status(homes, "val0")
+    await homes.kill()
+    assert not read_votes(homes, "val0")
+    (homes.get_home("val0") / ALARM_FILE).unlink()
+    await homes.start()
+    await send_transfer(homes, "val0", 1)

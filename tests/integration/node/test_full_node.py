@@ -8,26 +8,39 @@ from pathlib import Path
 import pytest
 import trio
 
+from p2p.libp2p_network import Libp2pNetwork
+from p2p.network import NetworkConfig
 from p2p.protocols import StreamName
-from sequencer.node.node import make_libp2p_network
-from sequencer.protocol.host.peer_messages import Stream, SyncResponse, decode_message, encode_message
+from sequencer.protocol.host.peer_messages import SyncResponse, decode_open_message, encode_message
 from sequencer.protocol.items.outcome import Status
 from sequencer.replica.sync import servers
-from tests.support.node_cluster import NAMES, NodeCluster
+from sequencer.testing import Devnet
+from sequencer.testing.devnet.virtual.world import World
+from tests.support.homes import NAMES, Homes
+from tests.support.node_calls import get_commitments, get_height, read_log, wait_for_height
+from tests.support.transfers import get_bobs_gold, pay_bob
+from tests.support.waiting import sleep_between_polls
 
 FULL = "full0"
 
+virtual_devnet = pytest.mark.devnet(rollups="alpha", full_nodes=1, profile="public", time="virtual", seed=1)
+
 
 class BlockForger:
-    """Alters the timestamp of the last block in each response that one validator sends to followers."""
+    """Alters the timestamp of the last block in each response that val0 sends to followers."""
 
-    def __init__(self, cluster: NodeCluster, name: str) -> None:
+    def __init__(self) -> None:
         self.forged_count = 0
-        network = cluster.hub.get(name)
-        self._send, network.send = network.send, self.send  # type: ignore[method-assign]  # intercepts responses
+
+    def make_network(self, config: NetworkConfig) -> Libp2pNetwork:
+        network = Libp2pNetwork(config)
+        if config.name == "val0":
+            self._send = network.send
+            network.send = self.send  # type: ignore[method-assign]  # intercepts responses
+        return network
 
     def send(self, name: str, stream: StreamName, payload: bytes) -> bool:
-        message = decode_message(payload, Stream.DATA) if stream == "open" else None
+        message = decode_open_message(payload) if stream == "open" else None
         if isinstance(message, SyncResponse) and message.blocks:
             self.forged_count += 1
             last = message.blocks[-1]
@@ -36,130 +49,90 @@ class BlockForger:
         return self._send(name, stream, payload)
 
 
-async def test_transfer_sent_to_a_full_node_is_finalized(nursery: trio.Nursery, tmp_path: Path) -> None:
-    cluster = NodeCluster(tmp_path, nursery)
-    await cluster.start()
-    await cluster.start_full_node(FULL)
-
-    receipt = await cluster.transfer(FULL, 100)
-
+@virtual_devnet(validators=2)
+def test_transfer_sent_to_a_full_node_is_finalized(devnet: Devnet) -> None:
+    receipt = pay_bob(devnet, FULL, 100)
     assert receipt.status is Status.COMMIT
-    await cluster.wait_for_height(receipt.height)
-    assert {await cluster.get_gold(name, "bob") for name in (*NAMES, FULL)} == {1_000_100}
-    assert await cluster.get_commitments(FULL, receipt.height) == await cluster.get_commitments("val0", receipt.height)
-    async with cluster.nodes[FULL].client as client:
-        status = await client.call("seq_status", {})
-    assert (status["role"], status["alarm"], status["peers"]) == ("full", None, 4)
-    nursery.cancel_scope.cancel()
+    devnet.wait_for_height(devnet.nodes, receipt.height)
+    assert {get_bobs_gold(devnet, name) for name in devnet.nodes} == {1_000_100}
+    assert devnet.get_commitment(FULL, receipt.height) == devnet.get_commitment("val0", receipt.height)
+    status = devnet.call(FULL, "seq_status")
+    assert (status["role"], status["alarm"], status["peers"]) == ("full", None, 2)
+    assert count(devnet, FULL, "gossip_items_published") >= 1
 
 
-async def test_restarted_full_node_catches_up(nursery: trio.Nursery, tmp_path: Path) -> None:
-    cluster = NodeCluster(tmp_path, nursery)
-    await cluster.start()
-    await cluster.start_full_node(FULL)
-    await cluster.wait_for_height((await cluster.transfer("val0", 5)).height, FULL, "val1")
-    await cluster.kill(FULL)
-    await cluster.transfer("val1", 6)
-
-    await cluster.start(FULL)
-
-    height = await cluster.get_height("val1")
-    await cluster.wait_for_height(height, FULL, "val0")
-    assert await cluster.get_gold(FULL, "bob") == 1_000_011
-    assert await cluster.get_commitments(FULL, height) == await cluster.get_commitments("val0", height)
-    nursery.cancel_scope.cancel()
+@virtual_devnet(validators=1)
+def test_restarted_full_node_catches_up(devnet: Devnet) -> None:
+    devnet.wait_for_height([FULL], pay_bob(devnet, "val0", 5).height)
+    devnet.kill(FULL)
+    height = pay_bob(devnet, "val0", 6).height
+    devnet.restart(FULL)
+    devnet.wait_for_height([FULL], height)
+    assert get_bobs_gold(devnet, FULL) == 1_000_011
+    assert devnet.get_commitment(FULL, height) == devnet.get_commitment("val0", height)
 
 
-@pytest.mark.parametrize("fault", ["hold", "partition"])
-async def test_full_node_switches_away_from_an_unresponsive_validator(
-    nursery: trio.Nursery, tmp_path: Path, fault: str
-) -> None:
-    cluster = NodeCluster(tmp_path, nursery)
-    await cluster.start()
-    await cluster.start_full_node(FULL)
-    await cluster.wait_for_height(3, FULL)
-    followed = await get_followed(cluster)
-    if fault == "hold":
-        cluster.hub.hold(followed, FULL)
+@pytest.mark.parametrize("fault", ["partition", "kill"])
+@virtual_devnet(validators=4)
+def test_full_node_switches_away_from_an_unresponsive_validator(devnet: Devnet, fault: str) -> None:
+    devnet.wait_for_height([FULL], 3)
+    followed = devnet.call(FULL, "seq_status")["following"]
+    height = devnet.get_height(followed)
+    if fault == "partition":
+        devnet.partition(followed, FULL, one_way=True)
     else:
-        cluster.hub.partition(followed, FULL)
-
-    await cluster.wait_for_height(await cluster.get_height("val0") + 10, FULL)
-
-    assert await get_followed(cluster) != followed
-    nursery.cancel_scope.cancel()
+        devnet.kill(followed)
+    devnet.wait_for_height([FULL], height + 5)
+    assert devnet.call(FULL, "seq_status")["following"] not in (followed, None)
 
 
 async def test_full_node_bans_a_validator_that_forges_a_block_and_switches(
-    nursery: trio.Nursery, tmp_path: Path
+    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery)
-    await cluster.start()
-    forger = BlockForger(cluster, "val0")
-    await cluster.start_full_node(FULL)
+    forger = BlockForger()
+    monkeypatch.setattr("sequencer.testing.devnet.virtual.node.make_libp2p_network", forger.make_network)
+    homes = Homes(tmp_path, world, NAMES[:2])
+    await homes.start()
+    await homes.start_full_node(FULL)
 
-    await cluster.wait_for_height(await cluster.get_height("val1") + 3, FULL)
+    await wait_for_height(homes, await get_height(homes, "val1") + 3, FULL)
 
     assert forger.forged_count == 1
-    assert await get_followed(cluster) != "val0"
-    assert [entry["peer"] for entry in cluster.read_log(FULL) if entry["event"] == "peer_banned"] == ["val0"]
-    height = await cluster.get_height(FULL)
-    assert await cluster.get_commitments(FULL, height) == await cluster.get_commitments("val1", height)
-    nursery.cancel_scope.cancel()
+    assert await get_followed(homes) != "val0"
+    assert [entry["peer"] for entry in read_log(homes, FULL) if entry["event"] == "peer_banned"] == ["val0"]
+    height = await get_height(homes, FULL)
+    assert await get_commitments(homes, FULL, height) == await get_commitments(homes, "val1", height)
 
 
-async def test_L6_batches_of_an_oversized_block_are_fetched_separately(
-    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@virtual_devnet(validators=4)
+def test_L6_batches_of_an_oversized_block_are_fetched_separately(
+    devnet: Devnet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(servers, "MAX_RESPONSE_BYTES", 2_000)  # no block with a batch fits
-    cluster = NodeCluster(tmp_path, nursery)
-    await cluster.start()
-    await cluster.start_full_node(FULL)
-
-    receipt = await cluster.transfer("val0", 7)
-
-    await cluster.wait_for_height(receipt.height, FULL)
-    assert await cluster.get_gold(FULL, "bob") == 1_000_007
-    assert await count(cluster, "follower_batches_served") >= 1
-    assert await count(cluster, "follower_messages_invalid") == 0
-    nursery.cancel_scope.cancel()
+    devnet.wait_for_height([FULL], pay_bob(devnet, "val0", 7).height)
+    assert get_bobs_gold(devnet, FULL) == 1_000_007
+    assert sum(count(devnet, name, "follower_batches_served") for name in devnet.nodes) >= 1
+    assert sum(count(devnet, name, "follower_messages_invalid") for name in devnet.nodes) == 0
 
 
-async def test_full_node_follows_and_gossips_over_libp2p(nursery: trio.Nursery, tmp_path: Path) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), make_libp2p_network)
-    await cluster.start()
-    await cluster.start_full_node(FULL)
-
-    receipt = await cluster.transfer(FULL, 100)
-
-    assert receipt.status is Status.COMMIT
-    assert await cluster.get_commitments(FULL, receipt.height) == await cluster.get_commitments("val0", receipt.height)
-    assert await count(cluster, "gossip_items_published", FULL) >= 1
-    nursery.cancel_scope.cancel()
+def count(devnet: Devnet, name: str, event: str) -> float:
+    """Return one of a node's event counters."""
+    return sum(value for sample, value in devnet.get_metrics(name).items() if f'event="{event}"' in sample)
 
 
-async def count(cluster: NodeCluster, event: str, *names: str) -> float:
-    """Return the sum of an event counter over the named nodes, or over all nodes."""
-    found = [await cluster.get_metrics(name, f'event="{event}"') for name in names or cluster.nodes]
-    return sum(sum(samples) for samples in found)
-
-
-async def get_followed(cluster: NodeCluster) -> str:
+async def get_followed(homes: Homes) -> str:
     """Wait until the full node follows a validator, and return that validator's name."""
-    async with cluster.nodes[FULL].client as client:
+    async with homes.client(FULL) as client:
         while (followed := (await client.call("seq_status", {}))["following"]) is None:
-            await trio.lowlevel.checkpoint()
+            await sleep_between_polls()
     return str(followed)
 
 
-async def test_full_node_without_peers_reports_its_dial_errors(
-    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    cluster = NodeCluster(tmp_path, nursery)
-    await cluster.start_full_node(FULL)
-    network = cluster.hub.get(FULL)
-    statistics = replace(network.get_statistics(), dial_errors={"val0": "timed out"})
-    monkeypatch.setattr(network, "get_statistics", lambda: statistics)
-    async with cluster.nodes[FULL].client as client:
-        assert "val0: timed out" in (await client.call("seq_status", {}))["sync_state"]
-    nursery.cancel_scope.cancel()
+async def test_full_node_without_peers_reports_its_dial_errors(world: World, tmp_path: Path) -> None:
+    homes = Homes(tmp_path, world, ("val0",))
+    await homes.start_full_node(FULL)
+    async with homes.client(FULL) as client:
+        with trio.fail_after(10):
+            while "val0: " not in (state := (await client.get_status()).sync_state or ""):
+                await sleep_between_polls()
+    assert "refused" in state

@@ -29,7 +29,8 @@ from tests.support.tools import needs_foundry
 
 pytestmark = [needs_foundry, pytest.mark.usefixtures("no_retry_delays")]
 
-GENESIS, KEY = add_l1(make_genesis()), derive_key(0)
+GENESIS = add_l1(make_genesis())
+KEY = derive_key(0)
 _JSON: Any = Any
 
 
@@ -45,7 +46,10 @@ class FaultyClient(L1Client):
 class Harness:
     def __init__(self, contract: SettlementContract, provider: L1Provider, client: FaultyClient) -> None:
         """`contract` is connected to anvil, and the reader's `client` to `provider`."""
-        self.l1, self.contract, self.provider, self.client = contract.l1, contract, provider, client
+        self.l1 = contract.l1
+        self.contract = contract
+        self.provider = provider
+        self.client = client
         self.restart((0, ZERO_DIGEST))
 
     def restart(self, executed: tuple[int, bytes], **changes: Any) -> None:
@@ -177,7 +181,8 @@ async def test_B4_failure_keeps_the_pages_before_it_and_a_rate_limit_keeps_the_r
             raise ResponseError(-32005, "project ID request rate exceeded", {})
         return result
 
-    harness.provider.faults, harness.client.alter = ProviderFaults(max_log_blocks=4), throttle_after_first_page
+    harness.provider.faults = ProviderFaults(max_log_blocks=4)
+    harness.client.alter = throttle_after_first_page
     assert (await harness.read(), harness.state) == ([[1]], "unavailable")
     assert 2 <= harness.view.scanner.range_blocks <= 4
     harness.client.alter = None

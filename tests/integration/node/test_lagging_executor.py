@@ -1,4 +1,4 @@
-"""An executor process that restarts far behind the chain."""
+"""An executor that restarts far behind the chain."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ pytestmark = pytest.mark.slow
 
 MISSED_BLOCKS = 400
 VOTES = 'sequencer_events_total{event="gossip_verdicts_published"}'
-OPTIONS = ["--param", "idle_ms=10", "--param", "pace_ms=10", "--durability", "os"]
+OPTIONS = ["--param", "idle_ms=10", "--param", "pace_ms=10"]
 
 
 def test_A14_restarted_executor_publishes_no_vote_until_it_has_caught_up() -> None:
-    with Devnet(validators=1, rollups="gamma:transfer:executors=1", options=OPTIONS) as devnet:
+    with Devnet(validators=1, rollups="gamma:transfer:executors=1", options=OPTIONS, time="virtual", seed=1) as devnet:
         (executor,) = devnet.executors
         devnet.kill(executor)
         devnet.wait_for_height(["val0"], devnet.get_height("val0") + MISSED_BLOCKS, 120)

@@ -55,7 +55,8 @@ async def test_export_has_the_state_on_disk_and_is_refused_if_a_node_is_altered(
         await validator.stop()
         options = ("--home", str(network.validator.path), "--output", str(path := tmp_path / "state.export"))
         await trio.run_process([sys.executable, "-m", "sequencer", "node", "export", *options])
-    (key, value), genesis = make_entry(5, 1), network.validator.path / "genesis.bin"
+    key, value = make_entry(5, 1)
+    genesis = network.validator.path / "genesis.bin"
     state = read_export(path, genesis, None, None).snapshot.namespaces[1].state
     assert state is not None
     assert state.get(key) == value
@@ -75,7 +76,9 @@ def damage_slots(home: Path, numbers: range) -> None:
 
 async def test_damage_stops_the_node_and_the_remedy_restores_the_result(network: LargeNetwork) -> None:
     with trio.fail_after(170):
-        validator, home, damaged = await network.start(network.validator), network.follower.path, range(5, 6)
+        validator = await network.start(network.validator)
+        home = network.follower.path
+        damaged = range(5, 6)
         await network.wait_for_status(validator, "oldest_height", 2)
         follower = await network.start(network.follower)
         await network.wait_for_status(follower, "height", 1)

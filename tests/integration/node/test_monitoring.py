@@ -10,11 +10,11 @@ from pathlib import Path
 
 import httpx
 import pytest
-import trio
 
 from sequencer.api.health import Problem
+from sequencer.node.home.home import change_setting
 from sequencer.node.state_usage import FULL_PERCENT, WARNING_PERCENT
-from tests.support.node_cluster import NodeCluster
+from sequencer.testing import Devnet, wait_until
 
 DEPLOY = Path(__file__).parents[3] / "deploy"
 ALERTS = DEPLOY / "prometheus/alerts.yml"
@@ -22,69 +22,63 @@ PANELS = json.loads((DEPLOY / "grafana/dashboard.json").read_text())["panels"]
 QUERIES = [target["expr"] for panel in PANELS for target in panel["targets"]]
 
 
-def connect(cluster: NodeCluster, name: str) -> httpx.AsyncClient:
-    addresses = cluster.nodes[name].addresses
-    assert addresses is not None
-    return httpx.AsyncClient(verify=False, base_url=addresses.rpc, trust_env=False, timeout=30)
+virtual_devnet = pytest.mark.devnet(rollups="alpha", profile="public", time="virtual", seed=1)
 
 
-async def wait_for_health(http: httpx.AsyncClient, problem: str | None) -> None:
-    with trio.fail_after(40):
-        while problem not in ((response := await http.get("/health")).json()["problems"] or [None]):
-            pass
-    assert response.status_code == (503 if problem else 200)
-    assert (await http.get("/live")).status_code == 200
+def connect(url: str) -> httpx.Client:
+    return httpx.Client(verify=False, base_url=url, trust_env=False, timeout=30)
 
 
-async def test_health_follows_the_loss_and_return_of_peers(tmp_path: Path, nursery: trio.Nursery) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0", "val1"))
-    await cluster.start()
-    await cluster.start_full_node("full")
-    async with connect(cluster, "val0") as validator, connect(cluster, "full") as full:
-        await wait_for_health(validator, None)
-        await cluster.kill("val1")
-        await wait_for_health(validator, "no_quorum")
-        assert await cluster.get_metrics("val0", 'problem="no_quorum"') == [1]
-        await cluster.start("val1")
-        await wait_for_health(validator, None)
-        await wait_for_health(full, None)
-        await cluster.kill()
-        await wait_for_health(full, "no_peers")
+def wait_for_health(devnet: Devnet, name: str, problem: str | None) -> None:
+    with connect(devnet.get_url(name)) as http:
+        wait_until(lambda: problem in (http.get("/health").json()["problems"] or [None]), 40, problem or "health")
+        assert http.get("/health").status_code == (503 if problem else 200)
+        assert http.get("/live").status_code == 200
 
 
-async def wait_for_readiness(cluster: NodeCluster, name: str, status_code: int, problem: str) -> None:
-    async with connect(cluster, name) as http:
-        with trio.fail_after(40):
-            while True:
-                response = await http.get("/ready")
-                if response.status_code == status_code and problem in response.json()["problems"]:
-                    return
+@virtual_devnet(validators=2, full_nodes=1)
+def test_health_follows_the_loss_and_return_of_peers(devnet: Devnet) -> None:
+    wait_for_health(devnet, "val0", None)
+    devnet.kill("val1")
+    wait_for_health(devnet, "val0", "no_quorum")
+    assert devnet.get_metrics("val0")['sequencer_health_problem{problem="no_quorum"}'] == 1
+    devnet.restart("val1")
+    wait_for_health(devnet, "val0", None)
+    wait_for_health(devnet, "full0", None)
+    devnet.kill("val0")
+    devnet.kill("val1")
+    wait_for_health(devnet, "full0", "no_peers")
 
 
-@pytest.mark.slow
-async def test_full_node_is_ready_during_a_halt_until_it_is_cut_off(tmp_path: Path, nursery: trio.Nursery) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0", "val1"))
-    await cluster.start()
-    await cluster.start_full_node("full", {"health.max_lag_seconds": 1})
-    async with connect(cluster, "full") as full:
-        await wait_for_health(full, None)
-    await cluster.kill("val1")
-    await wait_for_readiness(cluster, "full", 200, "stalled")
-    await cluster.kill("full")
-    await cluster.start("full")
-    await wait_for_readiness(cluster, "full", 200, "stalled")
-    await cluster.kill("val0")
-    await wait_for_readiness(cluster, "full", 503, "no_peers")
+def wait_for_readiness(devnet: Devnet, name: str, status_code: int, problem: str) -> None:
+    def is_reached() -> bool:
+        response = http.get("/ready")
+        return response.status_code == status_code and problem in response.json()["problems"]
+
+    with connect(devnet.get_url(name)) as http:
+        wait_until(is_reached, 40, problem)
 
 
-async def test_dashboard_and_alerts_use_only_exported_series(tmp_path: Path, nursery: trio.Nursery) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",))
-    await cluster.start()
-    await cluster.wait_for_height(3)
-    async with connect(cluster, "val0") as http:
-        await http.get("/missing")  # Error series appear with the first error.
-        await http.post("/", json={})
-        exported = (await http.get("/metrics")).text
+@virtual_devnet(validators=2, full_nodes=1)
+def test_full_node_is_ready_during_a_halt_until_it_is_cut_off(devnet: Devnet) -> None:
+    change_setting(devnet.get_home("full0"), "health.max_lag_seconds", "1")
+    devnet.restart("full0")
+    wait_for_health(devnet, "full0", None)
+    devnet.kill("val1")
+    wait_for_readiness(devnet, "full0", 200, "stalled")
+    devnet.restart("full0")
+    wait_for_readiness(devnet, "full0", 200, "stalled")
+    devnet.kill("val0")
+    wait_for_readiness(devnet, "full0", 503, "no_peers")
+
+
+@virtual_devnet(validators=1)
+def test_dashboard_and_alerts_use_only_exported_series(devnet: Devnet) -> None:
+    devnet.wait_for_height(["val0"], 3)
+    with connect(devnet.get_url("val0")) as http:
+        http.get("/missing")  # Error series appear with the first error.
+        http.post("/", json={})
+        exported = http.get("/metrics").text
     families = re.findall(r"^# TYPE (\w+)", exported, re.MULTILINE)
     assert len(set(families)) == len(families)
     used = re.findall(r'(sequencer_\w+)(?:\{(?!instance)(\w+)=~?"(.*?)")?', " ".join([*QUERIES, ALERTS.read_text()]))

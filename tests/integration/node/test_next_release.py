@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from scripts.next_release import make_release
 from sequencer.api.mnemonic import derive_key
 from sequencer.node.home.home import change_setting
 from sequencer.protocol.ethereum.hashing import keccak
@@ -22,7 +23,6 @@ from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.rpc import send
 from tests.support.geth import needs_geth
 from tests.support.plugins import install_example
-from tests.support.releases import make_release
 from tests.support.repository import ROOT
 from tests.support.terminal import WAIT_SECONDS, Job, Terminal
 from tests.support.tools import needs_foundry

@@ -34,7 +34,8 @@ TIMEOUT_SECONDS = 120
 @pytest.mark.guide("operations", "1. Each operator generates keys", "2. The coordinator assembles the genesis")
 @pytest.mark.guide("operations", "3. Each operator completes their home")
 def test_validator_starts_from_an_assembled_genesis(terminal: Terminal, capsys: pytest.CaptureFixture[str]) -> None:
-    cli, account = JsonCli(capsys), {"0xADDRESS": terminal.run("account new")["address"]}
+    cli = JsonCli(capsys)
+    account = {"0xADDRESS": terminal.run("account new")["address"]}
     terminal.run("--keys a=", replace={"a.example.org:21000": terminal.get_address(21000), **account})
     terminal.run("--keys x=")
     for name, port in zip("bcd", (21010, 21020, 21030), strict=True):
@@ -67,7 +68,8 @@ def test_validators_set_up_from_the_guide_finalize_bundles_before_and_after_movi
         pytest.skip("requires permission to create namespaces")
     environment = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
     environment |= {"SSL_CERT_FILE": os.path.abspath("d.example.org.crt"), "PYTHONPATH": str(ROOT)}
-    steps, terminal.pending = pickle.dumps(terminal.pending), []  # The script checks that it has run them all.
+    steps = pickle.dumps(terminal.pending)
+    terminal.pending = []  # The script checks that it has run them all.
     subprocess.run([*UNSHARE, sys.executable, __file__], input=steps, env=environment, check=True, timeout=580)
 
 
@@ -101,7 +103,8 @@ class Hosts(Terminal):
 
     def assign(self, host: str, number: int, name: str) -> None:
         """Replace a host's addresses and point `name` at it. The name of host b resolves only to IPv6."""
-        ipv4, ipv6 = f"10.9.0.{number}", f"fd00::{number}"
+        ipv4 = f"10.9.0.{number}"
+        ipv6 = f"fd00::{number}"
         run(on(host, "ip address flush dev eth0 scope global"))
         run(on(host, f"ip address add {ipv4}/24 dev eth0"))
         run(on(host, f"ip address add {ipv6}/64 dev eth0 nodad"))
@@ -152,10 +155,10 @@ def follow_guide() -> None:
     hosts.follow("Behind nginx")
     # The user namespace has no other user for worker processes.
     run(on("d", f"nginx -c {shlex.quote(os.path.abspath('nginx.conf'))} -g 'user root; master_process off;'"))
-    hosts.follow("Full nodes", before="--seeds")
+    hosts.follow("Full nodes", before="--peers")
     hosts.finalize_bundle()
 
-    hosts.assign("d", 40, "d.example.org")  # The full node follows only d, so it must resolve the name again.
+    hosts.assign("d", 40, "d.example.org")  # The other nodes must resolve the name again.
     hosts.stop(hosts.nodes["c"])
     hosts.assign("c", 30, "c2.example.org")  # The running validators know only the old name.
     run(on("c", "sequencer node config set --home net/c rpc.listen [::1]:21003"))
@@ -164,7 +167,7 @@ def follow_guide() -> None:
     assert hosts.query("c", "query validators")["validators"][2]["open"]["address"] == "/dns/c2.example.org/tcp/21002"
 
     seed = hosts.query("a", "query validators")["validators"][0]["open"]["peer_id"]
-    hosts.run("--seeds", replace={"--home full": "--home late", "12D3Koo...@e.": f"{seed}@a."})
+    hosts.run("--peers", replace={"--home full": "--home late", "/dns/e.": "/dns/a.", "12D3Koo...": seed})
     assert "healthy" in hosts.run("/health").output
     assert "sequencer_finalized_height" in hosts.run("/metrics").output
     hosts.follow("Metrics and logs")

@@ -33,23 +33,9 @@ def home(tmp_path: Path) -> Path:
     return tmp_path / "val0"
 
 
-PROGRAM = """
-import sys
-from pathlib import Path
-from tests.support.memory_network import MemoryHub
-from sequencer.node.home.home import read_home
-from sequencer.node.node import NodeHooks
-from sequencer.node.process import run_process
-home, hub = read_home(Path(sys.argv[1])), MemoryHub()
-announce = lambda addresses: print(addresses.rpc, flush=True)
-sys.exit(run_process(home, announce, is_stdin_watched=True, hooks=NodeHooks(hub.create)))
-"""
-"""Runs a node on the in-memory network, which avoids the slow import of libp2p."""
-
-
 @pytest.fixture
 def process(home: Path) -> Iterator[subprocess.Popen[bytes]]:
-    with start(home, [sys.executable, "-c", PROGRAM, str(home)]) as running:
+    with start(home, [*make_command(home), "--stop-when-stdin-closes"]) as running:
         assert running.stdout is not None
         line = running.stdout.readline()
         assert b"http" in line, line

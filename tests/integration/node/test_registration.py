@@ -23,15 +23,18 @@ from sequencer.sdk import directory
 from sequencer.sdk.builder import Account, BundleBuilder, operation
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import ResponseError
-from tests.support.node_cluster import NodeCluster
+from sequencer.testing.devnet.virtual.world import World
+from tests.support.homes import Homes
+from tests.support.node_calls import wait_for_height
 from tests.support.upgrades import Operators
+from tests.support.waiting import sleep_between_polls
 
 EPOCH_MS = 1_000
 
 
 async def wait_for_rollup(client: Client, name: str) -> None:
     while name not in [each.name for each in (await client.sync_rollups()).rollups]:
-        await trio.lowlevel.checkpoint()
+        await sleep_between_polls()
 
 
 async def move_gold(client: Client, alice: Account, source: str, target: str, amount: int) -> VerifiedReceipt:
@@ -45,13 +48,13 @@ async def move_gold(client: Client, alice: Account, source: str, target: str, am
 
 
 async def test_A50_client_refuses_a_directory_that_is_not_the_proven_one(
-    tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), epoch_ms=EPOCH_MS)
-    await cluster.start()
+    homes = Homes(tmp_path, world, ("val0",), epoch_ms=EPOCH_MS)
+    await homes.start()
     with trio.fail_after(90):
-        async with cluster.nodes["val0"].client as client, cluster.nodes["val0"].client as deceived:
-            await client.register_rollup(cluster.accounts["alice"], RollupRequest("news", "data"))
+        async with homes.client("val0") as client, homes.client("val0") as deceived:
+            await client.register_rollup(homes.accounts["alice"], RollupRequest("news", "data"))
             await wait_for_rollup(client, "news")
             honest = deceived.request
 
@@ -68,40 +71,36 @@ async def test_A50_client_refuses_a_directory_that_is_not_the_proven_one(
             with pytest.raises(VerificationError) as caught:
                 await deceived.sync_rollups()
             assert caught.value.check == "directory.hash"
-            assert deceived.genesis.rollups == cluster.genesis.rollups
-    await cluster.kill()
+            assert deceived.genesis.rollups == homes.genesis.rollups
+    await homes.kill()
 
 
-async def test_A50_bundle_methods_are_served_before_an_ethereum_rollup_registers(
-    tmp_path: Path, nursery: trio.Nursery
-) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), rollups="alpha")
-    await cluster.start()
-    async with cluster.nodes["val0"].client as client:
+async def test_A50_bundle_methods_are_served_before_an_ethereum_rollup_registers(tmp_path: Path, world: World) -> None:
+    homes = Homes(tmp_path, world, ("val0",), rollups="alpha")
+    await homes.start()
+    async with homes.client("val0") as client:
         assert await client.call("seq_getRawBundle", [bytes(32)]) is None
         with pytest.raises(ResponseError, match="this network has none"):
             await client.call("seq_sendRawBundle", [{"txs": ["0x01"], "validUntil": "0x1"}])
-    await cluster.kill()
+    await homes.kill()
 
 
 @pytest.mark.slow
 async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continuation(
-    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",), epoch_ms=EPOCH_MS, is_development=True)
-    alice = cluster.accounts["alice"]
-    await cluster.start()
+    homes = Homes(tmp_path, world, ("val0",), epoch_ms=EPOCH_MS, is_development=True)
+    alice = homes.accounts["alice"]
+    await homes.start()
 
     async def run(*arguments: str) -> Any:
-        addresses = cluster.nodes["val0"].addresses
-        assert addresses is not None
-        assert await trio.to_thread.run_sync(partial(main, [*arguments, "--rpc", addresses.rpc, "--json"])) == 0
+        assert await trio.to_thread.run_sync(partial(main, [*arguments, "--rpc", homes.get_url("val0"), "--json"])) == 0
         return json.loads(capsys.readouterr().out.splitlines()[-1])
 
     async def add_executor(name: str) -> None:
-        options = "--home", str(cluster.get_home(name)), "--listen", "127.0.0.1:0", "--key", "bob", "--wait"
+        options = "--home", str(homes.get_home(name)), "--listen", "127.0.0.1:0", "--key", "bob", "--wait"
         assert (await run("rollup", "set-executor", "ledger", *options))["in_force"] == "now"
-        await cluster.start(name)
+        await homes.start(name)
 
     with trio.fail_after(240):
         await run("rollup", "register", "news", "--vm", "data", "--key", "alice")
@@ -109,7 +108,7 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
         result = await run("rollup", "register", "ledger", "--vm", "transfer", "--seat", "bob", "--key", "alice")
         assert result["vacant_seat_indices"] == [0]
         await add_executor("first")
-        async with cluster.nodes["val0"].client as client:
+        async with homes.client("val0") as client:
             await wait_for_rollup(client, "ledger")
             receipt = await move_gold(client, alice, "alpha", "ledger", 7)
             assert receipt.status is Status.COMMIT
@@ -123,24 +122,24 @@ async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continua
                         break
             assert block.publications[0].entries == (b"hello",)
 
-            await cluster.kill("first")
+            await homes.kill("first")
             await add_executor("second")
             assert (await move_gold(client, alice, "ledger", "alpha", 3)).status is Status.COMMIT
             with pytest.raises(VerificationError) as caught:
                 await client.get_proof_file("verdict", **verdict)
             assert caught.value.check == "certificate.signatures[0]"
 
-        await cluster.kill("val0")
-        await cluster.start("val0")
-        async with cluster.nodes["val0"].client as client:
+        await homes.kill("val0")
+        await homes.start("val0")
+        async with homes.client("val0") as client:
             await client.fetch_genesis()
             builder = BundleBuilder(client.genesis).add_leg("notes", alice, [operation("set", "kv/a", 1)])
             receipt = await client.transact(builder, alice, seconds=90)
             assert (receipt.status, len((await run("rollup", "list"))["rollups"])) == (Status.COMMIT, 5)
-        await cluster.wait_for_height(receipt.certified_height + 20, "second")
-    await Operators(cluster, capsys).upgrade_all(("val0", "second"))
+        await wait_for_height(homes, receipt.certified_height + 20, "second")
+    await Operators(homes, capsys).upgrade_all(("val0", "second"))
     with trio.fail_after(120):
-        await cluster.wait_for_height(cluster.genesis.header.height + 20, "val0", "second")
-        async with cluster.nodes["val0"].client as client:
+        await wait_for_height(homes, homes.genesis.header.height + 20, "val0", "second")
+        async with homes.client("val0") as client:
             await wait_for_rollup(client, "ledger")
             assert (await move_gold(client, alice, "ledger", "alpha", 4)).status is Status.COMMIT

@@ -14,30 +14,31 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk import BundleBuilder, sign_bundle
 from sequencer.sdk.errors import DroppedError, NotFinalError, RejectedError
 from sequencer.sdk.submission import Submission
-from tests.support.node_cluster import NodeCluster
+from sequencer.testing.devnet.virtual.world import World
+from tests.support.homes import Homes
+from tests.support.node_calls import send_transfer
+from tests.support.waiting import sleep_between_polls
 
 
-async def prune(cluster: NodeCluster, item_id: str) -> None:
+async def prune(homes: Homes, item_id: str) -> None:
     """Shorten the retention only now, because the receipt could otherwise be pruned before it is fetched."""
-    await cluster.kill()
-    change_setting(cluster.get_home("val0"), "storage.retain_heights", "4")
-    change_setting(cluster.get_home("val0"), "storage.retain_seconds", "0")
-    await cluster.start()
-    async with cluster.nodes["val0"].client as client:
+    await homes.kill()
+    change_setting(homes.get_home("val0"), "storage.retain_heights", "4")
+    change_setting(homes.get_home("val0"), "storage.retain_seconds", "0")
+    await homes.start()
+    async with homes.client("val0") as client:
         with trio.fail_after(60):
             while (await client.call("seq_getBundleReceipt", {"id": item_id}))["status"] != "unknown":
-                await trio.lowlevel.checkpoint()
+                await sleep_between_polls()
 
 
 async def test_L7_queries_for_pruned_data_report_the_oldest_height(
-    tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    cluster = NodeCluster(tmp_path, nursery, ("val0",))
-    await cluster.start()
-    item_id = "0x" + (await cluster.transfer("val0", 1)).bundle_id.hex()
-    await prune(cluster, item_id)
-    node = cluster.nodes["val0"]
-    assert node.addresses is not None
+    homes = Homes(tmp_path, world, ("val0",))
+    await homes.start()
+    item_id = "0x" + (await send_transfer(homes, "val0", 1)).bundle_id.hex()
+    await prune(homes, item_id)
     out = ("--out", str(tmp_path / "proof"))
     for command in (
         ("proof", "receipt", item_id, *out),
@@ -46,28 +47,28 @@ async def test_L7_queries_for_pruned_data_report_the_oldest_height(
         ("proof", "get", "inclusion", "--id", item_id, *out),
         ("proof", "get", "list", "--rollup", "alpha", "--height", "1", *out),
     ):
-        assert await trio.to_thread.run_sync(main, [*command, "--rpc", node.addresses.rpc]) == 2
+        assert await trio.to_thread.run_sync(main, [*command, "--rpc", homes.get_url("val0")]) == 2
         assert re.search(r"pruned.*oldest height.* \d+", capsys.readouterr().err)
 
 
-async def test_executed_transaction_that_is_pruned_is_not_reported_as_replaced(
-    tmp_path: Path, nursery: trio.Nursery
-) -> None:
+async def test_executed_transaction_that_is_pruned_is_not_reported_as_replaced(tmp_path: Path, world: World) -> None:
     """A sender that believed such a report would pay again with the next sequence number."""
-    cluster = NodeCluster(tmp_path, nursery, ("val0",))
-    alice, bob = cluster.accounts["alice"], cluster.accounts["bob"]
+    homes = Homes(tmp_path, world, ("val0",))
+    alice = homes.accounts["alice"]
+    bob = homes.accounts["bob"]
 
     def pay(valid_from: int) -> SignedBundle:
-        builder = BundleBuilder(cluster.genesis).add_payment(alice, bob.address, 1)
+        builder = BundleBuilder(homes.genesis).add_payment(alice, bob.address, 1)
         return sign_bundle(builder.build(alice, 0, valid_from), [alice])
 
-    executed, rival = pay(0), pay(10**6)
-    await cluster.start()
-    async with cluster.nodes["val0"].client as client:
+    executed = pay(0)
+    rival = pay(10**6)
+    await homes.start()
+    async with homes.client("val0") as client:
         await client.send_and_wait(executed)
-    await prune(cluster, "0x" + executed.id.hex())
+    await prune(homes, "0x" + executed.id.hex())
 
-    async with cluster.nodes["val0"].client as client:
+    async with homes.client("val0") as client:
 
         async def resend(signed: SignedBundle) -> None:
             submission = Submission(client, signed, 60)

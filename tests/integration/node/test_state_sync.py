@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import math
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
 
+from sequencer.testing.devnet.virtual.world import World
 from tests.support.bit_rot import BitRot
-from tests.support.node_cluster import NAMES, NodeCluster
+from tests.support.homes import NAMES, Homes
+from tests.support.node_calls import get_gold, get_height, get_metrics, read_log, sign_transfer, wait_for_height
+from tests.support.waiting import sleep_between_polls
 
 pytestmark = pytest.mark.slow
 
@@ -24,118 +29,120 @@ def _prune_often(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.node.node.MAINTENANCE_SECONDS", 0.05)
 
 
-async def start_pruned(nursery: trio.Nursery, directory: Path, *names: str) -> NodeCluster:
+async def start_pruned(world: World, directory: Path, *names: str) -> Homes:
     """Start the named validators, or all, and wait until they have pruned their first blocks."""
-    cluster = NodeCluster(directory, nursery, retain_heights=RETAIN)
-    await cluster.start(*names)
-    await pay_bob(cluster)
-    await wait_until_pruned(cluster, names or NAMES)
-    return cluster
+    homes = Homes(directory, world, retain_heights=RETAIN)
+    await homes.start(*names)
+    await pay_bob(homes)
+    await wait_until_pruned(homes, names or NAMES)
+    return homes
 
 
-async def pay_bob(cluster: NodeCluster) -> None:
+@asynccontextmanager
+async def corrupt_snapshots(homes: Homes, *names: str) -> AsyncIterator[None]:
+    """Start `BitRot` from a script thread, so that its own thread runs in virtual time."""
+    paths = [homes.get_home(name) for name in names]
+    stack = ExitStack()
+    await trio.to_thread.run_sync(lambda: stack.enter_context(BitRot(paths)))
+    try:
+        yield
+    finally:
+        await trio.to_thread.run_sync(stack.close)
+
+
+async def pay_bob(homes: Homes) -> None:
     """Transfer 5 gold and wait for the balance, because the receipt can be pruned before a client reads it."""
-    async with cluster.nodes["val0"].client as client:
-        await client.send(await cluster.sign_transfer("val0", 5))
+    async with homes.client("val0") as client:
+        await client.send(await sign_transfer(homes, "val0", 5))
     with trio.fail_after(60):
-        while await cluster.get_gold("val0", "bob") != 1_000_005:
-            pass
+        while await get_gold(homes, "val0", "bob") != 1_000_005:
+            await sleep_between_polls()
 
 
-async def wait_until_pruned(cluster: NodeCluster, names: tuple[str, ...]) -> None:
+async def wait_until_pruned(homes: Homes, names: tuple[str, ...]) -> None:
     with trio.fail_after(60):
         for name in names:
-            while (await get_status(cluster, name))["oldest_height"] < RETAIN:
-                await trio.lowlevel.checkpoint()
+            while (await get_status(homes, name))["oldest_height"] < RETAIN:
+                await sleep_between_polls()
 
 
-async def get_status(cluster: NodeCluster, name: str) -> dict[str, Any]:
-    async with cluster.nodes[name].client as client:
+async def get_status(homes: Homes, name: str) -> dict[str, Any]:
+    async with homes.client(name) as client:
         return dict(await client.call("seq_status", {}))
 
 
-def read_snapshot_height(cluster: NodeCluster, name: str) -> int:
+def read_snapshot_height(homes: Homes, name: str) -> int:
     """Return the height of the first snapshot that the node installed from peers."""
-    return next(int(entry["height"]) for entry in cluster.read_log(name) if entry["event"] == "snapshot_installed")
+    return next(int(entry["height"]) for entry in read_log(homes, name) if entry["event"] == "snapshot_installed")
 
 
-async def get_commitment(cluster: NodeCluster, name: str, height: int) -> str:
-    async with cluster.nodes[name].client as client:
+async def get_commitment(homes: Homes, name: str, height: int) -> str:
+    async with homes.client(name) as client:
         return str((await client.call("seq_getBlock", {"height": height}))["commitment"]["digest"])
 
 
 async def test_R2_new_full_node_installs_a_snapshot_and_requests_only_later_blocks(
-    nursery: trio.Nursery, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = await start_pruned(nursery, tmp_path)
-    height = await cluster.get_height("val0")
+    homes = await start_pruned(world, tmp_path)
+    height = await get_height(homes, "val0")
     monkeypatch.setattr("sequencer.node.node.MAINTENANCE_SECONDS", math.inf)  # The compared block must not be pruned.
 
-    await cluster.start_full_node(FULL)
+    await homes.start_full_node(FULL)
 
-    await cluster.wait_for_height(height, FULL)
-    height = await cluster.get_height(FULL) + 2
-    await cluster.wait_for_height(height, FULL, "val1")
-    assert await cluster.get_gold(FULL, "bob") == 1_000_005
-    assert await get_commitment(cluster, FULL, height) == await get_commitment(cluster, "val1", height)
-    status = await get_status(cluster, FULL)
+    await wait_for_height(homes, height, FULL)
+    height = await get_height(homes, FULL) + 2
+    await wait_for_height(homes, height, FULL, "val1")
+    assert await get_gold(homes, FULL, "bob") == 1_000_005
+    assert await get_commitment(homes, FULL, height) == await get_commitment(homes, "val1", height)
+    status = await get_status(homes, FULL)
     assert (status["role"], status["alarm"], status["faulty_snapshot_peers"]) == ("full", None, {})
-    requested = [await cluster.get_metrics(name, "sequencer_follower_lowest_requested_height") for name in NAMES]
-    assert (
-        min(lowest for samples in requested for lowest in samples) == read_snapshot_height(cluster, FULL) + 1 > RETAIN
-    )
-    nursery.cancel_scope.cancel()
+    requested = [await get_metrics(homes, name, "sequencer_follower_lowest_requested_height") for name in NAMES]
+    assert min(lowest for samples in requested for lowest in samples) == read_snapshot_height(homes, FULL) + 1 > RETAIN
 
 
-async def test_R1_R2_validator_votes_again_after_state_sync_and_another_restart(
-    nursery: trio.Nursery, tmp_path: Path
-) -> None:
-    cluster = NodeCluster(tmp_path, nursery, retain_heights=RETAIN)
-    await cluster.start()
-    await cluster.wait_for_height(3)
-    await cluster.kill("val3")
-    await pay_bob(cluster)
-    await wait_until_pruned(cluster, NAMES[:3])
+async def test_R1_R2_validator_votes_again_after_state_sync_and_another_restart(world: World, tmp_path: Path) -> None:
+    homes = Homes(tmp_path, world, retain_heights=RETAIN)
+    await homes.start()
+    await wait_for_height(homes, 3)
+    await homes.kill("val3")
+    await pay_bob(homes)
+    await wait_until_pruned(homes, NAMES[:3])
 
-    await cluster.start("val3")
+    await homes.start("val3")
 
-    await cluster.wait_for_height(await cluster.get_height("val0") + 3, "val3")
-    assert await cluster.get_gold("val3", "bob") == 1_000_005
-    await cluster.kill("val0")  # Every quorum now needs val3.
-    await cluster.wait_for_height(await cluster.get_height("val1") + 3, "val1", "val3")
-    await cluster.kill("val3")
-    await cluster.start("val3")
-    await cluster.wait_for_height(await cluster.get_height("val1") + 3, "val1", "val3")
-    assert (await get_status(cluster, "val3"))["role"] == "validator"
-    nursery.cancel_scope.cancel()
+    await wait_for_height(homes, await get_height(homes, "val0") + 3, "val3")
+    assert await get_gold(homes, "val3", "bob") == 1_000_005
+    await homes.kill("val0")  # Every quorum now needs val3.
+    await wait_for_height(homes, await get_height(homes, "val1") + 3, "val1", "val3")
+    await homes.kill("val3")
+    await homes.start("val3")
+    await wait_for_height(homes, await get_height(homes, "val1") + 3, "val1", "val3")
+    assert (await get_status(homes, "val3"))["role"] == "validator"
 
 
-async def test_R2_peer_with_a_corrupt_snapshot_is_reported_and_another_is_used(
-    nursery: trio.Nursery, tmp_path: Path
-) -> None:
-    cluster = await start_pruned(nursery, tmp_path)
-    with BitRot([cluster.get_home("val0")]):
+async def test_R2_peer_with_a_corrupt_snapshot_is_reported_and_another_is_used(world: World, tmp_path: Path) -> None:
+    homes = await start_pruned(world, tmp_path)
+    async with corrupt_snapshots(homes, "val0"):
         # A full node tries val0 first, unless val0's offer is late or for an older snapshot.
         for name in (f"full{number}" for number in range(8)):
-            await cluster.start_full_node(name)
-            await cluster.wait_for_height(await cluster.get_height("val1") + 3, name)
-            if faulty := list((await get_status(cluster, name))["faulty_snapshot_peers"]):
+            await homes.start_full_node(name)
+            await wait_for_height(homes, await get_height(homes, "val1") + 3, name)
+            if faulty := list((await get_status(homes, name))["faulty_snapshot_peers"]):
                 break
-            await cluster.kill(name)
+            await homes.kill(name)
     assert faulty == ["val0"]
-    nursery.cancel_scope.cancel()
 
 
-async def test_R2_nothing_is_installed_if_all_snapshots_are_corrupt(nursery: trio.Nursery, tmp_path: Path) -> None:
-    cluster = await start_pruned(nursery, tmp_path)
-    with BitRot([cluster.get_home(name) for name in NAMES]):
-        await cluster.start_full_node(FULL)
+async def test_R2_nothing_is_installed_if_all_snapshots_are_corrupt(world: World, tmp_path: Path) -> None:
+    homes = await start_pruned(world, tmp_path)
+    async with corrupt_snapshots(homes, *NAMES):
+        await homes.start_full_node(FULL)
 
         with trio.fail_after(30):
-            while len((status := await get_status(cluster, FULL))["faulty_snapshot_peers"]) < len(NAMES):
-                await trio.lowlevel.checkpoint()
+            while len((status := await get_status(homes, FULL))["faulty_snapshot_peers"]) < len(NAMES):
+                await sleep_between_polls()
     assert (status["height"], status["commitment"]) == (0, None)
-    nursery.cancel_scope.cancel()
 
 
 def test_bit_rot_corrupts_one_byte_and_restores_it(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from p2p.connection import Connection
+from p2p.connection import PeerConnection
 from p2p.errors import ListenError
 from p2p.libp2p_network import Libp2pNetwork
 from p2p.limits import PeerLimits
@@ -33,6 +33,11 @@ from tests.support.p2p_cluster import (
 from tests.support.waiting import wait_until
 
 UNTRUSTED = bytes([99]) * 32
+
+
+@pytest.fixture(autouse=True)
+def short_refusals(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("p2p.libp2p_network.REFUSAL_SECONDS", 0.1)
 
 
 def create_isolated_validator() -> NetworkConfig:
@@ -112,14 +117,6 @@ async def test_full_node_replaces_an_idle_peer_at_its_own_address() -> None:
         squatters.cancel_scope.cancel()
 
 
-async def test_rejected_full_node_reports_why_it_cannot_connect() -> None:
-    async with (
-        run_node(replace(create_isolated_validator(), limits=PeerLimits(max_peers=0))) as node,
-        run_node(create_full_node(node.network.get_listen_addresses())) as follower,
-    ):
-        await wait_until(lambda: "full" in follower.network.get_statistics().dial_errors.get("node1", ""))
-
-
 async def test_follower_that_sends_more_than_a_request_is_disconnected() -> None:
     async with (
         run_node(create_isolated_validator()) as node,
@@ -190,7 +187,7 @@ async def test_idle_handshakes_are_evicted_so_that_new_peers_can_connect() -> No
 
 
 async def test_dial_fails_if_the_host_has_another_identity() -> None:
-    async def serve(connection: Connection) -> bool:
+    async def serve(connection: PeerConnection) -> bool:
         return True
 
     async with run_node(make_config(1, 2, {})) as node, run_raw_host(UNTRUSTED, "open") as host:
@@ -202,7 +199,7 @@ async def test_dial_fails_if_the_host_has_another_identity() -> None:
 async def connect_until_closed(node: RunningNetwork, stream: StreamName, seed: bytes) -> None:
     """Connect to a host with the key `seed`, and wait for the host to close the connection."""
 
-    async def serve(connection: Connection) -> bool:
+    async def serve(connection: PeerConnection) -> bool:
         await connection.wait_closed()
         return True
 

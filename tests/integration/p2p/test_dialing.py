@@ -5,20 +5,22 @@ from __future__ import annotations
 import socket
 import threading
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from p2p.connection import Connection
+from p2p.connection import PeerConnection
 from p2p.dialer import Dialer
 from p2p.network import PeerUp
 from p2p.protocols import StreamName
+from p2p.py_libp2p.handshake import Libp2pHost
 from p2p.session import STREAM_SECONDS
 from p2p.sockets import IsolatedResolver
 from tests.support.p2p_cluster import SEEDS, STREAMS, TIMEOUT_SECONDS, get_peer, make_config, run_node, run_raw_host
-from tests.support.waiting import wait_until
+from tests.support.waiting import pass_virtual_time, wait_until
 
 
 @pytest.mark.parametrize("mover", [0, 1])
@@ -28,6 +30,37 @@ async def test_validators_connect_if_only_one_knows_the_other_by_name(mover: int
         named = {stream: listening[stream].replace("/ip4/127.0.0.1", "/dns/localhost") for stream in STREAMS}
         async with run_node(make_config(mover, 2, {1 - mover: named})):
             await stayed.wait_for_event(PeerUp(f"node{mover}"))
+
+
+@pytest.mark.usefixtures("world")
+async def test_overloaded_validators_connect_although_a_handshake_takes_ten_seconds(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    upgrade = Libp2pHost.upgrade
+
+    async def upgrade_slowly(*arguments: Any) -> Any:
+        await pass_virtual_time(10)
+        return await upgrade(*arguments)
+
+    async with run_node(make_config(1, 2, {})) as listener:
+        for host in listener.network._hosts.values():
+            monkeypatch.setattr(host.libp2p, "upgrade", partial(upgrade_slowly, host.libp2p))
+        async with run_node(make_config(0, 2, {1: listener.network.get_listen_addresses()})):
+            await listener.wait_for_event(PeerUp("node0"))
+
+
+@pytest.mark.usefixtures("world")
+async def test_peer_that_opens_its_stream_too_late_is_not_reported_as_one_of_another_network(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    reports: list[object] = []
+    async with run_node(make_config(1, 2, {})) as listener:
+        monkeypatch.setattr(listener.network._hosts["open"].libp2p, "_negotiate", lambda _: pass_virtual_time(1_000))
+        monkeypatch.setattr(listener.network, "_run_open_session", lambda _, session: session.connection.wait_closed())
+        config = make_config(0, 2, {1: listener.network.get_listen_addresses()})
+        async with run_node(replace(config, log_warning=lambda event, **fields: reports.append(fields["reason"]))):
+            await wait_until(lambda: reports)
+    assert "in time" in str(reports[0])
 
 
 async def test_unreachable_address_is_reported_once_per_host() -> None:
@@ -41,7 +74,8 @@ async def test_unreachable_address_is_reported_once_per_host() -> None:
 
 
 async def test_hanging_lookups_leave_the_shared_threads_and_other_names_free(monkeypatch: pytest.MonkeyPatch) -> None:
-    resolver, release = IsolatedResolver(), threading.Event()
+    resolver = IsolatedResolver()
+    release = threading.Event()
     monkeypatch.setattr(socket, "getaddrinfo", lambda host, *_: host == "fast" or release.wait(20))
     async with trio.open_nursery() as nursery:
         for _ in range(50):
@@ -52,7 +86,7 @@ async def test_hanging_lookups_leave_the_shared_threads_and_other_names_free(mon
     assert borrowed == 0
 
 
-async def wait_closed(connection: Connection) -> bool:
+async def wait_closed(connection: PeerConnection) -> bool:
     await connection.wait_closed()
     return True
 
@@ -71,7 +105,8 @@ async def test_connected_host_is_not_dialed_again(nursery: trio.Nursery, monkeyp
 
 
 async def test_name_is_resolved_at_each_dial(monkeypatch: pytest.MonkeyPatch) -> None:
-    names, resolve = [], socket.getaddrinfo
+    names = []
+    resolve = socket.getaddrinfo
 
     def record(name: Any, *arguments: Any) -> Any:
         results = resolve(name, *arguments)  # Trio first tries to parse the name as an address, which raises here.

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from p2p import session
-from p2p.connection import Connection
+from p2p.connection import PeerConnection
 from p2p.errors import ConnectionLost
 from p2p.network import MessageArrived, PeerDown, PeerUp
 from p2p.protocols import LIMITS, StreamName, get_protocol_id
@@ -52,7 +52,7 @@ async def test_inbound_connection_skips_the_backoff_on_other_hosts() -> None:
         addresses = stopped.network.get_listen_addresses()
     long_backoff = replace(make_config(0, 2, {1: addresses}), min_backoff_seconds=30.0, max_backoff_seconds=60.0)
 
-    async def leave(connection: Connection) -> bool:
+    async def leave(connection: PeerConnection) -> bool:
         return connection.is_outbound
 
     async with run_node(long_backoff) as node, run_raw_host(SEEDS["open"][1], "open") as host:
@@ -81,7 +81,8 @@ async def test_messages_stay_ordered_and_gapless_within_each_connection() -> Non
             await first.wait_for_event(PeerUp("node1"))
         first.network.send("node1", "votes", b"10 0")
         log = await second.wait_for(lambda log: MessageArrived("node0", "votes", b"10 0") in log)
-        is_up, expected = True, 0
+        is_up = True
+        expected = 0
         for event in log:
             if isinstance(event, MessageArrived):
                 assert is_up
@@ -89,7 +90,8 @@ async def test_messages_stay_ordered_and_gapless_within_each_connection() -> Non
                 expected += 1
             else:
                 assert isinstance(event, PeerDown if is_up else PeerUp)
-                is_up, expected = not is_up, 0
+                is_up = not is_up
+                expected = 0
 
 
 async def test_frozen_peer_is_disconnected_despite_pending_writes_and_reconnects() -> None:
@@ -113,7 +115,7 @@ async def test_frozen_peer_is_disconnected_despite_pending_writes_and_reconnects
 
 async def test_oversized_message_closes_the_connection_before_its_body_arrives() -> None:
 
-    async def announce(connection: Connection, stream: Stream) -> None:
+    async def announce(connection: PeerConnection, stream: Stream) -> None:
         await stream.write(LENGTH.pack(LIMITS["votes"].max_message_bytes + 1))
 
     await expect_violation(announce)
@@ -121,7 +123,7 @@ async def test_oversized_message_closes_the_connection_before_its_body_arrives()
 
 async def test_forged_noise_message_closes_the_connection() -> None:
 
-    async def forge(connection: Connection, stream: Stream) -> None:
+    async def forge(connection: PeerConnection, stream: Stream) -> None:
         connection.muxer._socket._socket.send(b"\x00\x20" + bytes(32))  # type: ignore[attr-defined]
 
     await expect_violation(forge)
@@ -130,7 +132,7 @@ async def test_forged_noise_message_closes_the_connection() -> None:
 async def test_sender_that_ignores_the_window_is_disconnected() -> None:
     """The peer has no data connection, so it never comes up and its messages are never consumed."""
 
-    async def flood(connection: Connection, stream: Stream) -> None:
+    async def flood(connection: PeerConnection, stream: Stream) -> None:
         stream._send_window = 1 << 30
         await stream.write(bytes(2 * LIMITS["votes"].max_message_bytes))
 
@@ -140,7 +142,7 @@ async def test_sender_that_ignores_the_window_is_disconnected() -> None:
 async def test_message_that_never_completes_closes_the_connection(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session, "PARTIAL_MESSAGE_SECONDS", 0.5)
 
-    async def trickle(connection: Connection, stream: Stream) -> None:
+    async def trickle(connection: PeerConnection, stream: Stream) -> None:
         await stream.write(LENGTH.pack(1_000))
         while True:
             await stream.write(b"x")
@@ -152,7 +154,7 @@ async def test_message_that_never_completes_closes_the_connection(monkeypatch: p
 
 async def test_too_many_streams_close_the_connection() -> None:
 
-    async def open_streams(connection: Connection, stream: Stream) -> None:
+    async def open_streams(connection: PeerConnection, stream: Stream) -> None:
         for _ in range(MAX_STREAMS):
             connection.muxer.open_stream()
         connection.muxer.flush()
@@ -160,12 +162,12 @@ async def test_too_many_streams_close_the_connection() -> None:
     await expect_violation(open_streams)
 
 
-async def expect_violation(act: Callable[[Connection, Stream], Awaitable[None]]) -> None:
+async def expect_violation(act: Callable[[PeerConnection, Stream], Awaitable[None]]) -> None:
     """Connect to node 1's votes host as node 0, run `act`, and check that node 1 disconnects for a violation."""
     async with run_node(replace(make_config(1, 2, {}), silence_seconds=TIMEOUT_SECONDS)) as node:
         address = node.network.get_listen_addresses()["votes"]
 
-        async def serve(connection: Connection) -> bool:
+        async def serve(connection: PeerConnection) -> bool:
             outgoing = await connection.open_stream(VOTES)
             await connection.accept_stream()
             with contextlib.suppress(ConnectionLost):

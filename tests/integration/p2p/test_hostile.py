@@ -24,7 +24,7 @@ from multiaddr import Multiaddr
 from trio.testing import wait_all_tasks_blocked
 
 from p2p import gossip
-from p2p.connection import Connection
+from p2p.connection import PeerConnection
 from p2p.errors import ConnectionLost
 from p2p.limits import PeerLimits
 from p2p.network import GossipArrived, PeerUp
@@ -134,9 +134,10 @@ async def send_raw(
 
     If `protocol` is None, the stream skips protocol negotiation.
     """
-    written, done = trio.Event(), trio.Event()
+    written = trio.Event()
+    done = trio.Event()
 
-    async def serve(connection: Connection) -> bool:
+    async def serve(connection: PeerConnection) -> bool:
         with suppress(ConnectionLost):
             stream = await connection.open_stream(protocol) if protocol else connection.muxer.open_stream()
             await stream.write(data)
@@ -184,7 +185,7 @@ async def test_advertised_peer_record_is_not_stored() -> None:
 async def test_identify_push_is_not_supported() -> None:
     rejected = trio.Event()
 
-    async def serve(connection: Connection) -> bool:
+    async def serve(connection: PeerConnection) -> bool:
         with pytest.raises(ConnectionLost, match="not supported"):
             await connection.open_stream("/ipfs/id/push/1.0.0")
         rejected.set()
@@ -241,7 +242,7 @@ async def test_resubscribing_does_not_resend_recent_messages() -> None:
                 packet = rpc_pb2.RPC.FromString(await read_varint_prefixed_bytes(stream))
                 received.extend(message.data for message in packet.publish)
 
-    async def serve(connection: Connection) -> bool:
+    async def serve(connection: PeerConnection) -> bool:
         gossip = await connection.open_stream(MESHSUB)
         await gossip.write(on)
         await wait_until(lambda: b"recent" in received)
@@ -296,7 +297,7 @@ async def test_packet_with_several_messages_is_accepted() -> None:
 async def test_gossip_streams_per_peer_are_limited() -> None:
     async with run_target() as node:
 
-        async def serve(connection: Connection) -> bool:
+        async def serve(connection: PeerConnection) -> bool:
             for _ in range(5):
                 with suppress(ConnectionLost):
                     await (await connection.open_stream(MESHSUB)).write(encode_uvarint(1_000) + bytes(999))
@@ -313,7 +314,7 @@ async def test_subscriber_that_never_accepts_a_stream_leaves_no_state() -> None:
         assert node.network._gossip is not None
         router = node.network._gossip._gossipsub._router
 
-        async def serve(connection: Connection) -> bool:
+        async def serve(connection: PeerConnection) -> bool:
             subscription = rpc_pb2.RPC.SubOpts(subscribe=True, topicid=TOPIC)
             await (await connection.open_stream(MESHSUB)).write(encode_packet(subscriptions=[subscription]))
             while not router._pending_messages:

@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from p2p.network import FollowerUp, GossipArrived, NetworkConfig, RemotePeer
-from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, get_gossip_topic, get_protocol_id
+from p2p.protocols import LIMITS, MAX_GOSSIP_BYTES, get_exchange_protocol_id, get_gossip_topic, get_protocol_id
 from p2p.yamux import INITIAL_WINDOW_BYTES
 from tests.support.p2p_cluster import (
     NETWORK_ID,
@@ -41,7 +41,8 @@ def make_full_node(*peers: RemotePeer) -> NetworkConfig:
 @asynccontextmanager
 async def run_js_peer(*dial: str) -> AsyncIterator[str]:
     """Run the echoing peer and yield its listen address."""
-    protocol, topic = get_protocol_id("open", NETWORK_ID), get_gossip_topic("items", NETWORK_ID)
+    protocol = get_protocol_id("open", NETWORK_ID)
+    topic = get_gossip_topic("items", NETWORK_ID)
     command = ["node", str(JS_DIRECTORY / "peer.mjs"), SEEDS["open"][1].hex(), protocol, topic, *dial]
     process = await trio.lowlevel.open_process(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert process.stdio is not None
@@ -88,3 +89,14 @@ async def test_js_peer_that_the_node_dials_exchanges_large_messages_and_gossip()
     async with run_js_peer() as address, run_node(make_full_node(create_remote(1, {"open": address}))) as node:
         await wait_until(lambda: "node1" in node.open_peers)
         await exchange_messages_and_gossip(node, "node1")
+
+
+async def test_js_peer_and_the_node_verify_each_others_peer_records() -> None:
+    config = replace(make_full_node(), advertised_address="/ip4/127.0.0.1/tcp/21002")
+    suffix = f"/p2p/{get_peer(0, 'open').peer_id}"
+    async with run_node(config) as node:
+        target = node.network.get_listen_addresses()["open"] + suffix
+        arguments = [get_exchange_protocol_id(NETWORK_ID), target, "/ip4/127.0.0.1/tcp/9"]
+        result = await trio.run_process(["node", str(JS_DIRECTORY / "records.mjs"), *arguments], capture_stdout=True)
+    # The node would not have answered a greeting with an invalid record.
+    assert result.stdout.decode().split() == [config.advertised_address + suffix]

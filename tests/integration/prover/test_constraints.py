@@ -15,7 +15,7 @@ from sequencer.node.prover.program import ProverProgram
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.items.payments import AMOUNT_LIMIT
-from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.ledger import ValidityLedger
 from sequencer.protocol.validity.poseidon import FIELD_ORDER, pack
 from sequencer.protocol.validity.proofs import AGGREGATE_SLOTS
 from sequencer.protocol.validity.step import END, NOBODY, Payment
@@ -26,7 +26,10 @@ from tests.support.tools import needs_prover
 pytestmark = [pytest.mark.slow, needs_prover]
 
 # Keys that differ in one limb only, so that comparisons must carry through the others.
-POOR, OUTSIDER, RICH, NEWCOMER = 5 << 124, (5 << 124) + 1, (5 << 124) + (1 << 62), 6 << 124
+POOR = 5 << 124
+OUTSIDER = (5 << 124) + 1
+RICH = (5 << 124) + (1 << 62)
+NEWCOMER = 6 << 124
 BALANCES = {POOR: 10, RICH: 1_000}
 DOMAIN, FIRST, MIDDLE, LAST, OTHER = (pack(*[value] * 4) for value in range(1, 6))
 NONE = "none"
@@ -50,7 +53,7 @@ def assert_only_constraint_refuses(prover: ProverProgram, command: str, name: st
     prover.request(command, name, *request)
 
 
-class Forger(Ledger):
+class Forger(ValidityLedger):
     """A ledger that can lie about one part of a step."""
 
     def __init__(self) -> None:
@@ -67,14 +70,16 @@ class Forger(Ledger):
 
     def forge(self, step: Payment, change: Callable[[], None] = lambda: None) -> bytes:
         """Return the inputs for one step. `change` runs after it, before the last state is hashed."""
-        before, inputs = self.state, self.run(step)
+        before = self.state
+        inputs = self.run(step)
         change()
         return before.compute_digest(DOMAIN) + self.state.compute_digest(DOMAIN) + before.pack(DOMAIN) + inputs
 
 
 def present_other_leaf(step: Payment, key: int, other: int, void: bool | None = None) -> bytes:
     forger = Forger()
-    forger.leaves[key], forger.void = other, void
+    forger.leaves[key] = other
+    forger.void = void
     return forger.forge(step)
 
 
@@ -185,11 +190,13 @@ def test_Z4_batch_needs_each_constraint(prover: ProverProgram, name: str, forge:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_Z4_circuit_agrees_with_the_ledger_on_random_steps(prover: ProverProgram, seed: int) -> None:
-    rng, keys = random.Random(seed), [POOR, OUTSIDER, RICH, NEWCOMER, 1, END - 1]
-    ledger = Ledger(DOMAIN, BALANCES)
+    rng = random.Random(seed)
+    keys = [POOR, OUTSIDER, RICH, NEWCOMER, 1, END - 1]
+    ledger = ValidityLedger(DOMAIN, BALANCES)
     steps = [Payment(0, RICH, RICH, 1_000), Payment(1, NOBODY, 2, AMOUNT_LIMIT - 1), Payment(2, 2, 3, AMOUNT_LIMIT - 1)]
     for number in range(3, 30):
-        payer, recipient = rng.choice(keys), rng.choice(keys)
+        payer = rng.choice(keys)
+        recipient = rng.choice(keys)
         payer, recipient = rng.choice([(payer, recipient), (payer, NOBODY), (NOBODY, recipient)])
         steps.append(Payment(number, payer, recipient, rng.choice([0, 1, 10, 11, 500, 1_000])))
     inputs = ledger.run_batch(steps, capacity=32)
@@ -204,7 +211,9 @@ def describe(*digests: bytes, kind: str = "valid") -> str:
 
 
 def list_fold_forgeries(key: bytes) -> list[tuple[str, Request]]:
-    later, batch, previous = key + pack(0), describe(MIDDLE, LAST), describe(FIRST, MIDDLE, key)
+    later = key + pack(0)
+    batch = describe(MIDDLE, LAST)
+    previous = describe(FIRST, MIDDLE, key)
     return [
         ("first_flag", (key + pack(2), batch, previous)),
         ("batch_proof", (later, describe(MIDDLE, LAST, kind="invalid"), previous)),

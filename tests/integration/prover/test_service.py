@@ -53,7 +53,7 @@ class Executor(InMemoryBackend):
         super().__init__(
             replace(genesis, rollups=rollups, parameters=replace(genesis.parameters, upload_deposit=10**6))
         )
-        self.engine = ExecutionEngine(self.genesis, frozenset({1, 2}))
+        self.engine = ExecutionEngine(self.amended_genesis, frozenset({1, 2}))
         self._sequence = 0
 
     async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
@@ -64,7 +64,9 @@ class Executor(InMemoryBackend):
     async def pay(self, count: int, rollup: int = 1) -> None:
         """Commit some steps, and close their segment."""
         sequences = range(self._sequence, self._sequence + count)
-        await self.submit_items([make_transfer(self.genesis, each, rollup=rollup).item_bytes for each in sequences])
+        await self.submit_items(
+            [make_transfer(self.amended_genesis, each, rollup=rollup).item_bytes for each in sequences]
+        )
         self._sequence += count
         for _ in range(6):
             self.advance()
@@ -84,7 +86,8 @@ class Network:
 
     def make_service(self, directory: Path, executors: Sequence[str] | None = None, count: int = 2) -> ProverService:
         """Return a prover of the first `count` rollups."""
-        urls, rollups = [self.server.url] if executors is None else executors, self.node.genesis.rollups[:count]
+        urls = [self.server.url] if executors is None else executors
+        rollups = self.node.amended_genesis.rollups[:count]
         return ProverService(self.client, urls, PAYER, rollups, self.circuits, directory, self._report)
 
     def _report(self, _: str, fields: dict[str, object]) -> None:
@@ -97,7 +100,7 @@ class Network:
 @pytest.fixture
 async def network(nursery: trio.Nursery) -> AsyncIterator[Network]:
     server = await serve(nursery, node := Executor())
-    async with Client(server.url, node.genesis, max_age_seconds=float("inf")) as client:
+    async with Client(server.url, node.amended_genesis, max_age_seconds=float("inf")) as client:
         await client.fetch_genesis()
         with accept_simulated_proofs():
             yield Network(node, server, client, SimulatedCircuits())
@@ -154,7 +157,8 @@ async def test_Z9_prover_whose_aggregate_is_overtaken_on_one_rollup_uploads_the_
 ) -> None:
     await network.node.pay(1)
     await network.node.pay(1, rollup=2)
-    aggregate, rounds = network.circuits.aggregate, iter(range(3))
+    aggregate = network.circuits.aggregate
+    rounds = iter(range(3))
 
     def overtake_on_alpha(folds: Sequence[bytes]) -> bytes:
         assert next(rounds, None) is not None, "beta is never proven"
@@ -197,7 +201,8 @@ async def test_Z9_prover_whose_upload_fails_needs_no_executor_to_repeat_it(
 async def test_Z9_running_prover_reclaims_the_deposit_of_an_interrupted_upload(
     network: Network, tmp_path: Path, nursery: trio.Nursery
 ) -> None:
-    client, engine = network.client, network.node.engine
+    client = network.client
+    engine = network.node.engine
     proof = ValidityProof((ProvenSegments(1, 0, 1, bytes(32), 1, ()),), bytes(100_000))
     await client.transact(BundleBuilder(client.genesis).add_legs(make_upload_legs(proof, PAYER.address)[:1]), PAYER)
     balance = engine.get_fee_balance(PAYER.address)

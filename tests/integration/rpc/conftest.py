@@ -28,6 +28,7 @@ class RunningServer:
         return f"http://127.0.0.1:{self.port}/"
 
     async def post(self, body: bytes, **headers: str) -> httpx.Response:
+        """Send a body unchanged, by default as JSON, and return the HTTP response."""
         headers = {"content-type": "application/json", **headers}
         async with httpx.AsyncClient(verify=False, trust_env=False, timeout=60) as http:
             return await http.post(self.url, content=body, headers=headers)
@@ -64,4 +65,5 @@ async def serve(nursery: trio.Nursery, node: InMemoryBackend, limits: RpcLimits 
 
 @pytest.fixture
 async def server(nursery: trio.Nursery) -> RunningServer:
+    """A server with the default limits and a chain without blocks."""
     return await serve(nursery, InMemoryBackend())

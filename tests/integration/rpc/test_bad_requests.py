@@ -173,7 +173,7 @@ async def test_malformed_transaction_is_reported_with_its_path_and_not_submitted
     server: RunningServer, kind: str
 ) -> None:
     change, path = MALFORMED_TRANSACTIONS[kind]
-    genesis = server.node.genesis
+    genesis = server.node.amended_genesis
     signed = make_transfer(genesis, 0, conditions=(AtLeast("balance/gold/x", 1),))
     form = transaction_to_json(signed, genesis)
     change(form)
@@ -253,7 +253,7 @@ async def test_single_notification_gets_http_204(server: RunningServer) -> None:
 
 
 async def test_bulk_submission_reports_each_transaction_separately(server: RunningServer) -> None:
-    genesis = server.node.genesis
+    genesis = server.node.amended_genesis
     bad_form = transaction_to_json(GOOD, genesis)
     bad_form["nonce_key"] = 99
     transactions: list[object] = [

@@ -18,19 +18,20 @@ from tests.support.rpc_backend import BOB, VALIDATORS, InMemoryBackend, make_gen
 
 def execute_entries(node: InMemoryBackend, *entries: Entry) -> None:
     inbox_range = make_next_range(node.engine, *entries)
-    message = inbox_range.compute_signing_bytes(node.genesis.network_id, 0)
+    message = inbox_range.compute_signing_bytes(node.amended_genesis.network_id, 0)
     item = encode_inbox_item(inbox_range, 0, [(each.public_key, each.sign(message)) for each in VALIDATORS])
-    node.pending.append((item, check_item(item, node.genesis.item_rules, verify_ed25519)))
+    node.pending.append((item, check_item(item, node.amended_genesis.item_rules, verify_ed25519)))
     node.advance()
 
 
 async def test_B3_receipt_is_anchored_once_a_checkpoint_covers_its_decision(nursery: trio.Nursery) -> None:
     node = InMemoryBackend(add_l1(make_genesis()))
-    server, bundles = await serve(nursery, node), [make_transfer(node.genesis, sequence) for sequence in range(2)]
+    server = await serve(nursery, node)
+    bundles = [make_transfer(node.amended_genesis, sequence) for sequence in range(2)]
     for bundle in bundles:
         await node.submit_items((bundle.item_bytes,))
         node.advance()
-    async with Client(server.url, node.genesis) as client:
+    async with Client(server.url, node.amended_genesis) as client:
         assert (await client.get_receipt(bundles[0].id)).finality == "certified"
         execute_entries(node, Deposit(L1_SENDER, 1, BOB.public_key, 5), AcceptedCheckpoint(0, 1))
         assert [(await client.get_receipt(each.id)).finality for each in bundles] == ["anchored", "certified"]

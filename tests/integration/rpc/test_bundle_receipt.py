@@ -32,7 +32,7 @@ async def submit(server: RunningServer, signed: SignedBundle) -> None:
 
 
 async def test_receipt_progresses_from_unknown_to_pending_to_committed_to_final(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0)
+    signed = make_transfer(server.node.amended_genesis, 0)
     responses = [await get_receipt(server, signed)]
     await submit(server, signed)
     responses.append(await get_receipt(server, signed))
@@ -45,14 +45,14 @@ async def test_receipt_progresses_from_unknown_to_pending_to_committed_to_final(
     assert [entry["decided_at"] for entry in responses] == [None, None] + [{"height": 1}] * 2
     assert [entry["is_final"] for entry in responses] == [False, False, False, True]
     assert [entry["sequence"] for entry in responses] == [None, 0, 0, 0]
-    verified = verify_receipt(bytes.fromhex(responses[3]["proof"][2:]), server.node.genesis, verify_ed25519)
+    verified = verify_receipt(bytes.fromhex(responses[3]["proof"][2:]), server.node.amended_genesis, verify_ed25519)
     (leg,) = responses[3]["legs"]
     assert (verified.status, verified.bundle_id, leg["position"]) == (Status.COMMIT, signed.id, 0)
     assert leg["roots"]["resolved_height"] == 1
 
 
 async def test_aborted_bundle_reports_expected_and_actual_on_the_failing_leg(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0, conditions=(AtLeast(GOLD, 5_000),))
+    signed = make_transfer(server.node.amended_genesis, 0, conditions=(AtLeast(GOLD, 5_000),))
     await submit(server, signed)
     server.node.advance()
     response = await get_receipt(server, signed)

@@ -96,7 +96,8 @@ async def test_cors_preflight_is_not_approved(server: RunningServer) -> None:
 
 async def test_unknown_route_gets_404_and_wrong_method_gets_405(server: RunningServer) -> None:
     async with httpx.AsyncClient(verify=False, trust_env=False) as http:
-        missing, wrong = await http.get(server.url + "x"), await http.put(server.url)
+        missing = await http.get(server.url + "x")
+        wrong = await http.put(server.url)
     assert (missing.status_code, wrong.status_code) == (404, 405)
     assert missing.json()["error"]["code"] == -32600
 

@@ -66,7 +66,7 @@ async def get(server: RunningServer, method: str, **parameters: object) -> Any:
 
 async def send(server: RunningServer, *amounts: int, **options: Any) -> list[str]:
     """Submit Alice's transfers, execute them in one block and return their ids."""
-    genesis = server.node.genesis
+    genesis = server.node.amended_genesis
     start = server.node.engine.get_sequence(ALICE.public_key, 0)
     signed = [make_transfer(genesis, start + index, amount, **options) for index, amount in enumerate(amounts)]
     items = [{"item": to_hex(entry.item_bytes)} for entry in signed]
@@ -77,15 +77,15 @@ async def send(server: RunningServer, *amounts: int, **options: Any) -> list[str
 
 
 async def test_object_form_is_submitted_as_the_canonical_item(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0)
-    form = transaction_to_json(signed, server.node.genesis)
+    signed = make_transfer(server.node.amended_genesis, 0)
+    form = transaction_to_json(signed, server.node.amended_genesis)
     response = await get(server, "seq_sendBundle", transaction=form)
     assert response == {"id": to_hex(signed.id), "status": "accepted"}
     assert server.node.pending[0][0] == signed.item_bytes
 
 
 async def test_receipt_progresses_from_unknown_to_pending_to_final(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0)
+    signed = make_transfer(server.node.amended_genesis, 0)
     states = []
     for step in ("nothing", "sent", "executed", "certified"):
         if step == "sent":
@@ -97,7 +97,7 @@ async def test_receipt_progresses_from_unknown_to_pending_to_final(server: Runni
         receipt = await get(server, "seq_getTransactionReceipt", id=to_hex(signed.id))
         states.append((receipt["status"], receipt["is_final"]))
     assert states == [("unknown", False), ("pending", False), ("committed", False), ("committed", True)]
-    verified = verify_receipt(bytes.fromhex(receipt["proof"][2:]), server.node.genesis, verify_ed25519)
+    verified = verify_receipt(bytes.fromhex(receipt["proof"][2:]), server.node.amended_genesis, verify_ed25519)
     assert (verified.status, verified.height, receipt["legs"][0]["rollup"]) == (Status.COMMIT, 1, "alpha")
 
 
@@ -105,7 +105,7 @@ async def test_aborted_receipt_has_the_proven_reason_and_the_failing_path(server
     (bundle_id,) = await send(server, 1, conditions=(AtLeast(GOLD, 5_000),))
     receipt = await get(server, "seq_getTransactionReceipt", id=bundle_id)
     proof = (await get(server, "seq_getProof", kind="outcome", id=bundle_id))["proof"]
-    verified = verify_receipt(bytes.fromhex(proof[2:]), server.node.genesis, verify_ed25519)
+    verified = verify_receipt(bytes.fromhex(proof[2:]), server.node.amended_genesis, verify_ed25519)
     assert receipt["status"] == "aborted"
     assert receipt["reason"] == verified.reason
     assert verified.reason.startswith("NO:alpha:")
@@ -113,7 +113,7 @@ async def test_aborted_receipt_has_the_proven_reason_and_the_failing_path(server
 
 
 async def test_send_with_wait_returns_the_final_receipt(server: RunningServer, nursery: trio.Nursery) -> None:
-    signed = make_transfer(server.node.genesis, 0)
+    signed = make_transfer(server.node.amended_genesis, 0)
 
     async def execute_when_sent() -> None:
         while not server.node.pending:
@@ -126,7 +126,7 @@ async def test_send_with_wait_returns_the_final_receipt(server: RunningServer, n
 
 
 async def test_send_with_wait_that_times_out_returns_the_id(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0)
+    signed = make_transfer(server.node.amended_genesis, 0)
     parameters = {"transaction": {"item": to_hex(signed.item_bytes)}, "wait_ms": 50}
     error = await server.error("seq_sendTransaction", parameters)
     assert (error["code"], error["data"]) == (4, {"id": to_hex(signed.id)})
@@ -134,7 +134,7 @@ async def test_send_with_wait_that_times_out_returns_the_id(server: RunningServe
 
 async def test_resent_transaction_is_rejected_with_its_existing_record(server: RunningServer) -> None:
     (bundle_id,) = await send(server, 1)
-    signed = make_transfer(server.node.genesis, 0, 1)
+    signed = make_transfer(server.node.amended_genesis, 0, 1)
     error: Any = await server.error("seq_sendTransaction", [{"item": to_hex(signed.item_bytes)}])
     assert (error["code"], error["data"]["reason"], error["data"]["record"]["id"]) == (
         -32003,
@@ -178,7 +178,7 @@ async def test_blocks_are_paginated_with_an_exclusive_end(server: RunningServer)
 
 
 async def test_blocks_include_their_items_on_request(server: RunningServer) -> None:
-    items = [make_transfer(server.node.genesis, sequence).item_bytes for sequence in range(3)]
+    items = [make_transfer(server.node.amended_genesis, sequence).item_bytes for sequence in range(3)]
     for batch in (items[:2], [], items[2:]):
         await server.node.submit_items(batch)
         server.node.advance()
@@ -287,12 +287,12 @@ async def test_value_proof_verifies_and_fails_if_the_value_is_changed(
     await send(server, 40)
     response = await get(server, "seq_getProof", kind="state" if kind == "absence" else kind, **PROOFS[kind])
     data = bytes.fromhex(response["proof"][2:])
-    verified = verify_state_proof(data, server.node.genesis, verify_ed25519)
+    verified = verify_state_proof(data, server.node.amended_genesis, verify_ed25519)
     assert (verified.key, verified.value, verified.height) == (key, value, 1)
     forged = StateProof.from_bytes(data)
     forged = structs.replace(forged, key_proof=structs.replace(forged.key_proof, value=(value or 0) + 1))
     with pytest.raises(VerificationError):
-        verify_state_proof(forged.to_bytes(), server.node.genesis, verify_ed25519)
+        verify_state_proof(forged.to_bytes(), server.node.amended_genesis, verify_ed25519)
 
 
 async def test_proof_of_an_uncertified_height_chains_to_the_next_certificate(server: RunningServer) -> None:
@@ -301,11 +301,14 @@ async def test_proof_of_an_uncertified_height_chains_to_the_next_certificate(ser
     server.node.advance(is_certified=False)
     server.node.advance()
     response = await get(server, "seq_getProof", kind="fee_balance", address=to_hex(BOB.public_key), height=1)
-    verified = verify_state_proof(bytes.fromhex(response["proof"][2:]), server.node.genesis, verify_ed25519)
+    verified = verify_state_proof(bytes.fromhex(response["proof"][2:]), server.node.amended_genesis, verify_ed25519)
     assert (verified.height, verified.certified_height) == (1, 3)
 
 
-async def test_proof_before_any_certificate_is_not_found(server: RunningServer) -> None:
+async def test_proof_before_any_certificate_is_not_found(
+    server: RunningServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sequencer.node.rpc.methods.proofs.CERTIFICATE_WAIT_SECONDS", 0.01)
     server.node.advance(is_certified=False)
     error: Any = await server.error("seq_getProof", {"kind": "fee_balance", "address": to_hex(BOB.public_key)})
     assert (error["code"], error["data"]["reason"]) == (-32001, "future")
@@ -314,7 +317,7 @@ async def test_proof_before_any_certificate_is_not_found(server: RunningServer) 
 async def get_file(server: RunningServer, **params: object) -> VerifiedFile:
     """Fetch and verify a proof file."""
     response = await get(server, "seq_getProof", **params)
-    return verify_file(bytes.fromhex(response["proof"][2:]), server.node.genesis, verify_ed25519)
+    return verify_file(bytes.fromhex(response["proof"][2:]), server.node.amended_genesis, verify_ed25519)
 
 
 async def test_inclusion_proof_gives_the_position_of_the_item(server: RunningServer) -> None:
@@ -358,7 +361,7 @@ async def test_proof_of_an_unknown_id_or_future_height_is_not_found(
 
 
 async def test_delivery_has_a_receipt_at_the_height_of_its_send(server: RunningServer) -> None:
-    genesis = server.node.genesis
+    genesis = server.node.amended_genesis
     leg = Leg(1, ALICE.public_key, (), (Operation("send", (2, "gold", BOB.public_key, 5)),), None)
     bundle = replace(make_transfer(genesis, 0).bundle, legs=(leg,))
     signed = SignedBundle(bundle, (ALICE.sign(bundle.signing_bytes),))
@@ -380,11 +383,11 @@ async def test_verdict_proof_gives_the_certified_attestation(nursery: trio.Nurse
     node = InMemoryBackend(replace(make_genesis(), rollups=(alpha, beta, external)))
     server = await serve(nursery, node)
     leg = Leg(3, ALICE.public_key, (), (Operation("set", ("kv/a", 1)),), None)
-    bundle = replace(make_transfer(node.genesis, 0).bundle, legs=(leg,), decide_within=9)
+    bundle = replace(make_transfer(node.amended_genesis, 0).bundle, legs=(leg,), decide_within=9)
     node.pending.append((b"", SignedBundle(bundle, (bytes(64),))))
     node.advance()
     attestation = make_list(BundleVerdict(3, bundle.id, Verdict.YES, "", (), compute_assumption((), ())))
-    signature = EXECUTOR.sign(compute_attestation_signing_bytes(node.genesis.network_id, attestation))
+    signature = EXECUTOR.sign(compute_attestation_signing_bytes(node.amended_genesis.network_id, attestation))
     certificate = ExecutorCertificate(attestation, (0,), (signature,))
     node.pending.append((certificate.item_bytes, certificate))
     node.advance()
@@ -407,7 +410,7 @@ async def test_votes_are_listed_by_view_and_kind(server: RunningServer) -> None:
 
 
 async def test_network_methods_match_the_genesis(server: RunningServer) -> None:
-    genesis = server.node.genesis
+    genesis = server.node.amended_genesis
     validators = await get(server, "seq_validators")
     rollups = await get(server, "seq_rollups")
     fetched = await get(server, "seq_genesis")
@@ -463,7 +466,7 @@ async def test_status_reports_embedded_rollups_as_executed_and_resolved(server: 
 
 
 async def test_evidence_is_paginated_and_verifiable(server: RunningServer) -> None:
-    genesis = server.node.genesis
+    genesis = server.node.amended_genesis
     server.node.evidence = tuple(make_evidence(genesis, view) for view in (3, 5, 7))
     pages = [await get(server, "seq_getEvidence", **{"from": start, "limit": 2}) for start in (0, 2, 3)]
     summaries = [
@@ -507,5 +510,5 @@ async def test_metrics_count_calls_by_method(server: RunningServer) -> None:
 
 async def test_network_name_changes_the_network_id(server: RunningServer) -> None:
     """Tests that use a foreign genesis rely on this."""
-    assert make_genesis(name="other").network_id != server.node.genesis.network_id
-    assert decode_untyped(InMemoryBackend().genesis.to_bytes(), "genesis")
+    assert make_genesis(name="other").network_id != server.node.amended_genesis.network_id
+    assert decode_untyped(InMemoryBackend().amended_genesis.to_bytes(), "genesis")

@@ -18,6 +18,7 @@ import trio
 from wsproto import ConnectionType, WSConnection, events
 
 from p2p.addresses import HostPort
+from sequencer.api.errors import ErrorCode
 from sequencer.api.stream import BlockMessage
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.guard import RequestGuard
@@ -51,6 +52,18 @@ async def test_configured_hosts_and_origins_are_served_and_others_get_the_settin
         preflight = (await http.options(server.url, headers=asked)).raise_for_status()
         for response in (preflight, await http.post(server.url, json={}), await http.get(server.url)):
             assert response.headers["access-control-allow-origin"] == APP
+
+
+async def test_web_page_can_read_the_refusal_of_another_genesis(nursery: trio.Nursery) -> None:
+    server = await start(nursery)
+    url = f"{server.url}?genesis_hash=0x{bytes(32).hex()}"
+    async with httpx.AsyncClient(verify=False, trust_env=False, headers={"origin": APP}) as http:
+        preflight = await http.options(url, headers={"access-control-request-method": "POST"})
+        response = await http.post(url, json={})
+    assert preflight.is_success
+    assert response.status_code == 409
+    assert response.headers["access-control-allow-origin"] == APP
+    assert response.json()["error"]["code"] == ErrorCode.OTHER_GENESIS
 
 
 @pytest.mark.parametrize("setting", ["allowed_hosts", "cors_origins", "trusted_proxies"])

@@ -60,8 +60,9 @@ async def execute(server: RunningServer, signed: SignedBundle) -> Any:
 
 @pytest.mark.parametrize("condition", TRUE_CONDITIONS, ids=str)
 async def test_true_condition_predicts_the_commit_and_fee(server: RunningServer, condition: Condition) -> None:
-    signed = make_transfer(server.node.genesis, 0, conditions=(condition,))
-    prediction, receipt = await simulate(server, signed), await execute(server, signed)
+    signed = make_transfer(server.node.amended_genesis, 0, conditions=(condition,))
+    prediction = await simulate(server, signed)
+    receipt = await execute(server, signed)
     assert (prediction["predicted_status"], prediction["failures"], receipt["status"]) == ("commit", [], "committed")
     assert prediction["fee"] == receipt["fee"]
 
@@ -70,8 +71,9 @@ async def test_true_condition_predicts_the_commit_and_fee(server: RunningServer,
 async def test_false_condition_predicts_the_abort_with_expected_and_actual(
     server: RunningServer, condition: Condition, code: str, expected: str, actual: str
 ) -> None:
-    signed = make_transfer(server.node.genesis, 0, conditions=(Equals(GOLD, 1_000), condition))
-    prediction, receipt = await simulate(server, signed), await execute(server, signed)
+    signed = make_transfer(server.node.amended_genesis, 0, conditions=(Equals(GOLD, 1_000), condition))
+    prediction = await simulate(server, signed)
+    receipt = await execute(server, signed)
     path = "$.legs[0].conditions[1]"
     assert prediction["failures"] == [
         {"rollup": "alpha", "code": code, "path": path, "expected": expected, "actual": actual}
@@ -81,8 +83,8 @@ async def test_false_condition_predicts_the_abort_with_expected_and_actual(
 
 
 async def test_signatures_are_verified_only_if_present(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0)
-    draft = transaction_to_json(signed, server.node.genesis)
+    signed = make_transfer(server.node.amended_genesis, 0)
+    draft = transaction_to_json(signed, server.node.amended_genesis)
     wrong: Any = await server.result("seq_simulateBundle", {"transaction": {**draft, "signatures": ["0x" + "11" * 64]}})
     del draft["signatures"]
     right: Any = await server.result("seq_simulateBundle", {"transaction": draft})
@@ -91,7 +93,7 @@ async def test_signatures_are_verified_only_if_present(server: RunningServer) ->
 
 
 async def test_inadmissible_transaction_is_reported_with_its_path(server: RunningServer) -> None:
-    prediction = await simulate(server, make_transfer(server.node.genesis, 4))
+    prediction = await simulate(server, make_transfer(server.node.amended_genesis, 4))
     assert (prediction["predicted_status"], prediction["reason"], prediction["fee"]) == (
         "inadmissible",
         "SEQUENCE_GAP",
@@ -102,12 +104,12 @@ async def test_inadmissible_transaction_is_reported_with_its_path(server: Runnin
 
 async def test_simulation_changes_no_state(server: RunningServer) -> None:
     before = server.node.engine.take_snapshot()
-    await simulate(server, make_transfer(server.node.genesis, 0))
+    await simulate(server, make_transfer(server.node.amended_genesis, 0))
     assert server.node.engine.take_snapshot() == before
 
 
 async def test_transaction_that_would_abort_is_rejected_only_with_preflight(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0, conditions=(AtLeast(GOLD, 1_001),))
+    signed = make_transfer(server.node.amended_genesis, 0, conditions=(AtLeast(GOLD, 1_001),))
     transaction = {"item": to_hex(signed.item_bytes)}
     error: Any = await server.error("seq_sendBundle", {"transaction": transaction, "preflight": True})
     shown = {name: error["data"][name] for name in ("path", "expected", "actual", "rollup", "code")}
@@ -125,13 +127,13 @@ async def test_transaction_that_would_abort_is_rejected_only_with_preflight(serv
 
 
 async def test_preflight_accepts_a_transaction_that_would_commit(server: RunningServer) -> None:
-    transaction = {"item": to_hex(make_transfer(server.node.genesis, 0).item_bytes)}
+    transaction = {"item": to_hex(make_transfer(server.node.amended_genesis, 0).item_bytes)}
     response: Any = await server.result("seq_sendBundle", {"transaction": transaction, "preflight": True})
     assert response["status"] == "accepted"
 
 
 async def test_erc_7796_conditions_are_evaluated_and_limited(server: RunningServer) -> None:
-    draft = transaction_to_json(make_transfer(server.node.genesis, 0), server.node.genesis)
+    draft = transaction_to_json(make_transfer(server.node.amended_genesis, 0), server.node.amended_genesis)
     del draft["signatures"]
     legs: Any = draft["legs"]
     account = to_hex(BOB.public_key)
@@ -146,7 +148,7 @@ async def test_erc_7796_conditions_are_evaluated_and_limited(server: RunningServ
 
 
 async def test_access_set_must_include_the_keys_of_erc_7796_conditions(server: RunningServer) -> None:
-    draft: Any = transaction_to_json(make_transfer(server.node.genesis, 0), server.node.genesis)
+    draft: Any = transaction_to_json(make_transfer(server.node.amended_genesis, 0), server.node.amended_genesis)
     del draft["signatures"]
     draft["legs"][0] |= {"operations": [], "conditional": {"knownAccounts": {to_hex(BOB.public_key): {"kv/a": None}}}}
     for key, codes in (("kv/a", []), ("kv/b", ["ACCESS"])):
@@ -158,7 +160,7 @@ async def test_access_set_must_include_the_keys_of_erc_7796_conditions(server: R
 async def test_large_simulation_exceeds_the_rate_limit(nursery: trio.Nursery) -> None:
     """A thousand operations block the consensus thread for about 15 ms."""
     server = await serve(nursery, InMemoryBackend(), RpcLimits(rate_per_second=0.01, rate_burst=300))
-    small = make_transfer(server.node.genesis, 0)
+    small = make_transfer(server.node.amended_genesis, 0)
     (leg,) = small.bundle.legs
     large = replace(small.bundle, legs=(replace(leg, operations=leg.operations * 64),) * 16)
     await simulate(server, small)

@@ -26,7 +26,7 @@ from tests.unit.specs.markdown import get_section, read_document, read_fenced, r
 DOCUMENT = read_document("specs/rpc.md")
 EXPECTED_ERRORS = {
     "seq_getRollupState": -32001,
-    "seq_getGethBlocks": -32001,
+    "seq_getClientBlocks": -32001,
     "seq_sendTransaction": -32003,
     "seq_sendBundle": -32003,
     "seq_subscribe": -32004,
@@ -94,7 +94,7 @@ def test_documented_limits_match_the_defaults() -> None:
 async def test_example_returns_the_documented_error_or_the_declared_result_type(
     server: RunningServer, method: str
 ) -> None:
-    await server.node.submit_items((make_transfer(server.node.genesis, 0).item_bytes,))
+    await server.node.submit_items((make_transfer(server.node.amended_genesis, 0).item_bytes,))
     server.node.advance()
     validate_params(method, get_examples()[method].get("params", []))
     response = (await server.post(json.dumps(get_examples()[method]).encode())).json()

@@ -46,7 +46,9 @@ async def receive_error(connection: Connection) -> ResponseError:
 async def test_pipelined_requests_are_submitted_in_order(server: RunningServer) -> None:
     async with connect(server, "/submit") as connection:
         for number in range(40):
-            await connection.send(SubmitRequest(number, (make_transfer(server.node.genesis, number).item_bytes, b"x")))
+            await connection.send(
+                SubmitRequest(number, (make_transfer(server.node.amended_genesis, number).item_bytes, b"x"))
+            )
         responses = [await connection.receive(SubmitResponse) for _ in range(40)]
     assert {response.id for response in responses} == set(range(40))
     assert {tuple(response.codes) for response in responses} == {(SubmitCode.ACCEPTED, SubmitCode.REJECTED)}
@@ -55,7 +57,7 @@ async def test_pipelined_requests_are_submitted_in_order(server: RunningServer) 
 
 async def test_overload_is_retryable_on_every_route(nursery: trio.Nursery) -> None:
     server = await serve(nursery, OverloadedNode())
-    signed = make_transfer(server.node.genesis, 0)
+    signed = make_transfer(server.node.amended_genesis, 0)
     async with connect(server, "/submit") as connection, Client(server.url) as client:
         await connection.send(SubmitRequest(1, (signed.item_bytes,)))
         assert await connection.receive(SubmitResponse) == SubmitResponse(1, bytes([SubmitCode.RETRY]), (), 70)
@@ -91,7 +93,8 @@ async def test_idle_submitter_is_disconnected(nursery: trio.Nursery) -> None:
 
 async def test_fragmented_request_with_a_ping_in_between_is_served(server: RunningServer) -> None:
     async with await trio.open_tcp_stream("127.0.0.1", server.port) as stream:
-        socket, data = WebSocket(stream, WSConnection(ConnectionType.CLIENT), 100), encode(SubmitRequest(9, ()))
+        socket = WebSocket(stream, WSConnection(ConnectionType.CLIENT), 100)
+        data = encode(SubmitRequest(9, ()))
         await socket.send_event(events.Request("localhost", "/submit"))
         await socket.receive_event()
         await socket.send_event(events.BytesMessage(data[:1], message_finished=False))
@@ -157,7 +160,7 @@ async def test_block_is_read_once_and_pushed_to_all_subscribers_when_certified(n
 
 
 async def test_namespace_filter_selects_the_leaves(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0)
+    signed = make_transfer(server.node.amended_genesis, 0)
     await server.node.submit_items([signed.item_bytes])
     server.node.advance()
     for namespace, leaves in ((1, server.node.records[0].block.namespaces[1].leaves), (2, ())):

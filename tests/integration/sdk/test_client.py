@@ -73,7 +73,7 @@ def build_swap(node: InMemoryBackend, price: int) -> SignedBundle:
     """Return a swap of Alice's gold for Bob's silver that requires Bob to hold at least `price` silver."""
     alice, bob = Account(sha256(b"alice").digest()), Account(sha256(b"bob").digest())
     bundle = (
-        BundleBuilder(node.genesis)
+        BundleBuilder(node.amended_genesis)
         .add_leg("alpha", alice, [operation("transfer", "gold", bob.address, 10)])
         .add_leg(
             "beta",
@@ -90,7 +90,7 @@ def build_swap(node: InMemoryBackend, price: int) -> SignedBundle:
 async def test_swap_commits_or_aborts_on_both_rollups(
     server: RunningServer, price: int, status: Status, moved: int
 ) -> None:
-    async with Client(server.url, server.node.genesis) as client, producing_blocks(server.node):
+    async with Client(server.url, server.node.amended_genesis) as client, producing_blocks(server.node):
         outcome = await client.send_and_wait(build_swap(server.node, price))
         gold = await client.get_state_proof("state", rollup="alpha", key=f"balance/gold/{BOB.public_key.hex()}")
     assert (outcome.status, outcome.rollups) == (status, (1, 2))
@@ -121,10 +121,10 @@ async def test_transaction_is_resent_if_the_first_node_censors_or_hangs(
     bad, good = InMemoryBackend(), InMemoryBackend()
     bad.is_stuck = kind == "hangs"
     urls = [(await serve(nursery, node)).url for node in (bad, good)]
-    async with Client(urls, good.genesis, failover_seconds=1) as client:
+    async with Client(urls, good.amended_genesis, failover_seconds=1) as client:
         await survey_once(client, monkeypatch)
         async with producing_blocks(good):
-            outcome = await client.send_and_wait(make_transfer(good.genesis, 0))
+            outcome = await client.send_and_wait(make_transfer(good.amended_genesis, 0))
     assert (outcome.status, bad.submissions, good.submissions) == (Status.COMMIT, 1, 1)
 
 
@@ -150,13 +150,13 @@ class BusyNode(InMemoryBackend):
 async def test_polling_continues_after_a_node_was_busy(nursery: trio.Nursery) -> None:
     node = BusyNode()
     server = await serve(nursery, node)
-    async with Client(server.url, node.genesis) as client, producing_blocks(node):
-        assert (await client.send_and_wait(make_transfer(node.genesis, 0))).status is Status.COMMIT
+    async with Client(server.url, node.amended_genesis) as client, producing_blocks(node):
+        assert (await client.send_and_wait(make_transfer(node.amended_genesis, 0))).status is Status.COMMIT
 
 
 async def test_wait_can_be_resumed_after_a_timeout(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0)
-    async with Client(server.url, server.node.genesis) as client:
+    signed = make_transfer(server.node.amended_genesis, 0)
+    async with Client(server.url, server.node.amended_genesis) as client:
         with pytest.raises(NotFinalError) as caught:
             await client.send_and_wait(signed, seconds=0.2)
         server.node.advance()
@@ -164,9 +164,9 @@ async def test_wait_can_be_resumed_after_a_timeout(server: RunningServer) -> Non
 
 
 async def test_rejection_carries_reason_and_path(server: RunningServer) -> None:
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         with pytest.raises(RejectedError) as caught:
-            await client.send_and_wait(make_transfer(server.node.genesis, 5))
+            await client.send_and_wait(make_transfer(server.node.amended_genesis, 5))
     assert (caught.value.reason, caught.value.path) == ("SEQUENCE_GAP", "$.sequence")
 
 
@@ -187,9 +187,9 @@ class CongestedNode(InMemoryBackend):
 async def test_rejection_after_queue_full_is_raised(nursery: trio.Nursery) -> None:
     """No node accepted the first attempt, so no earlier copy can still commit."""
     server = await serve(nursery, CongestedNode())
-    async with Client(server.url, server.node.genesis, failover_seconds=1) as client:
+    async with Client(server.url, server.node.amended_genesis, failover_seconds=1) as client:
         with pytest.raises(RejectedError) as caught:
-            await client.send_and_wait(make_transfer(server.node.genesis, 5))
+            await client.send_and_wait(make_transfer(server.node.amended_genesis, 5))
     assert caught.value.reason == "SEQUENCE_GAP"
 
 
@@ -204,8 +204,8 @@ async def test_accepted_transaction_is_not_resent_while_the_chain_is_stalled(nur
             return await super().get_status()
 
     node = PolledNode()
-    async with Client((await serve(nursery, node)).url, node.genesis, failover_seconds=1) as client:
-        await client.send_and_wait(make_transfer(node.genesis, 0))
+    async with Client((await serve(nursery, node)).url, node.amended_genesis, failover_seconds=1) as client:
+        await client.send_and_wait(make_transfer(node.amended_genesis, 0))
     assert node.submissions == 1
 
 
@@ -233,20 +233,20 @@ async def test_overload_until_the_deadline_is_a_rejection_unless_a_response_was_
 
 async def test_client_leaves_a_node_that_stays_overloaded(nursery: trio.Nursery, server: RunningServer) -> None:
     urls = [(await serve(nursery, OverloadedNode())).url, server.url]
-    async with Client(urls, server.node.genesis, failover_seconds=1) as client, producing_blocks(server.node):
+    async with Client(urls, server.node.amended_genesis, failover_seconds=1) as client, producing_blocks(server.node):
         assert (await client.send_and_wait(make_transfer(client.genesis, 0))).status is Status.COMMIT
 
 
 async def test_resending_a_final_transaction_returns_the_same_receipt(server: RunningServer) -> None:
-    signed = make_transfer(server.node.genesis, 0)
-    async with Client(server.url, server.node.genesis) as client, producing_blocks(server.node):
+    signed = make_transfer(server.node.amended_genesis, 0)
+    async with Client(server.url, server.node.amended_genesis) as client, producing_blocks(server.node):
         first = await client.send_and_wait(signed)
         second = await client.send_and_wait(signed)
     assert first == second
 
 
 async def test_send_many_returns_results_in_order(server: RunningServer) -> None:
-    genesis = server.node.genesis
+    genesis = server.node.amended_genesis
     async with Client(server.url, genesis) as client:
         responses = await client.send_many([make_transfer(genesis, sequence) for sequence in (0, 1, 7)])
     assert [response.status for response in responses] == ["accepted", "accepted", "rejected"]
@@ -257,7 +257,7 @@ async def test_genesis_of_another_chain_is_rejected(server: RunningServer) -> No
     async with Client(server.url) as client:
         with pytest.raises(VerificationError):
             await client.fetch_genesis(make_genesis(name="other").network_id)
-        assert (await client.fetch_genesis(server.node.genesis.network_id)) == server.node.genesis
+        assert (await client.fetch_genesis(server.node.amended_genesis.network_id)) == server.node.amended_genesis
 
 
 async def test_dev_account_seed_controls_a_funded_address(server: RunningServer) -> None:
@@ -282,14 +282,14 @@ async def test_follower_finalizes_five_blocks_with_one_certificate(server: Runni
     for _ in range(4):
         server.node.advance(is_certified=False)
     server.node.advance()
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         with trio.fail_after(60):
             assert await collect(client, 1, 5) == [1, 2, 3, 4, 5]
 
 
 async def test_follower_skips_an_unreachable_node(nursery: trio.Nursery, server: RunningServer) -> None:
     server.node.advance()
-    async with Client([DEAD_URL, server.url], server.node.genesis) as client:
+    async with Client([DEAD_URL, server.url], server.node.amended_genesis) as client:
         with trio.fail_after(60):
             assert await collect(client, 1, 1) == [1]
 
@@ -299,13 +299,13 @@ async def test_follower_rejects_a_certificate_without_a_quorum_and_fails_over(
 ) -> None:
     byzantine = InMemoryBackend()
     block = byzantine.advance(is_certified=False).block
-    byzantine.records[0] = BlockRecord(block, sign_commitment(byzantine.genesis, block.commitment, (0, 1)))
+    byzantine.records[0] = BlockRecord(block, sign_commitment(byzantine.amended_genesis, block.commitment, (0, 1)))
     server.node.advance()
     byzantine_server = await serve(nursery, byzantine)
-    async with Client([byzantine_server.url, server.url], server.node.genesis) as client:
+    async with Client([byzantine_server.url, server.url], server.node.amended_genesis) as client:
         with trio.fail_after(60):
             assert await collect(client, 1, 1) == [1]
-    async with Client(byzantine_server.url, server.node.genesis) as client:
+    async with Client(byzantine_server.url, server.node.amended_genesis) as client:
         with pytest.raises(VerificationError) as caught:
             await collect(client, 1, 1)
         assert caught.value.check == "certificate.quorum"
@@ -316,7 +316,9 @@ async def test_follower_resumes_after_a_stalled_node_and_a_pruned_one(nursery: t
     for node in [stalled] * 2 + [pruned, good] * 5:
         node.advance()
     pruned.oldest_height = 5
-    async with Client([(await serve(nursery, node)).url for node in nodes], good.genesis, failover_seconds=1) as client:
+    async with Client(
+        [(await serve(nursery, node)).url for node in nodes], good.amended_genesis, failover_seconds=1
+    ) as client:
         assert await collect(client, 1, 5) == [1, 2, 3, 4, 5]
 
 
@@ -324,7 +326,7 @@ async def test_follower_retries_a_busy_node(nursery: trio.Nursery) -> None:
     node = BusyNode()
     server = await serve(nursery, node)
     node.advance()
-    async with Client(server.url, node.genesis) as client:
+    async with Client(server.url, node.amended_genesis) as client:
         with trio.fail_after(60):
             assert await collect(client, 1, 1) == [1]
 
@@ -333,7 +335,7 @@ async def test_follower_waits_for_a_busy_node_although_another_has_pruned_the_bl
     nodes = [InMemoryBackend(), BusyNode()]
     nodes[0].oldest_height = 2
     nodes[1].advance()
-    async with Client([(await serve(nursery, node)).url for node in nodes], nodes[0].genesis) as client:
+    async with Client([(await serve(nursery, node)).url for node in nodes], nodes[0].amended_genesis) as client:
         assert await collect(client, 1, 1) == [1]
 
 
@@ -341,7 +343,9 @@ async def test_follower_leaves_a_node_that_delays_each_block(nursery: trio.Nurse
     slow, good = InMemoryBackend(), InMemoryBackend()
     for node in [slow] + [good] * 10:
         node.advance()
-    client = Client([(await serve(nursery, node)).url for node in (slow, good)], good.genesis, failover_seconds=3)
+    client = Client(
+        [(await serve(nursery, node)).url for node in (slow, good)], good.amended_genesis, failover_seconds=3
+    )
 
     async def trickle() -> None:
         while True:
@@ -359,14 +363,14 @@ async def test_follower_raises_if_blocks_are_pruned(server: RunningServer) -> No
     for _ in range(4):
         server.node.advance()
     server.node.oldest_height = 3
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         with pytest.raises(ResponseError):
             await collect(client, 1, 1)
 
 
 async def test_valid_evidence_is_returned_from_the_start_index(server: RunningServer) -> None:
-    server.node.evidence = tuple(make_evidence(server.node.genesis, view) for view in (3, 5))
-    async with Client(server.url, server.node.genesis) as client:
+    server.node.evidence = tuple(make_evidence(server.node.amended_genesis, view) for view in (3, 5))
+    async with Client(server.url, server.node.amended_genesis) as client:
         (verified,) = await client.get_evidence(1)
         assert isinstance(verified, EvidenceSummary)
         assert (verified.name, verified.number) == ("val1", 5)
@@ -375,7 +379,7 @@ async def test_valid_evidence_is_returned_from_the_start_index(server: RunningSe
 async def test_evidence_from_another_chain_is_rejected(server: RunningServer) -> None:
     foreign = make_evidence(make_genesis(name="other"), 3)
     server.node.evidence = (foreign,)
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         with pytest.raises(VerificationError) as caught:
             await client.get_evidence()
         assert caught.value.check == "evidence.signatures[0]"
@@ -384,7 +388,7 @@ async def test_evidence_from_another_chain_is_rejected(server: RunningServer) ->
 async def test_simulate_predicts_the_outcome_of_an_unsigned_bundle(server: RunningServer) -> None:
     alice = Account(sha256(b"alice").digest())
     account = {f"0x{alice.address.hex()}": {"balance": {"gold": "0x1"}}}
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         checks = [
             await client.simulate(
                 BundleBuilder(client.genesis)
@@ -441,5 +445,5 @@ async def test_compressed_response_is_not_decompressed(nursery: trio.Nursery) ->
 @pytest.mark.parametrize("response", [RESPONSE, b'{"error":{"code":-32603}}'], ids=["malformed", "internal error"])
 async def test_submission_leaves_a_broken_node(nursery: trio.Nursery, server: RunningServer, response: bytes) -> None:
     urls = [await serve_body(nursery, [response]), server.url]
-    async with Client(urls, server.node.genesis) as client, producing_blocks(server.node):
+    async with Client(urls, server.node.amended_genesis) as client, producing_blocks(server.node):
         assert (await client.send_and_wait(make_transfer(client.genesis, 0))).status is Status.COMMIT

@@ -45,7 +45,7 @@ class KeySubstitutingNode(InMemoryBackend):
     async def get_committee(self, epoch: int | None, height: int | None = None) -> Committee:
         key, committee = derive_public_key(b"\7" * 32), await super().get_committee(epoch)
         validators = tuple(structs.replace(each, encryption_key=key) for each in committee.validators)
-        return make_committee(self.genesis.network_id, committee.epoch, validators)
+        return make_committee(self.amended_genesis.network_id, committee.epoch, validators)
 
 
 async def start(nursery: trio.Nursery, kind: type[InMemoryBackend] = InMemoryBackend, age_ms: int = 0) -> RunningServer:
@@ -75,7 +75,7 @@ async def test_cosigned_bundle_gets_the_receipt_of_its_plaintext_and_pays_both_f
     server = await start(nursery)
     node, swap = server.node, build_swap(server.node, 1)
     before = node.engine.get_fee_balance(ALICE.address)
-    async with Client(server.url, node.genesis) as client, producing_blocks(node):
+    async with Client(server.url, node.amended_genesis) as client, producing_blocks(node):
         quoted = (await client.encrypt(swap, ALICE)).fee
         receipt = await client.send_and_wait(swap, encrypt=True, payer=ALICE)
         assert (receipt.bundle_id, receipt.status, receipt.index) == (swap.id, Status.COMMIT, 0)
@@ -87,7 +87,7 @@ async def test_cosigned_bundle_gets_the_receipt_of_its_plaintext_and_pays_both_f
 async def test_repeated_send_of_a_signed_bundle_returns_its_receipt_and_pays_once(nursery: trio.Nursery) -> None:
     server = await start(nursery)
     node, carol = server.node, Account(bytes(32))
-    async with Client(server.url, node.genesis) as client, producing_blocks(node):
+    async with Client(server.url, node.amended_genesis) as client, producing_blocks(node):
         signed = sign_bundle(make_payment(client).build(carol, 0, 0), [ALICE, carol])
         encrypted = await client.encrypt(signed, carol)
         assert repr(encrypted.plaintext) not in repr(encrypted)
@@ -105,7 +105,7 @@ async def test_nothing_about_the_plaintext_is_sent_until_its_position_is_certifi
     server = await start(nursery)
     node, swap, requests = server.node, build_swap(server.node, 1), record_requests(monkeypatch)
     secrets = [each.hex() for each in (swap.id, BOB.address, b"silver", *swap.signatures)]
-    async with Client(server.url, node.genesis, failover_seconds=0.1) as client, trio.open_nursery() as tasks:
+    async with Client(server.url, node.amended_genesis, failover_seconds=0.1) as client, trio.open_nursery() as tasks:
         tasks.start_soon(lambda: client.send_and_wait(swap, encrypt=True, payer=ALICE))
         await wait_until(lambda: node.pending)
         node.advance(is_certified=False)  # The node now reports a commit, but cannot prove it.
@@ -122,7 +122,7 @@ async def test_committees_are_cached_until_their_epoch_can_have_ended(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server, requests = await start(nursery), record_requests(monkeypatch)
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         verified = await client.get_committees()
         assert [each.epoch for each in verified.committees] == [0, 1]
         assert await client.get_committees() is verified
@@ -145,7 +145,7 @@ async def test_node_that_offers_its_own_keys_or_a_former_committee_gets_no_ciphe
     nursery: trio.Nursery, kind: type[InMemoryBackend], age_ms: int, ended_epochs: int, check: str
 ) -> None:
     server = await start(nursery, kind, age_ms)
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         client.light.archive.end = ended_epochs  # type: ignore[misc]
         with pytest.raises(VerificationError) as raised:
             await client.transact(make_payment(client), ALICE, encrypt=True)
@@ -154,9 +154,9 @@ async def test_node_that_offers_its_own_keys_or_a_former_committee_gets_no_ciphe
 
 async def test_client_takes_the_committees_from_the_next_node_after_a_substitution(nursery: trio.Nursery) -> None:
     honest = await start(nursery)
-    faulty = await serve(nursery, KeySubstitutingNode(honest.node.genesis))
+    faulty = await serve(nursery, KeySubstitutingNode(honest.node.amended_genesis))
     faulty.node.advance()
-    async with Client([faulty.url, honest.url], honest.node.genesis) as client:
+    async with Client([faulty.url, honest.url], honest.node.amended_genesis) as client:
         assert (await client.get_committees()).committees[1] == client.genesis.get_committee(1)
 
 
@@ -164,7 +164,7 @@ async def test_encrypted_transaction_sets_no_wait_and_a_timeout_names_the_encryp
     nursery: trio.Nursery,
 ) -> None:
     server = await start(nursery)
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         with pytest.raises(NotFinalError) as raised:
             await client.transact(make_payment(client), ALICE, encrypt=True, seconds=0.2)
         await wait_until(lambda: server.node.pending)
@@ -178,11 +178,13 @@ async def test_encrypted_transaction_sets_no_wait_and_a_timeout_names_the_encryp
 async def test_balance_that_covers_only_one_fee_is_refused_early_or_explained(nursery: trio.Nursery) -> None:
     server = await start(nursery)
     node, carol = server.node, Account(bytes(32))
-    builder = BundleBuilder(node.genesis).add_leg("gamma", carol, [operation("set", "kv/a", b"1")])
+    builder = BundleBuilder(node.amended_genesis).add_leg("gamma", carol, [operation("set", "kv/a", b"1")])
     signed = sign_bundle(builder.build(carol, 0, 0), [carol])
-    async with Client(server.url, node.genesis) as client, producing_blocks(node):
+    async with Client(server.url, node.amended_genesis) as client, producing_blocks(node):
         encrypted = await client.encrypt(signed, carol)
-        await client.pay(ALICE, carol.address, fees.compute_fee(encrypted.signed.bundle, node.genesis.parameters) + 99)
+        await client.pay(
+            ALICE, carol.address, fees.compute_fee(encrypted.signed.bundle, node.amended_genesis.parameters) + 99
+        )
         with pytest.raises(RejectedError, match="for the encrypted bundle and its plaintext"):
             await client.transact(builder, carol, encrypt=True)
         with pytest.raises(RejectedError, match="for the encrypted bundle and its plaintext"):
@@ -196,7 +198,7 @@ async def test_balance_that_covers_only_one_fee_is_refused_early_or_explained(nu
 async def test_bundle_that_cannot_be_encrypted_is_refused_before_it_costs_a_fee(nursery: trio.Nursery) -> None:
     server = await start(nursery)
     swap = build_swap(server.node, 1)
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         large = BundleBuilder(client.genesis).add_leg("gamma", ALICE, [operation("set", "kv/a", bytes(1_000))] * 40)
         with pytest.raises(LocalError, match="split the bundle"):
             await client.transact(large, ALICE, encrypt=True)
@@ -217,7 +219,7 @@ async def test_request_for_the_committees_of_a_new_network_waits_for_its_first_c
     nursery: trio.Nursery,
 ) -> None:
     server = await serve(nursery, InMemoryBackend(add_encryption_keys(make_genesis())))
-    async with Client(server.url, server.node.genesis) as client, trio.open_nursery() as tasks:
+    async with Client(server.url, server.node.amended_genesis) as client, trio.open_nursery() as tasks:
         tasks.start_soon(client.get_committees)
         await wait_all_tasks_blocked(cushion=0.05)
         server.node.advance()
@@ -235,7 +237,7 @@ async def test_genesis_from_a_remote_node_is_no_basis_for_encryption(nursery: tr
 
 async def test_dry_run_of_an_encrypted_bundle_checks_only_its_admission(nursery: trio.Nursery) -> None:
     server = await start(nursery)
-    async with Client(server.url, server.node.genesis) as client:
+    async with Client(server.url, server.node.amended_genesis) as client:
         for sequence, status in ((0, "unknown"), (0, "unknown"), (1, "inadmissible")):
             signed = sign_bundle(make_payment(client, 10**6).build(ALICE, sequence, 0), [ALICE])
             bundle = (await client.encrypt(signed, ALICE)).signed.bundle
@@ -248,7 +250,7 @@ async def test_sender_reports_the_outcome_of_the_plaintext_or_the_abort_of_the_e
     nursery: trio.Nursery,
 ) -> None:
     server, done, carol = await start(nursery), list[Completion](), Account(bytes(32))
-    async with Client(server.url, server.node.genesis) as client, producing_blocks(server.node):
+    async with Client(server.url, server.node.amended_genesis) as client, producing_blocks(server.node):
         drafts = [
             (make_payment(client), ALICE, 1),
             (make_payment(client, 10**6), ALICE, 2),

@@ -162,12 +162,16 @@ async def test_stream_resumes_without_gap_or_duplicate_after_its_only_server_res
     token = trio.lowlevel.current_trio_token()
 
     async def follow() -> None:
-        async with asyncio.timeout(60), Client(url, node.genesis) as client, aclosing(client.follow_final(1)) as blocks:
+        async with (
+            asyncio.timeout(60),
+            Client(url, node.amended_genesis) as client,
+            aclosing(client.follow_final(1)) as blocks,
+        ):
             for _ in range(5):
                 token.run_sync_soon(send.send_nowait, (await anext(blocks)).height)
 
     def follow_sync() -> None:
-        with SyncClient(url, node.genesis) as client, closing(client.follow_final(1)) as blocks:
+        with SyncClient(url, node.amended_genesis) as client, closing(client.follow_final(1)) as blocks:
             for block in islice(blocks, 5):
                 token.run_sync_soon(send.send_nowait, block.height)
 

@@ -12,13 +12,26 @@ from msgspec.structs import replace
 
 from sequencer.api.results.state import AccountResponse
 from sequencer.api.results.status import StatusResponse
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.effects import SubmissionResult, SubmissionStatus
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
-from sequencer.sdk import Account, BundleBuilder, Client, Completion, RejectedError, open_sender, operation, routing
+from sequencer.sdk import (
+    Account,
+    BundleBuilder,
+    Client,
+    Completion,
+    OutdatedGenesisError,
+    RejectedError,
+    UnreachableError,
+    open_sender,
+    operation,
+    routing,
+)
+from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
 from sequencer.sdk.transport import RESPONSE_TIMEOUT_SECONDS
 from tests.integration.rpc.conftest import serve
 from tests.integration.sdk.test_client import DEAD_URL, producing_blocks, survey_once
-from tests.support.rpc_backend import InMemoryBackend, make_transfer
+from tests.support.rpc_backend import InMemoryBackend, make_genesis, make_transfer
 from tests.support.waiting import wait_until
 
 
@@ -56,7 +69,7 @@ def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def connect(nursery: trio.Nursery, *nodes: Node) -> Client:
-    return Client([(await serve(nursery, node)).url for node in nodes], nodes[0].genesis)
+    return Client([(await serve(nursery, node)).url for node in nodes], nodes[0].amended_genesis)
 
 
 @pytest.mark.parametrize(
@@ -100,7 +113,7 @@ async def test_transaction_that_one_node_rejects_commits_through_another(
     nursery: trio.Nursery, method: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     liar, honest = RejectingNode("liar", 50), Node("honest", 50)
-    signed = make_transfer(honest.genesis, 0)
+    signed = make_transfer(honest.amended_genesis, 0)
     async with await connect(nursery, liar, honest) as client:
         await survey_once(client, monkeypatch)
         async with producing_blocks(honest), producing_blocks(liar):
@@ -131,7 +144,7 @@ async def test_rejection_by_two_nodes_is_believed(nursery: trio.Nursery, method:
 @pytest.mark.parametrize("method", ["send", "send_and_wait"])
 async def test_rejection_by_the_only_responding_node_is_believed(nursery: trio.Nursery, method: str) -> None:
     node = RejectingNode("only")
-    async with Client([(await serve(nursery, node)).url, DEAD_URL], node.genesis) as client:
+    async with Client([(await serve(nursery, node)).url, DEAD_URL], node.amended_genesis) as client:
         with pytest.raises(RejectedError, match="UNFUNDED"):
             await getattr(client, method)(make_transfer(client.genesis, 0))
 
@@ -139,7 +152,9 @@ async def test_rejection_by_the_only_responding_node_is_believed(nursery: trio.N
 async def test_sequence_number_that_is_pending_on_another_node_is_not_signed_again(nursery: trio.Nursery) -> None:
     first, second = Node("first"), Node("second")
     alice = Account(sha256(b"alice").digest())
-    builder = BundleBuilder(first.genesis).add_leg("alpha", alice, [operation("transfer", "gold", alice.address, 1)])
+    builder = BundleBuilder(first.amended_genesis).add_leg(
+        "alpha", alice, [operation("transfer", "gold", alice.address, 1)]
+    )
     async with await connect(nursery, first, second) as client, trio.open_nursery() as tasks:
         tasks.start_soon(client.transact, builder, alice)
         await wait_until(lambda: bool(first.submissions))
@@ -152,3 +167,29 @@ async def test_sequence_number_that_is_pending_on_another_node_is_not_signed_aga
 
         assert (await client.get_account(alice)).pending_sequences[0] == 0
         await client.transact_with(sign, alice.address)
+
+
+async def test_submission_skips_a_node_of_another_network_and_fails_without_a_second(nursery: trio.Nursery) -> None:
+    foreign = InMemoryBackend(make_genesis(name="foreign"))
+    foreign.advance()
+    own = Node("own")
+    urls = [(await serve(nursery, node)).url for node in (foreign, own)]
+    signed = make_transfer(own.amended_genesis, 0)
+    async with Client(urls, own.amended_genesis) as client:
+        await client.send(signed)
+    async with Client(urls[0], own.amended_genesis) as client:
+        with pytest.raises(LocalError, match="another network"):
+            await client.send_and_wait(signed)
+    assert (foreign.submissions, own.submissions) == (0, 1)
+
+
+async def test_outdated_genesis_does_not_hide_an_unanswered_submission(nursery: trio.Nursery) -> None:
+    errors = iter([UnreachableError("the connection broke"), OutdatedGenesisError("the genesis is pinned")])
+
+    async def submit() -> None:
+        raise next(errors)
+
+    async with await connect(nursery, Node("first")) as client:
+        await client.get_status()
+        with tolerate_restarts(60), pytest.raises(UnreachableError):
+            await retry_during_restart(client.router, submit, is_submission=True)

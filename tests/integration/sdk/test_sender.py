@@ -35,10 +35,10 @@ class FlakyNode(InMemoryBackend):
 async def test_every_transaction_is_submitted_once_despite_overload_and_a_dead_node(nursery: trio.Nursery) -> None:
     node = FlakyNode()
     done: list[Completion] = []
-    client = Client([DEAD_URL, (await serve(nursery, node)).url], node.genesis, failover_seconds=60)
+    client = Client([DEAD_URL, (await serve(nursery, node)).url], node.amended_genesis, failover_seconds=60)
     async with client, producing_blocks(node), open_sender(client, done.append, max_transactions=40) as sender:
         for number in range(100):
-            await sender.send(make_transfer(node.genesis, number // 2, nonce_key=number % 2), number)
+            await sender.send(make_transfer(node.amended_genesis, number // 2, nonce_key=number % 2), number)
         await sender.drain()
     assert sorted(completion.tag for completion in done) == list(range(100))
     assert {(completion.fate, completion.status) for completion in done} == {(Fate.FINAL, Status.COMMIT)}
@@ -63,10 +63,10 @@ async def test_transaction_moves_to_the_next_node_if_the_first_fails(
     while not urls:
         await trio.lowlevel.checkpoint()
     urls.append((await serve(nursery, good)).url)
-    client = Client(urls, good.genesis, failover_seconds=600 if kind == "dies" else 1)
+    client = Client(urls, good.amended_genesis, failover_seconds=600 if kind == "dies" else 1)
     await survey_once(client, monkeypatch)
     async with client, producing_blocks(good), open_sender(client, done.append) as sender:
-        sender.send_nowait(make_transfer(good.genesis, 0))
+        sender.send_nowait(make_transfer(good.amended_genesis, 0))
         if kind == "dies":
             while not bad.submissions:
                 await trio.lowlevel.checkpoint()
@@ -78,16 +78,16 @@ async def test_transaction_moves_to_the_next_node_if_the_first_fails(
 async def test_full_queue_blocks_and_closing_ends_open_transactions(nursery: trio.Nursery) -> None:
     node = InMemoryBackend()
     done: list[Completion] = []
-    client = Client((await serve(nursery, node)).url, node.genesis)
+    client = Client((await serve(nursery, node)).url, node.amended_genesis)
     async with client, open_sender(client, done.append, max_bytes=1) as sender:
-        sender.send_nowait(make_transfer(node.genesis, 0))
+        sender.send_nowait(make_transfer(node.amended_genesis, 0))
         with pytest.raises(anyio.WouldBlock):
-            sender.send_nowait(make_transfer(node.genesis, 1))
+            sender.send_nowait(make_transfer(node.amended_genesis, 1))
         while not node.submissions:
             await trio.lowlevel.checkpoint()
     assert [(completion.fate, completion.reason) for completion in done] == [(Fate.UNKNOWN, "CLOSED")]
     with pytest.raises(LocalError):
-        sender.send_nowait(make_transfer(node.genesis, 1))
+        sender.send_nowait(make_transfer(node.amended_genesis, 1))
 
 
 async def test_false_height_from_one_of_three_nodes_does_not_hide_outcomes(nursery: trio.Nursery) -> None:
@@ -98,8 +98,8 @@ async def test_false_height_from_one_of_three_nodes_does_not_hide_outcomes(nurse
     good = InMemoryBackend()
     done: list[Completion] = []
     urls = [(await serve(nursery, node)).url for node in (FaultyNode(), good, good)]
-    client = Client(urls, good.genesis, failover_seconds=1)
+    client = Client(urls, good.amended_genesis, failover_seconds=1)
     async with client, producing_blocks(good), open_sender(client, done.append) as sender:
-        sender.send_nowait(make_transfer(good.genesis, 0))
+        sender.send_nowait(make_transfer(good.amended_genesis, 0))
         await sender.drain()
     assert [completion.fate for completion in done] == [Fate.FINAL]

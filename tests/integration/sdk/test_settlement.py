@@ -19,7 +19,7 @@ from sequencer.api.genesis_file import read_genesis
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from sequencer.node.home.home import change_setting, read_home
-from sequencer.node.node import NodeHooks, run_node
+from sequencer.node.node import run_node
 from sequencer.protocol.chain.commitment import Commitment, CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange, L1Certificate
 from sequencer.protocol.chain.l1 import (
@@ -59,7 +59,7 @@ from sequencer.testing.devnet.fault_types import ProviderFaults
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
 from tests.support.cli import JsonCli
-from tests.support.memory_network import MemoryHub
+from tests.support.homes import find_validator_address
 from tests.support.tools import needs_foundry
 
 pytestmark = [pytest.mark.slow, needs_foundry, pytest.mark.usefixtures("no_retry_delays")]
@@ -511,7 +511,15 @@ async def test_validator_reports_that_its_fee_cap_holds_up_checkpoints_and_relay
     network: Network, l1_anvil: Anvil, tmp_path: Path, nursery: trio.Nursery
 ) -> None:
     home = tmp_path / "net" / "a"
-    command = ["init", "--home", str(home.parent), "--validators", "a=127.0.0.1:21500", "--rollups", "alpha"]
+    command = [
+        "init",
+        "--home",
+        str(home.parent),
+        "--validators",
+        f"a={find_validator_address()}",
+        "--rollups",
+        "alpha",
+    ]
     command += ["--param", "epoch_ms=2000", "--l1", l1_anvil.url, "--l1-key", KEY.hex()]
     assert await trio.to_thread.run_sync(main, [*command, "--recovery-address", "0x" + SENDER.hex()]) == 0
     (home / "relayer.hex").write_text(RIVAL_KEY.hex())
@@ -520,7 +528,7 @@ async def test_validator_reports_that_its_fee_cap_holds_up_checkpoints_and_relay
         change_setting(home, f"l1.{name}", value)
     change_setting(home, "rpc.listen", "127.0.0.1:0")
     await network.set_base_fee(3_000)
-    addresses = await nursery.start(run_node, read_home(home), NodeHooks(MemoryHub().create))
+    addresses = await nursery.start(run_node, read_home(home))
     contract = await SettlementContract.connect(network.contract.l1, read_home(home).genesis.l1)
     with trio.fail_after(100):
         async with Client(addresses.rpc) as client:

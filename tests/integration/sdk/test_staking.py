@@ -31,7 +31,7 @@ async def server(nursery: trio.Nursery) -> RunningServer:
 
 
 async def test_K1_stake_is_listed_as_a_candidate_once_it_has_keys(server: RunningServer) -> None:
-    genesis = server.node.genesis
+    genesis = server.node.amended_genesis
     async with Client(server.url, genesis) as client, producing_blocks(server.node):
         await client.bond(ALICE, 3 * UNIT)
         await client.unbond(ALICE, UNIT)
@@ -48,9 +48,9 @@ async def test_K1_stake_is_listed_as_a_candidate_once_it_has_keys(server: Runnin
 
 
 async def test_K3_evidence_file_slashes_its_signer_once_and_nobody_else(server: RunningServer) -> None:
-    evidence = make_evidence(server.node.genesis, 3)
+    evidence = make_evidence(server.node.amended_genesis, 3)
     assert isinstance(evidence, Equivocation)
-    async with Client(server.url, server.node.genesis) as client, producing_blocks(server.node):
+    async with Client(server.url, server.node.amended_genesis) as client, producing_blocks(server.node):
         for signer in (2, 9):
             with pytest.raises(VerificationError):
                 await client.accuse(
@@ -73,7 +73,7 @@ async def test_K3_evidence_file_slashes_its_signer_once_and_nobody_else(server: 
 
 @pytest.mark.slow
 async def test_K3_command_submits_the_json_that_seq_get_evidence_returns(server: RunningServer, tmp_path: Path) -> None:
-    server.node.evidence = (make_evidence(server.node.genesis, 3),)
+    server.node.evidence = (make_evidence(server.node.amended_genesis, 3),)
     (tmp_path / "evidence.json").write_text(json.dumps(await server.call("seq_getEvidence")))
     write_key(tmp_path / "alice.pem", make_seed("alice"))
     command = [sys.executable, "-m", "sequencer", "stake", "accuse", "evidence.json", "--key", "./alice.pem"]

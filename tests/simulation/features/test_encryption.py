@@ -48,7 +48,8 @@ def test_I25_I26_every_kind_of_outcome_occurs_with_epochs_executors_and_an_l1() 
 @pytest.mark.parametrize("action", ["gossiped", "sent", "stored"])
 def test_I25_output_with_a_plaintext_that_no_block_has_admitted_is_reported(action: str) -> None:
     simulation = Simulation(0, SimulationOptions(encrypted="always", faults=()))
-    node, ciphertexts = simulation.nodes[0], tuple(simulation.users.make_item() for _ in range(20))
+    node = simulation.nodes[0]
+    ciphertexts = tuple(simulation.users.make_item() for _ in range(20))
     assert simulation.encrypting is not None
     plaintexts = tuple(each.plaintext for each in simulation.encrypting.submissions.values() if each.plaintext)
     checker = SecrecyChecker(simulation.history, simulation.encrypting)

@@ -22,7 +22,8 @@ def list_rules(simulation: Simulation) -> list[str]:
 
 @pytest.mark.slow
 def test_I20_I21_I24_every_kind_of_committee_change_occurs_without_a_violation() -> None:
-    fired, expected = Counter[str](), {*CHANGES, "boundary_crash", "boundary_crash_all", "state_sync"}
+    fired = Counter[str]()
+    expected = {*CHANGES, "power_cut_at_boundary", "power_cut_all_at_boundary", "state_sync"}
     for seed in range(20):
         result = run_seed(seed, SimulationOptions(epochs="always", byzantine=1, behaviours=("conflicting_voter",)))
         assert result.violations == ()
@@ -59,7 +60,8 @@ def test_I24_only_the_slashing_of_exactly_the_equivocators_passes(
     is_equivocator: bool, is_slashed: bool, rules: list[str]
 ) -> None:
     simulation = Simulation(0, SimulationOptions(epochs="always", faults=()))
-    account, stakes = simulation.genesis.committee.validators[1].account, simulation.reference.staking.stakes
+    account = simulation.genesis.committee.validators[1].account
+    stakes = simulation.reference.staking.stakes
     if is_equivocator:
         simulation.history.faulty.add(1)
         simulation.evidence.equivocators[account] = {0}

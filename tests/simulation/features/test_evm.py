@@ -28,7 +28,8 @@ EVENTS = {
 @pytest.mark.slow
 @needs_engine
 def test_A32_I27_every_kind_of_traffic_occurs_with_faults_epochs_encryption_and_state_sync() -> None:
-    options, seen = SimulationOptions(evm="always", epochs="always", encrypted="always"), Counter[str]()
+    options = SimulationOptions(evm="always", epochs="always", encrypted="always")
+    seen = Counter[str]()
     for seed in range(10):
         result = run_seed(seed, options)
         assert result.violations == ()
@@ -62,7 +63,7 @@ def test_A57_transfers_through_the_vault_keep_their_backing() -> None:
 @pytest.mark.slow
 @needs_engine
 def test_A57_checker_reports_a_courier_that_advances_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.vm.geth.contents.make_advance", lambda to, wei: make_advance(to, 2 * wei))
+    monkeypatch.setattr("sequencer.node.executor.geth.contents.make_advance", lambda to, wei: make_advance(to, 2 * wei))
     results = (
         run_seed(seed, SimulationOptions(faults=(), geth="always", init_economics="always")) for seed in range(10)
     )

@@ -22,7 +22,7 @@ from sequencer.testing.simulation.executors import cluster
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker
-from sequencer.testing.simulation.faults.fault import Fault
+from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.options import SIMULATION_PARAMETERS, SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
@@ -33,7 +33,7 @@ pytestmark = pytest.mark.slow
 
 PARAMETERS = replace(SIMULATION_PARAMETERS, pace_ms=400, idle_ms=800)
 CALM = SimulationOptions(external="always", faults=(), parameters=PARAMETERS)
-CRASH = Fault("executor_crash", 0, 2 * SECOND, 28 * SECOND, (4, 5, 6, 7))
+CRASH = SimulatedFault("power_cut_executor", 0, 2 * SECOND, 28 * SECOND, (4, 5, 6, 7))
 OUTAGE = SimulationOptions(plan=(CRASH,), parameters=PARAMETERS)
 
 

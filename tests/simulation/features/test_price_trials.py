@@ -6,7 +6,14 @@ import random
 
 import pytest
 
-from sequencer.testing.simulation.price_trials import ATTACKERS, HEAVY_USERS, Behaviour, Blocks, Trial, find_unfairness
+from sequencer.testing.simulation.price_trials import (
+    ATTACKERS,
+    HEAVY_USERS,
+    Behaviour,
+    Blocks,
+    PriceTrial,
+    find_unfairness,
+)
 
 
 @pytest.mark.parametrize("behaviour", [*HEAVY_USERS, *ATTACKERS])
@@ -15,7 +22,7 @@ def test_I31_prices_are_fair_in_every_trial(behaviour: Behaviour) -> None:
 
 
 def test_I31_attack_that_no_meter_notices_is_reported() -> None:
-    def stay_below_target(trial: Trial) -> Blocks:
+    def stay_below_target(trial: PriceTrial) -> Blocks:
         yield [trial.use_gas(0.1)]
 
     assert find_unfairness(stay_below_target, random.Random(0)) is not None

@@ -11,7 +11,7 @@ from sequencer.protocol.items.bundle import AtLeast, Leg
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import operation
 from sequencer.testing.bench.failures import FailingLegs, Failures
-from sequencer.testing.devnet.traffic.signer import Payer, Signer
+from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx
 from sequencer.testing.simulation.executors.behaviours import (
     EquivocatingExecutor,
@@ -64,6 +64,7 @@ def run_without_harm(conditions: Conditions) -> TrafficTrial:
         slow(Conditions("evm")),
         slow(Conditions("geth", bundles=30)),
         slow(Conditions("geth", delay_ms=300, executors=3, bundles=30)),
+        slow(Conditions("client", delay_ms=300, executors=3)),
     ],
     ids=describe,
 )
@@ -81,6 +82,7 @@ def test_I32_failures_on_alternating_rollups_take_about_as_long_as_on_one(condit
         slow(Conditions("evm", delay_ms=250, rate=3, bundles=180)),
         slow(Conditions("evm", delay_ms=300, executors=3, rate=6, bundles=60, failures=Failures(0.3))),
         slow(Conditions("geth", delay_ms=300, rate=3, bundles=30, failures=Failures(0.3))),
+        slow(Conditions("client", delay_ms=300, executors=3, rate=10, bundles=150, failures=Failures(0.34))),
         slow(Conditions("amm", delay_ms=300, rate=50, bundles=300, failures=Failures(0.3))),
     ],
     ids=describe,
@@ -105,7 +107,7 @@ def run_failures_before_honest_bundles(executors: int, *, is_chain: bool) -> Tra
             Leg(trial.genesis.rollups[number % 2].id, sender.address, (required,), (swap,), None),
             Leg(trial.genesis.rollups[1 - number % 2].id, sender.address, (), (swap, write), None),
         ]
-        item = Signer(trial.genesis).sign(legs, Payer(sender, 0, number)).item
+        item = TrafficSigner(trial.genesis).sign(legs, TrafficPayer(sender, 0, number)).item
         trial.bundles[number] = LoadTx.from_signed(number, item, expected=Status.ABORT)
     trial.run()
     return trial

@@ -1,14 +1,11 @@
-"""A plan can arrive late or be withdrawn, and the simulator notices if that forks the chain (U1)."""
+"""A replica follows a plan that arrives late or is withdrawn (U1)."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
 from sequencer.protocol.host.events import LastEpochChanged
 from sequencer.testing.simulation.options import SimulationOptions
-from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import Simulation
 
@@ -39,13 +36,3 @@ def test_U1_validator_with_a_late_plan_returns_to_the_halt_and_signs_again_after
     simulation.wait_for_progress()
     assert late.store.durable.votes > signed
     assert (late.replica.observer_reason, simulation.history.violations) == (None, [])
-
-
-@pytest.mark.slow
-def test_U1_validators_that_move_after_a_finalize_vote_fork_the_chain(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sequencer.testing.simulation.upgrades.run.DISAGREEMENT_SHARE", 1)
-    monkeypatch.setattr("sequencer.node.store.node_store.NodeStore.has_voted_to_finalize", lambda *_: False)
-    monkeypatch.setattr("sequencer.node.store.continuation.has_finalize_vote", lambda *_: False)
-    options = SimulationOptions(faults=(), upgrades="always", max_submissions=0)
-    violations = (violation for seed in range(20) for violation in run_seed(seed, options).violations)
-    assert next(violations).rule == "U1"

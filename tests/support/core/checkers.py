@@ -19,7 +19,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.durable import StoreRecord
 from sequencer.testing.simulation.runtime.network import DelayProfile, SimulatedNetwork
-from sequencer.testing.simulation.runtime.node import Environment, SimulatedNode
+from sequencer.testing.simulation.runtime.node import SharedServices, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.scheduler import Scheduler
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
@@ -38,20 +38,29 @@ class CheckerHarness:
             GenesisValidator(f"val{index}", signer.public_key, 1, host, host, host)
             for index, signer in enumerate(signers)
         )
-        self.genesis = Genesis(PROTOCOL_VERSION, "checkers", 1_000_000, SCHEME, validators, (), (), Parameters())
+        self.genesis = Genesis(
+            protocol_version=PROTOCOL_VERSION,
+            name="checkers",
+            time_ms=1_000_000,
+            scheme=SCHEME,
+            validators=validators,
+            rollups=(),
+            fee_balances=(),
+            parameters=Parameters(),
+        )
         self.history = RunHistory(self.scheduler, self.genesis)
         self.epoch = self.history.epochs[0]
         self.observers.add(self.history)
         self.observers.add(self.epoch)
         network = SimulatedNetwork(self.scheduler, "0", size, DelayProfile(1_000, 1_000, 10_000))
-        environment = Environment(
-            self.scheduler,
-            "0",
-            network,
-            self.observers,
-            lambda origin, items: None,
-            self.genesis.time_ms,
-            lambda item, rules: Rejection(Reason.MALFORMED, "item"),
+        environment = SharedServices(
+            scheduler=self.scheduler,
+            seed="0",
+            network=network,
+            observer=self.observers,
+            publish=lambda origin, items: None,
+            wall_base_ms=self.genesis.time_ms,
+            check_item=lambda item, rules: Rejection(Reason.MALFORMED, "item"),
         )
         self.nodes = [
             SimulatedNode(
@@ -103,7 +112,16 @@ class CheckerHarness:
     ) -> BlockHeader:
         """Return a child block with the given lane tips, `time_ms` later than its parent."""
         cut = tuple((tips or {}).get(lane, tip) for lane, tip in enumerate(parent.cut))
-        return BlockHeader(0, view, parent.height + 1, parent.view, parent.digest, parent.time_ms + time_ms, 0, cut)
+        return BlockHeader(
+            epoch=0,
+            view=view,
+            height=parent.height + 1,
+            parent_view=parent.view,
+            parent_digest=parent.digest,
+            time_ms=parent.time_ms + time_ms,
+            flags=0,
+            cut=cut,
+        )
 
     def store_batch(self, node: int, batch: Batch) -> None:
         """Store a batch durably on a node."""
@@ -113,5 +131,13 @@ class CheckerHarness:
 
 def make_batch(lane: int, position: int, parent: Digest = ZERO_DIGEST, payload: bytes = b"\x90") -> Batch:
     """Return an unsigned batch. The default payload is an empty list."""
-    header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), 0)
+    header = BatchHeader(
+        epoch=0,
+        lane=lane,
+        position=position,
+        parent=parent,
+        payload_hash=compute_payload_hash(payload),
+        payload_bytes=len(payload),
+        item_count=0,
+    )
     return Batch(header, bytes(64), payload)

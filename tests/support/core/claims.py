@@ -24,19 +24,24 @@ from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarnes
 from tests.support.core.inbox import add_l1, certify_range, make_next_range
 
 EVM = 6
-RECOVERY, PAYEE, OTHER_PAYEE = b"\xec" * 20, b"\xa1" * 20, b"\xa2" * 20
+RECOVERY = b"\xec" * 20
+PAYEE = b"\xa1" * 20
+OTHER_PAYEE = b"\xa2" * 20
 
 
 def _make_genesis() -> Genesis:
-    base, state = add_l1(EXTERNAL_GENESIS), enable_withdrawals(make_evm_state(has_public_keys=False).items())
+    base = add_l1(EXTERNAL_GENESIS)
+    state = enable_withdrawals(make_evm_state(has_public_keys=False).items())
     rollups = (*base.rollups, Rollup(EVM, "evm", EVM_VM, RollupKind.EMBEDDED, state, chain_id=CHAIN_A))
-    return replace(base, rollups=tuple(replace(each, recovery_address=RECOVERY) for each in rollups))
+    return replace(base, rollups=tuple(replace(rollup, recovery_address=RECOVERY) for rollup in rollups))
 
 
 BRIDGE_GENESIS = _make_genesis()
 
 
 class ClaimsHarness(ExternalHarness):
+    """Executes inbox entries, bundles and closing blocks, and checks the claims of each epoch."""
+
     def __init__(self, genesis: Genesis = BRIDGE_GENESIS, runs: frozenset[int] = frozenset()) -> None:
         super().__init__(genesis, runs=runs)
         self.steps = 0
@@ -55,12 +60,14 @@ class ClaimsHarness(ExternalHarness):
 
     def enter(self, *entries: Entry) -> list[str]:
         """Execute inbox entries."""
-        epoch = self.engine.header.epoch + self.engine.header.is_closing
+        header = self.engine.header
+        epoch = header.epoch + 1 if header.is_closing else header.epoch
         return self.run_bytes(certify_range(self.genesis, make_next_range(self.engine, *entries), epoch=epoch))[1:]
 
     def send(self, *legs: Leg) -> str:
         """Execute a bundle that the first leg's signer pays for."""
-        return self.run_bytes(self.check(self.bundle(*legs, payer=legs[0].signer))[0])[0]
+        item, _ = self.check(self.bundle(*legs, payer=legs[0].signer))
+        return self.run_bytes(item)[0]
 
     def close(self, *items: bytes) -> EpochClaims:
         """Execute a closing block whose claims must be solvent, and equal to those computed without a baseline."""
@@ -68,9 +75,9 @@ class ClaimsHarness(ExternalHarness):
         assert self.engine.insolvency is None
         assert self.engine.claims is not None
         engine = self.engine
-        deliveries = [each.transfer for each in engine.pending if each.transfer]
+        deliveries = [pending.transfer for pending in engine.pending if pending.transfer]
         rebuilt = run_to_end(
-            assign_claims(engine.genesis, (), engine.capture_states().states, deliveries, ())
+            assign_claims(engine.amended_genesis, (), engine.capture_states().states, deliveries, ())
         ).claim_index
         assert (rebuilt.size, rebuilt.state.root) == (self.engine.claims.index_bytes, self.engine.claims.index.root)
         return self.engine.claims
@@ -83,7 +90,8 @@ class ClaimsHarness(ExternalHarness):
 
 def list_payable(claims: EpochClaims, payee: bytes) -> list[tuple[ClaimKind, int]]:
     """Return the sorted kinds and amounts of a payee's claims on ether, whose paths must lead to the root."""
-    ether, proofs = claims.get_asset("eth"), list(iterate_payable(claims, payee))
+    ether = claims.get_asset("eth")
+    proofs = list(iterate_payable(claims, payee))
     assert ether is not None
     assert all(proof.compute_root() == (ether.root, ether.total) for proof in proofs)
     return sorted((proof.claim.kind, proof.claim.amount) for proof in proofs)

@@ -103,14 +103,17 @@ class SigningCommittee:
         return next(view for view in range(above + 1, above + 10_000) if self.committee.get_leader(view) == leader)
 
     def sign(self, index: int, kind: SignatureKind, number: int, digest: Digest, epoch: int = 0) -> bytes:
+        """Return the signature of validator `index` on a digest at a view, position or height."""
         return make_signer(index).sign(compute_signing_bytes(self.network_id, epoch, kind, number, digest))
 
     def vote(self, index: int, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST) -> Vote:
+        """Return the signed vote of validator `index` in epoch 0."""
         return Vote(kind, 0, view, digest, self.sign(index, SignatureKind(kind), view, digest))
 
     def certify(
         self, kind: VoteKind, view: int, digest: Digest = ZERO_DIGEST, signers: Sequence[int] = (0, 1, 2)
     ) -> Certificate:
+        """Return a certificate with the votes of `signers` in epoch 0."""
         signatures = tuple(self.sign(index, SignatureKind(kind), view, digest) for index in signers)
         return Certificate(kind, 0, view, digest, encode_signers(signers), signatures)
 
@@ -129,13 +132,23 @@ class SigningCommittee:
         )
 
     def propose(self, header: BlockHeader, *justification: Certificate, leader: int | None = None) -> Proposal:
+        """Return a proposal signed by `leader`, by default the leader of the header's view."""
         signer = self.committee.get_leader(header.view) if leader is None else leader
         signature = self.sign(signer, SignatureKind.PROPOSAL, header.view, header.digest)
         return Proposal(header, justification, signature)
 
     def batch(self, lane: int, position: int, parent: Digest = ZERO_DIGEST, items: Sequence[bytes] = (b"x",)) -> Batch:
+        """Return a batch signed by the owner of its lane."""
         payload = encode_payload(items)
-        header = BatchHeader(0, lane, position, parent, compute_payload_hash(payload), len(payload), len(items))
+        header = BatchHeader(
+            epoch=0,
+            lane=lane,
+            position=position,
+            parent=parent,
+            payload_hash=compute_payload_hash(payload),
+            payload_bytes=len(payload),
+            item_count=len(items),
+        )
         return Batch(header, self.sign(lane, SignatureKind.BATCH_HEADER, position, header.digest), payload)
 
     def chain(
@@ -149,11 +162,13 @@ class SigningCommittee:
         return batches
 
     def commitment_vote(self, index: int, height: int, digest: Digest) -> CommitmentVote:
+        """Return the vote of validator `index` for a commitment in epoch 0."""
         return CommitmentVote(0, height, digest, self.sign(index, SignatureKind.COMMITMENT, height, digest))
 
     def commitment_certificate(
         self, height: int, digest: Digest, signers: Sequence[int] = (0, 1, 2)
     ) -> CommitmentCertificate:
+        """Return the certificate of `signers` for a commitment in epoch 0."""
         signatures = tuple(self.sign(index, SignatureKind.COMMITMENT, height, digest) for index in signers)
         return CommitmentCertificate(0, height, digest, encode_signers(signers), signatures)
 

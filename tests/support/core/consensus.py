@@ -30,9 +30,13 @@ from sequencer.protocol.primitives import (
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 from tests.support.core.execution import GENESIS, VALIDATORS
 
-CHAIN, COMMITTEE, ROOT = GENESIS.network_id, GENESIS.committee, GENESIS.header
+CHAIN = GENESIS.network_id
+COMMITTEE = GENESIS.committee
+ROOT = GENESIS.header
 PARAMETERS = structs.replace(GENESIS.parameters, idle_ms=500)
-NOTARIZE, NULLIFY, FINALIZE = VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE
+NOTARIZE = VoteKind.NOTARIZE
+NULLIFY = VoteKind.NULLIFY
+FINALIZE = VoteKind.FINALIZE
 TIP = Tip(1, b"\x01" * 32)
 ZERO = ZERO_DIGEST
 PROPOSAL_TIMEOUT_MS = PARAMETERS.idle_ms + 3 * PARAMETERS.view_timeout_base_ms
@@ -48,12 +52,14 @@ def at(ms: int) -> Instant:
 
 
 def leader_of(view: View) -> ValidatorIndex:
+    """Return the index of the validator that leads a view."""
     return COMMITTEE.get_leader(view)
 
 
 def find_non_leader(*views: View) -> ValidatorIndex:
     """Return a validator that leads none of `views`."""
-    return next(index for index in range(4) if index not in {leader_of(view) for view in views})
+    leaders = {leader_of(view) for view in views}
+    return next(index for index in range(4) if index not in leaders)
 
 
 def make_header(
@@ -61,14 +67,14 @@ def make_header(
 ) -> BlockHeader:
     """Return a header of `view` on `parent`, by default with the parent's cut."""
     return BlockHeader(
-        0,
-        view,
-        parent.height + 1,
-        parent.view,
-        parent.digest,
-        parent.time_ms + 1 if time_ms is None else time_ms,
-        0,
-        parent.cut if cut is None else cut,
+        epoch=0,
+        view=view,
+        height=parent.height + 1,
+        parent_view=parent.view,
+        parent_digest=parent.digest,
+        time_ms=parent.time_ms + 1 if time_ms is None else time_ms,
+        flags=0,
+        cut=parent.cut if cut is None else cut,
     )
 
 
@@ -91,17 +97,16 @@ def certify(
 def certify_votes(kind: VoteKind, view: View, digest: Digest, votes: Mapping[ValidatorIndex, Vote]) -> Certificate:
     """Assemble a certificate from existing votes."""
     signers = tuple(sorted(votes))
-    return Certificate(
-        kind, 0, view, digest, encode_signers(signers), tuple(votes[signer].signature for signer in signers)
-    )
+    signatures = tuple(votes[signer].signature for signer in signers)
+    return Certificate(kind, 0, view, digest, encode_signers(signers), signatures)
 
 
 def propose(header: BlockHeader, *justification: Certificate, signer: ValidatorIndex | None = None) -> Proposal:
     """Return a proposal signed by `signer`, by default the leader of the header's view."""
     message = compute_signing_bytes(CHAIN, 0, SignatureKind.PROPOSAL, header.view, header.digest)
-    return Proposal(
-        header, justification, VALIDATORS[leader_of(header.view) if signer is None else signer].sign(message)
-    )
+    if signer is None:
+        signer = leader_of(header.view)
+    return Proposal(header, justification, VALIDATORS[signer].sign(message))
 
 
 FIRST = make_header(1)
@@ -165,7 +170,16 @@ class ConsensusHarness:
         self.lanes = FakeLanes()
         self.signer = VoteSigner(CHAIN, 0, VALIDATORS[index], tuple(log), tuple(certificates))
         anchor = Anchor(ROOT, ROOT, None, tuple(headers))
-        self.core = Consensus(CHAIN, COMMITTEE, PARAMETERS, index, self.signer, verify_ed25519, self.lanes, anchor)
+        self.core = Consensus(
+            genesis_hash=CHAIN,
+            committee=COMMITTEE,
+            parameters=PARAMETERS,
+            own_index=index,
+            signer=self.signer,
+            verifier=verify_ed25519,
+            availability=self.lanes,
+            anchor=anchor,
+        )
         self.core.start(at(0))
 
     def drain(self) -> list[Effect]:
@@ -194,14 +208,18 @@ def make_non_leader(*views: View) -> ConsensusHarness:
 
 def find_broadcast(effects: Iterable[Effect], kind: type[_T]) -> list[_T]:
     """Return the broadcast messages of one type."""
-    return [e.message for e in effects if isinstance(e, Broadcast) and isinstance(e.message, kind)]
+    return [effect.message for effect in effects if isinstance(effect, Broadcast) and isinstance(effect.message, kind)]
 
 
 def find_sent(effects: Iterable[Effect], kind: type[_T]) -> list[tuple[ValidatorIndex, _T]]:
     """Return (peer, message) of the messages of one type sent to single peers."""
-    return [(e.peer, e.message) for e in effects if isinstance(e, Send) and isinstance(e.message, kind)]
+    return [
+        (effect.peer, effect.message)
+        for effect in effects
+        if isinstance(effect, Send) and isinstance(effect.message, kind)
+    ]
 
 
 def find_logged(effects: Iterable[Effect]) -> list[tuple[RecordKind, int]]:
     """Return kind and number of the logged records."""
-    return [(e.record.kind, e.record.number) for e in effects if isinstance(e, PersistVote)]
+    return [(effect.record.kind, effect.record.number) for effect in effects if isinstance(effect, PersistVote)]

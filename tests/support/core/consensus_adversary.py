@@ -79,9 +79,9 @@ class AdversarialRun:
     def run(self) -> None:
         """Perform `STEPS` random actions."""
         for _ in range(STEPS):
-            self.rng.choices(
-                (self.deliver, self.pass_time, self.misbehave, self.crash, self.drop), weights=(50, 25, 25, 2, 2)
-            )[0]()
+            actions = (self.deliver, self.pass_time, self.misbehave, self.crash, self.drop)
+            (action,) = self.rng.choices(actions, weights=(50, 25, 25, 2, 2))
+            action()
 
     def deliver(self) -> None:
         """Deliver some in-flight messages in random order."""
@@ -140,8 +140,9 @@ class AdversarialRun:
                 self.handle(self.validators[target], source, message)
             if all(max(validator.final, default=0) >= goal for validator in self.validators):
                 return True
-            timers = [timer for validator in self.validators if (timer := validator.node.core.get_timer()) is not None]
-            self.ms = max(self.ms + 1, min(timers))
+            timers = [validator.node.core.get_timer() for validator in self.validators]
+            earliest_ms = min(timer for timer in timers if timer is not None)
+            self.ms = max(self.ms + 1, earliest_ms)
             self.fire_timers()
         return False
 
@@ -174,7 +175,8 @@ class AdversarialRun:
                 case PersistVote(record, header, certificates):
                     validator.log.append(record)
                     validator.certificates.extend(certificates)
-                    validator.headers.extend([] if header is None else [header])
+                    if header is not None:
+                        validator.headers.append(header)
                 case Broadcast(message):
                     for target in HONEST:
                         self.send(validator.node.index, target, message)
@@ -203,6 +205,7 @@ class AdversarialRun:
                     self.proven[key] = False
 
     def send(self, source: int, target: int, message: PeerMessage) -> None:
+        """Put a message in flight, unless it is addressed to its sender."""
         if source != target:
             self.in_flight.append((source, target, message))
 
@@ -218,11 +221,13 @@ class AdversarialRun:
     def misbehave(self) -> None:
         """Perform one random Byzantine action."""
         actions = (self.send_random_vote, self.equivocate, self.reveal_certificate, self.send_conflicting_votes)
-        self.rng.choices(actions, weights=(10, 10, 10, 1))[0]()
+        (action,) = self.rng.choices(actions, weights=(10, 10, 10, 1))
+        action()
 
     def send_conflicting_votes(self) -> None:
         """Send one validator votes for two blocks in its current view, which random votes rarely do (X1, X2)."""
-        target, kind = self.rng.choice(HONEST), self.rng.choice((NOTARIZE, FINALIZE))
+        target = self.rng.choice(HONEST)
+        kind = self.rng.choice((NOTARIZE, FINALIZE))
         for digest in list(self.headers)[-2:]:
             self.send(BYZANTINE, target, sign_vote(BYZANTINE, kind, self.validators[target].node.core.view, digest))
 
@@ -268,28 +273,28 @@ class AdversarialRun:
 
     def find_violations(self) -> list[str]:
         """Describe all conflicting constructible certificates, alarms, false accusations and forks."""
-        certified = {(c.kind, c.view, c.digest) for c in self.make_certificates()}
-        found = [
-            f"two {kind.name} of view {view}"
-            for kind, view, digest in certified
-            if any((kind, view) == other[:2] and digest < other[2] for other in certified)
-        ]
-        found += [
-            f"finalization and nullification of view {v}"
-            for kind, v, _ in certified
-            if kind is FINALIZE and (NULLIFY, v, ZERO) in certified
-        ]
-        found += [
-            f"finalization without notarization in view {v}"
-            for kind, v, d in certified
-            if kind is FINALIZE and (NOTARIZE, v, d) not in certified
-        ]
-        found += self.alarms
-        blamed = sorted(
-            {signer for (_, signer, _), is_valid in self.proven.items() if is_valid and signer != BYZANTINE}
-        )
-        found += [f"correct validator {signer} is proven faulty" for signer in blamed]
-        for height in {height for validator in self.validators for height in validator.final}:
-            if len({validator.final[height] for validator in self.validators if height in validator.final}) > 1:
-                found.append(f"two final blocks at height {height}")
-        return found
+        return [*self._find_conflicts(), *self.alarms, *self._find_false_accusations(), *self._find_forks()]
+
+    def _find_conflicts(self) -> Iterator[str]:
+        certified = {(proof.kind, proof.view, proof.digest) for proof in self.make_certificates()}
+        for kind, view, digest in certified:
+            if any((kind, view) == other[:2] and digest < other[2] for other in certified):
+                yield f"two {kind.name} of view {view}"
+        for kind, view, _ in certified:
+            if kind is FINALIZE and (NULLIFY, view, ZERO) in certified:
+                yield f"finalization and nullification of view {view}"
+        for kind, view, digest in certified:
+            if kind is FINALIZE and (NOTARIZE, view, digest) not in certified:
+                yield f"finalization without notarization in view {view}"
+
+    def _find_false_accusations(self) -> Iterator[str]:
+        blamed = {signer for (_, signer, _), is_valid in self.proven.items() if is_valid}
+        for signer in sorted(blamed - {BYZANTINE}):
+            yield f"correct validator {signer} is proven faulty"
+
+    def _find_forks(self) -> Iterator[str]:
+        heights = {height for validator in self.validators for height in validator.final}
+        for height in heights:
+            digests = {validator.final[height] for validator in self.validators if height in validator.final}
+            if len(digests) > 1:
+                yield f"two final blocks at height {height}"

@@ -16,7 +16,8 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from tests.support.core.execution import ALICE
 from tests.support.core.external_rollups import EXTERNAL_GENESIS, ExternalHarness, Item
 
-FEED, NEWS = 6, 7
+FEED = 6
+NEWS = 7
 DATA_ROLLUPS = (
     Rollup(FEED, "feed", DATA_VM, RollupKind.EMBEDDED, ()),
     Rollup(NEWS, "news", DATA_VM, RollupKind.EMBEDDED, ()),
@@ -35,6 +36,7 @@ DATA_GENESIS = replace(
 
 
 def data_leg(*entries: bytes, rollup: int = FEED) -> Leg:
+    """Return a leg in which Alice publishes these entries."""
     return Leg(rollup, ALICE, (), (), (), entries)
 
 
@@ -52,7 +54,9 @@ class DataHarness(ExternalHarness):
     def prove(self, rollup: int = FEED) -> DataProof:
         """Return the proof for the latest height."""
         decisions = list_decisions(self.blocks[-1], rollup)
-        items = {each.item_id: self.items[each.ordered_height - 1][each.ordered_index] for each in decisions}
+        items = {
+            decision.item_id: self.items[decision.ordered_height - 1][decision.ordered_index] for decision in decisions
+        }
         return build_data_proof(self.blocks[-1], rollup, items)
 
     def verify(self, proof: DataProof, rollup: int = FEED) -> tuple[Publication, ...]:

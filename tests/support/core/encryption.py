@@ -21,6 +21,7 @@ SEED = bytes(range(32))
 
 
 def get_decryption_key(index: int) -> bytes:
+    """Return the secret key with which validator `index` computes its decryption shares."""
     return (1_000 + index).to_bytes(32)
 
 
@@ -41,6 +42,7 @@ class DecryptingHarness(EvmHarness):
 
     @property
     def recipients(self) -> Recipients:
+        """The keys and the threshold for encrypting to the committee of epoch 0."""
         allocation = allocate_shares(self.engine.committees.get_committee(0))
         assert allocation is not None
         return allocation.recipients
@@ -54,7 +56,8 @@ class DecryptingHarness(EvmHarness):
     ) -> ExecutedBlock:
         self.engine.begin(make_child(self.engine.header, step_ms), items, verify_token)
         while not self.engine.step(step_work):
-            if (pending := self.engine.decryption_round) is not None and not pending.is_complete:
+            pending = self.engine.decryption_round
+            if pending is not None and not pending.is_complete:
                 for index in self.releasing:
                     pending.release(index, get_decryption_key(index))
                 assert pending.is_complete

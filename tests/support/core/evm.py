@@ -13,7 +13,7 @@ from sequencer.protocol.chain.kinds import EVM_VM
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.binding import add_marker, compute_binding
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE
-from sequencer.protocol.ethereum.state import Account, list_account_entries, read_account, read_storage
+from sequencer.protocol.ethereum.state import EvmAccount, list_account_entries, read_account, read_storage
 from sequencer.protocol.ethereum.transaction import SET_CODE, Transaction, get_address, sign_transaction
 from sequencer.protocol.items.evm_bundle import EvmCondition, encode_evm_item, hash_conditions
 from sequencer.protocol.items.item import CheckedItem, check_item
@@ -21,7 +21,9 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.devnet.accounts import make_evm_state
 from tests.support.core.execution import GENESIS, EngineHarness, verify_token
 
-CHAIN_A, CHAIN_B, CHAIN_C = 901, 902, 903
+CHAIN_A = 901
+CHAIN_B = 902
+CHAIN_C = 903
 ROLLUPS = {CHAIN_A: 4, CHAIN_B: 5}
 """The rollup id of each chain id."""
 _ALL_ROLLUPS = {**ROLLUPS, CHAIN_C: 6}
@@ -42,12 +44,13 @@ def make_evm_genesis(
         Rollup(rollup, name, EVM_VM, RollupKind.EMBEDDED, tuple(sorted(state.items())), chain_id=chain_id, call_group=1)
         for name, (chain_id, rollup) in zip(("evm-a", "evm-b", "evm-c")[:chains], _ALL_ROLLUPS.items(), strict=False)
     ]
-    lower = [each for each in base.rollups if each.id < rollups[0].id]
-    moved = [replace(each, id=each.id + len(_ALL_ROLLUPS)) for each in base.rollups[len(lower) :]]
+    lower = [rollup for rollup in base.rollups if rollup.id < rollups[0].id]
+    moved = [replace(rollup, id=rollup.id + len(_ALL_ROLLUPS)) for rollup in base.rollups[len(lower) :]]
     return replace(base, rollups=(*lower, *rollups, *moved), parameters=replace(base.parameters, **parameters))
 
 
 def sign(transaction: Transaction) -> Transaction:
+    """Sign a transaction with its sender's key from `KEYS`."""
     return sign_transaction(transaction, KEYS[transaction.sender])
 
 
@@ -92,14 +95,17 @@ class EvmHarness(EngineHarness):
         )
 
     def check_item(self, item: bytes) -> CheckedItem:
+        """Apply the stateless checks, with the fake signatures of `sign_token`."""
         return check_item(item, self.genesis.item_rules, verify_token)
 
     def run(self, *items: bytes, step_work: int = 64, step_ms: int = 40) -> ExecutedBlock:
         """Execute one block."""
         return self.execute_items([(item, self.check_item(item)) for item in items], step_work, step_ms)
 
-    def get_account(self, chain_id: int, address: bytes) -> Account:
+    def get_account(self, chain_id: int, address: bytes) -> EvmAccount:
+        """Return an account on one chain after the latest block."""
         return read_account(self.engine.get_state(_ALL_ROLLUPS[chain_id]), address)
 
     def get_storage(self, chain_id: int, address: bytes, slot: int = 0) -> int:
+        """Return the value of a contract's storage slot after the latest block."""
         return read_storage(self.engine.get_state(_ALL_ROLLUPS[chain_id]), address, slot)

@@ -21,8 +21,12 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes, encode_signers
 from sequencer.protocol.version import PROTOCOL_VERSION
 
-ALPHA, BETA, GAMMA = 1, 2, 3
-"""Rollups with the `transfer`, `amm` and `key_value` VMs."""
+ALPHA = 1
+"""A rollup with the `transfer` VM."""
+BETA = 2
+"""A rollup with the `amm` VM."""
+GAMMA = 3
+"""A rollup with the `key_value` VM."""
 BALANCE = 100_000
 RESERVE = 1_000_000
 FEE_BALANCE = 10**9
@@ -79,14 +83,14 @@ def verify_token(public_key: bytes, message: bytes, signature: bytes) -> bool:
 def make_child(parent: BlockHeader, step_ms: int = 40) -> BlockHeader:
     """Return a header that follows `parent`."""
     return BlockHeader(
-        parent.epoch,
-        parent.view + 1,
-        parent.height + 1,
-        parent.view,
-        parent.digest,
-        parent.time_ms + step_ms,
-        0,
-        parent.cut,
+        epoch=parent.epoch,
+        view=parent.view + 1,
+        height=parent.height + 1,
+        parent_view=parent.view,
+        parent_digest=parent.digest,
+        time_ms=parent.time_ms + step_ms,
+        flags=0,
+        cut=parent.cut,
     )
 
 
@@ -97,10 +101,12 @@ def make_leg(
     conditions: tuple[Condition, ...] = (),
     access: AccessSet | None = None,
 ) -> Leg:
+    """Return a leg, by default one of Alice without conditions or an access set."""
     return Leg(rollup, signer, conditions, operations, access)
 
 
 def transfer(to: Address, amount: int, asset: str = "USD") -> Operation:
+    """Return the operation that pays an account on the same rollup."""
     return Operation("transfer", (asset, to, amount))
 
 
@@ -113,6 +119,7 @@ def get_transfer_id(bundle: Bundle, operation: int = 0) -> Digest:
 
 
 def set_key(key: str, value: int | bytes = 1) -> Operation:
+    """Return the operation that writes a key."""
     return Operation("set", (key, value))
 
 
@@ -155,7 +162,17 @@ class EngineHarness:
         if sequence is None:
             sequence = self.sequences.get((payer, nonce_key), 0)
             self.sequences[payer, nonce_key] = sequence + 1
-        return Bundle(self.genesis.network_id, payer, nonce_key, sequence, valid_from, valid_until, 0, deps, legs)
+        return Bundle(
+            network_id=self.genesis.network_id,
+            payer=payer,
+            nonce_key=nonce_key,
+            sequence=sequence,
+            valid_from=valid_from,
+            valid_until=valid_until,
+            decide_within=0,
+            deps=deps,
+            legs=legs,
+        )
 
     def check(self, bundle: Bundle) -> tuple[bytes, CheckedItem]:
         """Sign the bundle and return its bytes with the result of the stateless checks."""
@@ -179,9 +196,11 @@ class EngineHarness:
         return self.blocks[-1]
 
     def get(self, rollup: int, key: str) -> StateValue | None:
+        """Return the value of a state key, or None if it is absent."""
         return self.engine.get_state_value(rollup, key)
 
     def get_balance(self, rollup: int, account: Address, asset: str = "USD") -> StateValue | None:
+        """Return an account's balance on a rollup, or None if the state has no entry for it."""
         return self.get(rollup, f"balance/{asset}/{account.hex()}")
 
     def get_commitments(self, height: int) -> tuple[Commitment, ...]:
@@ -189,6 +208,7 @@ class EngineHarness:
         return tuple(block.commitment for block in self.blocks if block.header.height >= height)
 
     def execute_empty(self, count: int) -> None:
+        """Execute `count` empty blocks."""
         for _ in range(count):
             self.execute()
 

@@ -33,11 +33,13 @@ class ExecutorCluster(ReplicaCluster):
         self.chain = LogHarness(genesis=genesis)
 
     def start_executor(self, index: int, recovery: RecoveredState = EMPTY_RECOVERY) -> None:
+        """Start gamma's executor `index`, and connect it to all validators."""
         identity = ExecutorIdentity(GAMMA, index, make_executor_signer(GAMMA, index))
         number = EXECUTOR + index
         self.disks.setdefault(number, FakeDisk())
         config = ReplicaConfig(self.genesis, (), VERIFY, executor=identity)
-        replica = self.replicas[number] = Replica(config, recovery)
+        replica = Replica(config, recovery)
+        self.replicas[number] = replica
         self._perform(number, None, replica.start(at(self.now_ms)))
         for validator in range(4):
             self.handle(number, events.PeerConnected(validator))
@@ -70,7 +72,7 @@ class ExecutorCluster(ReplicaCluster):
     def decisions(self) -> dict[Digest, tuple[int, Decision]]:
         """The decision height and decision of each bundle on validator 0."""
         blocks = [effect.block for effect in self.find(0, out.StoreExecution)]
-        return {d.item_id: (block.header.height, d) for block in blocks for d in block.decisions}
+        return {decision.item_id: (block.header.height, decision) for block in blocks for decision in block.decisions}
 
     def run_until_decided(self, *bundles: SignedBundle, until_ms: int = 20_000) -> list[Decision]:
         """Run until all the bundles are decided and return their decisions."""

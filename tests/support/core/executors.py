@@ -27,7 +27,9 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.runtime.signatures import SimulatedSigner
 from tests.support.core.committee import TOKEN_SCHEME, VERIFY, make_genesis, make_payer
 
-ALPHA, GAMMA, DELTA = 1, 3, 4
+ALPHA = 1
+GAMMA = 3
+DELTA = 4
 EXECUTORS = {GAMMA: 3, DELTA: 1}
 """The number of executors of each external rollup."""
 EMPTY_ASSUMPTION = compute_assumption((), ())
@@ -71,15 +73,15 @@ def to_attestation(statement: Attestation | BundleVerdict) -> Attestation:
 
 def list_verdicts(attestations: Iterable[Attestation]) -> list[BundleVerdict]:
     """Return the verdicts of all lists among some attestations."""
-    return [verdict for signed in attestations if isinstance(signed, VerdictList) for verdict in signed.verdicts]
+    lists = [attestation for attestation in attestations if isinstance(attestation, VerdictList)]
+    return [verdict for verdict_list in lists for verdict in verdict_list.verdicts]
 
 
 def sign_vote(attestation: Attestation, index: int, genesis: Genesis = GENESIS) -> ExecutorVote:
     """Return the vote of executor `index` of the attestation's rollup."""
     signer = make_executor_signer(attestation.rollup, index)
-    return ExecutorVote(
-        attestation, index, signer.sign(compute_attestation_signing_bytes(genesis.network_id, attestation))
-    )
+    message = compute_attestation_signing_bytes(genesis.network_id, attestation)
+    return ExecutorVote(attestation, index, signer.sign(message))
 
 
 def sign_votes(attestation: Attestation, indices: Iterable[int], genesis: Genesis = GENESIS) -> list[ExecutorVote]:
@@ -111,7 +113,17 @@ class LogHarness:
         """Return the payer's next bundle."""
         signer = TOKEN_SCHEME.make_signer("payer 0")
         within = decide_within if any(leg.rollup in EXECUTORS for leg in legs) else 0
-        bundle = Bundle(self.genesis.network_id, signer.public_key, 0, self._sequence, 0, 2**40, within, deps, legs)
+        bundle = Bundle(
+            network_id=self.genesis.network_id,
+            payer=signer.public_key,
+            nonce_key=0,
+            sequence=self._sequence,
+            valid_from=0,
+            valid_until=2**40,
+            decide_within=within,
+            deps=deps,
+            legs=legs,
+        )
         self._sequence += 1
         return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 
@@ -134,17 +146,25 @@ class LogHarness:
 
     def certify(self, *statements: Attestation | BundleVerdict) -> ExecutedBlock:
         """Execute a block of certificates, each signed by just enough executors."""
-        attestations = list(map(to_attestation, statements))
-        thresholds = [
-            self.genesis.item_rules.executor_sets[attestation.rollup].threshold for attestation in attestations
-        ]
-        votes = [sign_votes(s, range(count), self.genesis) for s, count in zip(attestations, thresholds, strict=True)]
-        return self.add(*[make_executor_certificate(signed).item_bytes for signed in votes])
+        items = []
+        for statement in statements:
+            attestation = to_attestation(statement)
+            threshold = self.genesis.item_rules.executor_sets[attestation.rollup].threshold
+            votes = sign_votes(attestation, range(threshold), self.genesis)
+            items.append(make_executor_certificate(votes).item_bytes)
+        return self.add(*items)
 
 
 def make_child(parent: BlockHeader, step_ms: int) -> BlockHeader:
     """Return a header that follows `parent`."""
     time_ms = parent.time_ms + step_ms
     return BlockHeader(
-        parent.epoch, parent.view + 1, parent.height + 1, parent.view, parent.digest, time_ms, 0, parent.cut
+        epoch=parent.epoch,
+        view=parent.view + 1,
+        height=parent.height + 1,
+        parent_view=parent.view,
+        parent_digest=parent.digest,
+        time_ms=time_ms,
+        flags=0,
+        cut=parent.cut,
     )

@@ -42,11 +42,14 @@ from tests.support.core.execution import (
 )
 from tests.support.core.executors import to_attestation
 
-DELTA, EPSILON = 4, 5
-"""External rollups with the `transfer` VM."""
+# Both external rollups have the `transfer` VM.
+DELTA = 4
+EPSILON = 5
 EXECUTOR_SIGNERS = tuple(Ed25519Signer(bytes([number]) * 32) for number in range(50, 54))
 """The three executors of delta, followed by the single executor of epsilon."""
-_EXECUTORS = tuple(GenesisExecutor(f"executor-{i}", signer.public_key) for i, signer in enumerate(EXECUTOR_SIGNERS))
+_EXECUTORS = tuple(
+    GenesisExecutor(f"executor-{index}", signer.public_key) for index, signer in enumerate(EXECUTOR_SIGNERS)
+)
 EXTERNAL_GENESIS = replace(
     GENESIS,
     rollups=(
@@ -61,7 +64,9 @@ def sign_attestation(statement: Attestation | BundleVerdict, signers: Sequence[i
     """Return a certificate with real signatures from these executors of delta."""
     attestation = to_attestation(statement)
     message = compute_attestation_signing_bytes(EXTERNAL_GENESIS.network_id, attestation)
-    return make_executor_certificate(ExecutorVote(attestation, i, EXECUTOR_SIGNERS[i].sign(message)) for i in signers)
+    return make_executor_certificate(
+        ExecutorVote(attestation, seat, EXECUTOR_SIGNERS[seat].sign(message)) for seat in signers
+    )
 
 
 def check(item: bytes, verifier: Verifier = verify_ed25519) -> CheckedItem:
@@ -71,16 +76,28 @@ def check(item: bytes, verifier: Verifier = verify_ed25519) -> CheckedItem:
 
 def check_legs(*legs: Leg, decide_within: int = 0) -> CheckedItem:
     """Apply the stateless checks to a bundle with these legs."""
-    bundle = Bundle(EXTERNAL_GENESIS.network_id, ALICE, 0, 0, 0, 2**40, decide_within, (), legs)
+    bundle = Bundle(
+        network_id=EXTERNAL_GENESIS.network_id,
+        payer=ALICE,
+        nonce_key=0,
+        sequence=0,
+        valid_from=0,
+        valid_until=2**40,
+        decide_within=decide_within,
+        deps=(),
+        legs=legs,
+    )
     signatures = tuple(sign_token(signer, bundle.signing_bytes) for signer in bundle.signers)
     return check(SignedBundle(bundle, signatures).item_bytes, verify_token)
 
 
 def burn(amount: int | OutputReference, asset: str = "USD") -> Operation:
+    """Return the operation that destroys an amount of the signer's balance."""
     return Operation("burn", (asset, amount))
 
 
 def mint(amount: int | OutputReference, asset: str = "USD") -> Operation:
+    """Return the operation that creates an amount for Alice."""
     return Operation("mint", (asset, ALICE, amount))
 
 
@@ -99,7 +116,9 @@ def certify(statement: Attestation | BundleVerdict) -> ExecutorCertificate:
 
 def declare(*, read: Iterable[str] = (), write: Iterable[str] = ()) -> AccessSet:
     """Return an access set."""
-    return tuple(sorted([(key, AccessMode.READ) for key in read] + [(key, AccessMode.WRITE) for key in write]))
+    reads = [(key, AccessMode.READ) for key in read]
+    writes = [(key, AccessMode.WRITE) for key in write]
+    return tuple(sorted(reads + writes))
 
 
 def write_leg(
@@ -132,9 +151,11 @@ class ExternalHarness(EngineHarness):
         deps: tuple[Digest, ...] = (),
     ) -> Bundle:
         """Return a bundle with the payer's next sequence number and a deadline of `within` heights."""
-        is_external = any(leg.rollup in (DELTA, EPSILON) for leg in legs)
+        if within is None:
+            is_external = any(leg.rollup in (DELTA, EPSILON) for leg in legs)
+            within = DECIDE_WITHIN if is_external else 0
         bundle = self.make_bundle(*legs, payer=payer, nonce_key=nonce_key, deps=deps)
-        return replace(bundle, decide_within=(DECIDE_WITHIN if is_external else 0) if within is None else within)
+        return replace(bundle, decide_within=within)
 
     def run(self, *items: Item) -> ExecutedBlock:
         """Execute one block."""
@@ -202,7 +223,8 @@ class NodePair:
     """An executor of delta and a validator that process the same log."""
 
     def __init__(self) -> None:
-        self.executor, self.validator = ExternalHarness(runs=frozenset({DELTA})), ExternalHarness()
+        self.executor = ExternalHarness(runs=frozenset({DELTA}))
+        self.validator = ExternalHarness()
 
     def run(self, *items: Item) -> None:
         """Execute a block on both nodes and assert that their results are equal."""

@@ -22,7 +22,7 @@ from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
 from sequencer.testing.devnet.accounts import make_evm_state
-from sequencer.vm.geth.blocks import Cursor, read_cursor
+from sequencer.vm.client.blocks import Cursor, read_cursor
 from tests.support.core import executors
 from tests.support.core.committee import make_payer
 from tests.support.core.evm import ALICE, BOB, CAROL, FOREVER, sign
@@ -33,15 +33,16 @@ from tests.support.core.executors import (
     make_executor_signer,
 )
 
-CHAINS, GAS_LIMIT = {GAMMA: 903, DELTA: 904}, 8_000_000
+CHAINS = {GAMMA: 903, DELTA: 904}
+GAS_LIMIT = 8_000_000
 _STATE = make_evm_state() | dict(list_account_entries(CAROL, 10**18, b"\0"))
 """Carol has code, so her key cannot send transactions."""
 _FIELDS: dict[str, Any] = {"vm": GETH_VM, "gas_per_second": GAS_LIMIT // 2, "state": tuple(sorted(_STATE.items()))}
 GENESIS = replace(
     executors.GENESIS,
     rollups=tuple(
-        replace(each, chain_id=CHAINS[each.id], **_FIELDS) if each.id in CHAINS else each
-        for each in executors.GENESIS.rollups
+        replace(rollup, chain_id=CHAINS[rollup.id], **_FIELDS) if rollup.id in CHAINS else rollup
+        for rollup in executors.GENESIS.rollups
     ),
 )
 Client = Callable[[ExecutionCall], Awaitable[ExecutionCallResult | None]]
@@ -57,17 +58,20 @@ class Executor:
     """An engine and its attester."""
 
     def __init__(self, client: Client, rollup: RollupId = GAMMA) -> None:
-        self.client, self.rollup = client, rollup
+        self.client = client
+        self.rollup = rollup
         self.calls: list[ExecutionCall] = []
         self._start(ExecutionEngine(GENESIS, frozenset({rollup})))
 
     def _start(self, engine: ExecutionEngine) -> None:
         identity = ExecutorIdentity(self.rollup, 0, make_executor_signer(self.rollup, 0))
-        self.engine, self.attester = engine, Attester(identity, GENESIS, engine)
-        assert self.attester.geth is not None
-        self.session = self.attester.geth
+        self.engine = engine
+        self.attester = Attester(identity, GENESIS, engine)
+        assert self.attester.session is not None
+        self.session = self.attester.session
 
     def restart(self) -> None:
+        """Restore the engine from its snapshot, and give it a new attester."""
         engine = self.engine
         self._start(ExecutionEngine.restore(GENESIS, engine.take_snapshot(), engine.header, frozenset({self.rollup})))
 
@@ -83,7 +87,8 @@ class Executor:
         signed: list[Attestation] = []
         for _ in range(max_calls):
             signed += [vote.attestation for vote in self.attester.sign_due_votes(self, False)]
-            if (call := self.session.poll()) is None:
+            call = self.session.poll()
+            if call is None:
                 break
             self.calls.append(call)
             result = await self.client(call)
@@ -96,17 +101,20 @@ class Network(LogHarness):
     """A validator and some executors on one log."""
 
     def __init__(self, *members: Executor) -> None:
-        self.validator, self.members = ExecutionEngine(GENESIS), members
+        self.validator = ExecutionEngine(GENESIS)
+        self.members = members
         super().__init__(self.validator, genesis=GENESIS)
         self.reasons: dict[Digest, str] = {}
-        """Of the decided bundles. It is empty for a commit."""
+        """The abort reason of each decided bundle, which is empty for a commit."""
 
     def plain(self, *transactions: Transaction) -> SignedBundle:
+        """Sign plain transactions on gamma, and return their wrapper."""
         return self.sign(make_plain_leg(GAMMA, list(map(sign, transactions)), make_payer(0)), decide_within=0)
 
     def bundle(
         self, *legs: Transaction, messages: Mapping[int, Sequence[Message]] = {}, within: int = 60, until: int = FOREVER
     ) -> SignedBundle:
+        """Bind and sign the transactions of a bundle, and return their wrapper."""
         binding = compute_binding(GENESIS.network_id, until, compute_extra(legs), legs)
         bound = [sign(add_marker(leg, binding)) for leg in legs]
         return self.sign(*make_legs(bound, messages, make_payer(0), until, GENESIS.item_rules), decide_within=within)
@@ -117,21 +125,27 @@ class Network(LogHarness):
         for member in self.members:
             assert member.engine.commitment == block.commitment
             member.attester.on_executed(block)
-        self.reasons |= {each.item_id: each.reason for each in block.decisions}
+        self.reasons |= {decision.item_id: decision.reason for decision in block.decisions}
         return block
 
     def tick(self, *bundles: SignedBundle) -> None:
         """Order bundles at the start of the next second."""
-        block = self.add(*[each.item_bytes for each in bundles], step_ms=1_000 - self.validator.time_ms % 1_000)
-        assert all(each.status is not Status.INADMISSIBLE for each in block.results), block.results
+        block = self.add(*[bundle.item_bytes for bundle in bundles], step_ms=1_000 - self.validator.time_ms % 1_000)
+        assert all(result.status is not Status.INADMISSIBLE for result in block.results), block.results
+
+    async def _run_members(self) -> list[Attestation]:
+        signed: list[Attestation] = []
+        for member in self.members:
+            signed += await member.run()
+        return signed
 
     async def settle(self, *bundles: SignedBundle) -> list[str]:
         """Order bundles, certify votes until their block is sealed and certified, and return their reasons."""
         self.tick(*bundles)
         while self.validator.pending:
-            signed = [each for member in self.members for each in await member.run()]
-            self.certify(*[each for each in signed if isinstance(each, VerdictList)])
+            signed = await self._run_members()
+            self.certify(*[attestation for attestation in signed if isinstance(attestation, VerdictList)])
         self.tick()
-        roots = [each for member in self.members for each in await member.run() if isinstance(each, RootAttestation)]
-        self.certify(*roots)
-        return [self.reasons[each.id] for each in bundles]
+        signed = await self._run_members()
+        self.certify(*[attestation for attestation in signed if isinstance(attestation, RootAttestation)])
+        return [self.reasons[bundle.id] for bundle in bundles]

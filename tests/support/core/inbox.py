@@ -22,7 +22,7 @@ def add_l1(genesis: Genesis) -> Genesis:
     """Return a genesis of four validators with an L1, and without its EVM accounts, which hold unbacked ether."""
     keys = zip(genesis.validators, L1_KEYS, strict=True)
     validators = tuple(replace(validator, l1_address=get_address(key)) for validator, key in keys)
-    rollups = tuple(replace(each, state=()) if each.vm == "evm" else each for each in genesis.rollups)
+    rollups = tuple(replace(rollup, state=()) if rollup.vm == "evm" else rollup for rollup in genesis.rollups)
     return replace(genesis, validators=validators, rollups=rollups, l1=L1)
 
 

@@ -37,7 +37,16 @@ class LanesHarness:
         group: SigningCommittee = SIGNERS,
     ) -> None:
         signer = make_signer(index) if index is not None and is_owner else None
-        self.lanes = Lanes(group.network_id, group.committee, parameters, index, signer, VERIFY, cut, own_top)
+        self.lanes = Lanes(
+            genesis_hash=group.network_id,
+            committee=group.committee,
+            parameters=parameters,
+            own_index=index,
+            signer=signer,
+            verifier=VERIFY,
+            cut=cut,
+            own_top=own_top,
+        )
         self.now_ms = 0
         self.effects: list[Effect] = []
         self._items = 0
@@ -49,22 +58,27 @@ class LanesHarness:
         return self
 
     def push(self, batch: Batch, peer: int | None = None) -> LanesHarness:
+        """Receive a batch from a peer, by default the owner of its lane."""
         self.lanes.on_batch(batch.header.lane if peer is None else peer, batch, at(self.now_ms))
         return self.step()
 
     def have(self, peer: int, *entries: HaveEntry, delivered: tuple[Position, ...] = NO_FLOORS) -> LanesHarness:
+        """Receive a HAVE with these entries from a peer."""
         self.lanes.on_have(peer, Have(entries, delivered))
         return self.step()
 
     def receive_have(self, peer: int, have: Have) -> LanesHarness:
+        """Receive a complete HAVE message from a peer."""
         self.lanes.on_have(peer, have)
         return self.step()
 
     def hello(self, peer: int, *entries: HaveEntry, delivered: tuple[Position, ...] = NO_FLOORS) -> LanesHarness:
+        """Receive the entries of a peer's HELLO."""
         self.lanes.on_hello(peer, Have(entries, delivered))
         return self.step()
 
     def respond(self, lane: int, *batches: Batch) -> LanesHarness:
+        """Receive the response to a batch request."""
         self.lanes.on_batches(Batches(lane, batches), at(self.now_ms))
         return self.step()
 
@@ -82,10 +96,12 @@ class LanesHarness:
         return self
 
     def finalize(self, lane: int, tip: Tip) -> LanesHarness:
+        """Finalize a cut in which only this lane has advanced."""
         self.lanes.on_finalized((*ROOT_CUT[:lane], tip, *ROOT_CUT[lane + 1 :]), at(self.now_ms))
         return self.step()
 
     def advance_to(self, now_ms: int) -> LanesHarness:
+        """Set the clock and fire the due timers."""
         self.now_ms = now_ms
         return self.step()
 
@@ -103,7 +119,10 @@ class LanesHarness:
             before = self.lanes.own.top
             self.now_ms += BATCH_MS
             self.add()
-            while self.lanes.own.top == before and (timer_ms := self.lanes.get_timer()) is not None:
+            while self.lanes.own.top == before:
+                timer_ms = self.lanes.get_timer()
+                if timer_ms is None:
+                    break
                 self.advance_to(timer_ms)
         return self
 
@@ -111,35 +130,47 @@ class LanesHarness:
 
     @property
     def persisted(self) -> list[Digest]:
-        return [e.batch.digest for e in self.effects if isinstance(e, PersistBatch)]
+        """The digests of the batches that the last action stored."""
+        return [effect.batch.digest for effect in self.effects if isinstance(effect, PersistBatch)]
 
     @property
     def logged(self) -> list[int]:
+        """The positions that the last action wrote to the vote log."""
         return [record.number for record in self.records]
 
     @property
     def records(self) -> list[VoteRecord]:
-        return [e.record for e in self.effects if isinstance(e, PersistVote)]
+        """The records that the last action wrote to the vote log."""
+        return [effect.record for effect in self.effects if isinstance(effect, PersistVote)]
 
     @property
     def haves(self) -> list[Have]:
-        return [e.message for e in self.effects if isinstance(e, Broadcast) and isinstance(e.message, Have)]
+        """The HAVE messages that the last action broadcast."""
+        return [
+            effect.message
+            for effect in self.effects
+            if isinstance(effect, Broadcast) and isinstance(effect.message, Have)
+        ]
 
     def sent(self, peer: int, kind: type[_M]) -> list[_M]:
+        """Return the messages of one type that the last action sent to a peer."""
         return [
-            e.message for e in self.effects if isinstance(e, Send) and e.peer == peer and isinstance(e.message, kind)
+            effect.message
+            for effect in self.effects
+            if isinstance(effect, Send) and effect.peer == peer and isinstance(effect.message, kind)
         ]
 
     def pushed(self, peer: int) -> list[Position]:
+        """Return the positions of the batches that the last action sent to a peer."""
         return [batch.header.position for batch in self.sent(peer, Batch)]
 
     @property
     def requested(self) -> list[tuple[int, Digest]]:
         """The (peer, tip digest) of each batch request sent."""
         return [
-            (e.peer, e.message.tip_digest)
-            for e in self.effects
-            if isinstance(e, Send) and isinstance(e.message, GetBatches)
+            (effect.peer, effect.message.tip_digest)
+            for effect in self.effects
+            if isinstance(effect, Send) and isinstance(effect.message, GetBatches)
         ]
 
     def announced(self, lane: int = 1) -> HaveEntry | None:
@@ -147,6 +178,7 @@ class LanesHarness:
         return next((entry for entry in self.lanes.make_full_have().entries if entry.lane == lane), None)
 
     def announced_position(self, lane: int = 1) -> Position:
+        """Return the position in the node's HAVE entry for a lane, or 0 without one."""
         entry = self.announced(lane)
         return 0 if entry is None else entry.position
 

@@ -19,7 +19,8 @@ from sequencer.protocol.primitives import Address, Digest, Height, Instant
 from tests.support.core.committee import PARAMETERS, at, make_payer, name_digest
 
 NETWORK_ID = name_digest("chain")
-ALICE, BOB = make_payer(0), make_payer(1)
+ALICE = make_payer(0)
+BOB = make_payer(1)
 FEE = PARAMETERS.fee_base
 FOREVER = 2**63
 
@@ -35,9 +36,18 @@ def make_bundle(
 ) -> SignedBundle:
     """Return a bundle with one operation. `label` distinguishes bundles with the same sequence number."""
     leg = Leg(1, payer, (), (Operation("set", ("key", label)),), None)
-    return SignedBundle(
-        Bundle(NETWORK_ID, payer, nonce_key, sequence, valid_from, valid_until, decide_within, (), (leg,)), (bytes(64),)
+    bundle = Bundle(
+        network_id=NETWORK_ID,
+        payer=payer,
+        nonce_key=nonce_key,
+        sequence=sequence,
+        valid_from=valid_from,
+        valid_until=valid_until,
+        decide_within=decide_within,
+        deps=(),
+        legs=(leg,),
     )
+    return SignedBundle(bundle, (bytes(64),))
 
 
 @dataclass
@@ -159,18 +169,23 @@ class MempoolHarness:
         self._requests += 1
         raw = [item.item_bytes if isinstance(item, SignedBundle) else b"raw" for item in items]
         self.mempool.on_submitted(self._requests, ScreenedItems(raw), items, at(self.now_ms))
-        return [s for response in self.responses() if response.request == self._requests for s in response.submissions]
+        responses = [response for response in self.responses() if response.request == self._requests]
+        return [submission for response in responses for submission in response.submissions]
 
     def gossip(self, *items: CheckedItem) -> None:
+        """Receive items through gossip."""
         self.mempool.on_gossiped(items, at(self.now_ms))
 
     def responses(self) -> list[RespondToSubmission]:
+        """Return the responses to submissions since the last call."""
         return self.mempool.output.responses.drain()
 
     def published(self) -> list[bytes]:
+        """Return the items that the mempool has gossiped since the last call."""
         return [item for publication in self.mempool.output.gossip.drain() for item in publication.items]
 
     def batch(self, *bundles: SignedBundle) -> list[RespondToSubmission]:
+        """Report that the lane has put these bundles into a batch, and return the responses."""
         self.mempool.on_batched([bundle.id for bundle in bundles])
         return self.responses()
 
@@ -183,16 +198,18 @@ class MempoolHarness:
         """
         self.accounts.height += 1
         self.accounts.time_ms = 1_000 * (self.accounts.height + 1)
-        for bundle in consumed:
-            key = (bundle.bundle.payer, bundle.bundle.nonce_key)
-            self.accounts.sequences[key] = bundle.bundle.sequence + 1
-        touched = [(b.bundle.payer, b.bundle.nonce_key) for b in (*consumed, *own)]
-        consumers = {((b.bundle.payer, b.bundle.nonce_key), b.bundle.sequence): b.id for b in consumed}
+        consumers = {}
+        for signed in consumed:
+            key = (signed.bundle.payer, signed.bundle.nonce_key)
+            self.accounts.sequences[key] = signed.bundle.sequence + 1
+            consumers[key, signed.bundle.sequence] = signed.id
+        touched = [(signed.bundle.payer, signed.bundle.nonce_key) for signed in (*consumed, *own)]
         over_capacity = {bundle.id for bundle in rejected}
         self.mempool.on_executed(
-            touched, [b.id for b in own], self.accounts.height, at(self.now_ms), consumers, over_capacity
+            touched, [bundle.id for bundle in own], self.accounts.height, at(self.now_ms), consumers, over_capacity
         )
 
     def advance_to(self, now_ms: int) -> None:
+        """Set the clock and fire the due timers."""
         self.now_ms = now_ms
         self.mempool.on_timer(at(now_ms))

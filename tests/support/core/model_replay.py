@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from sequencer.execution.atomicity.clock import CLOCK_DELAY_KEY
-from sequencer.execution.atomicity.system.system_state import make_suspended_key
+from sequencer.execution.atomicity.system_state import make_suspended_key
 from sequencer.protocol.chain.block import FLAG_LAGGING
 from sequencer.protocol.items.attestation import BundleVerdict, HeartbeatAttestation, Verdict, compute_assumption
 from sequencer.protocol.items.bundle import Bundle, InRange, Leg, Operation, OutputReference
@@ -38,7 +38,11 @@ def read_trace(path: Path) -> Trace:
     def decode(value: Record) -> Any:
         if "#bigint" in value:
             return int(value["#bigint"])
-        return dict(value["#map"]) if "#map" in value else value.get("#set", value.get("#tup", value))
+        if "#map" in value:
+            return dict(value["#map"])
+        if "#set" in value:
+            return value["#set"]
+        return value.get("#tup", value)
 
     return list(json.loads(path.read_text(), object_hook=decode)["states"][1:])
 
@@ -51,12 +55,14 @@ def replay(trace: Trace) -> set[str]:
     Raises:
         DivergenceError: A comparison fails.
     """
-    validator, restarting = ExternalHarness(GENESIS), ExternalHarness(GENESIS)
+    validator = ExternalHarness(GENESIS)
+    restarting = ExternalHarness(GENESIS)
     executor = ExternalHarness(GENESIS, runs=frozenset({DELTA, EPSILON}))
     bundles: list[Bundle] = []
     items: list[Item] = []
     for state in trace:
-        value, log = state["event"]["value"], state["log"]
+        value = state["event"]["value"]
+        log = state["log"]
         match state["event"]["tag"]:
             case "Order":
                 legs = [_make_leg(index, leg) for index, leg in enumerate(log[value]["legs"])]
@@ -80,25 +86,30 @@ def replay(trace: Trace) -> set[str]:
 
 def _make_leg(index: int, leg: Record) -> Leg:
     if leg["op"] == "read":
-        operation, access = Operation("read", (COUNTER,)), declare(read=[COUNTER])
+        operation = Operation("read", (COUNTER,))
+        access = declare(read=[COUNTER])
     else:
         amount = 1 if leg["op"] == "add" else OutputReference(index - 1, "value")
-        operation, access = Operation("add", (COUNTER, amount)), declare(write=[COUNTER])
+        operation = Operation("add", (COUNTER, amount))
+        access = declare(write=[COUNTER])
     return make_leg(leg["rollup"], operation, conditions=(InRange(COUNTER, 0, leg["limit"]),), access=access)
 
 
 def _make_verdict(certificate: Record, log: list[Record], bundles: list[Bundle]) -> BundleVerdict:
-    position, index = certificate["bundle"], certificate["leg"]
+    position = certificate["bundle"]
+    index = certificate["leg"]
     legs = log[position]["legs"]
     rollup = legs[index]["rollup"]
     facts = {fact["bundle"]: fact for fact in certificate["assumption"]["facts"]}
 
     def hash_fact(fact: Record) -> Digest:
-        number, leg = next(each for each in enumerate(log[fact["bundle"]]["legs"]) if each[1]["rollup"] == rollup)
-        links = [
-            (bundles[each].id, Status.COMMIT if facts[each]["commits"] else Status.ABORT, hash_fact(facts[each]))
-            for each in leg["direct"]
-        ]
+        fact_legs = log[fact["bundle"]]["legs"]
+        number = [leg["rollup"] for leg in fact_legs].index(rollup)
+        leg = fact_legs[number]
+        links = []
+        for parent in leg["direct"]:
+            status = Status.COMMIT if facts[parent]["commits"] else Status.ABORT
+            links.append((bundles[parent].id, status, hash_fact(facts[parent])))
         has_input = fact["commits"] and leg["op"] == "copy"
         return compute_assumption(links, [(number - 1, "value", fact["input"])] if has_input else [])
 
@@ -121,7 +132,11 @@ def _execute(node: ExternalHarness, block: Record, items: list[Item]) -> None:
 
 
 def _get_outcomes(node: ExternalHarness) -> dict[Digest, str]:
-    return {each.item_id: each.reason.split(":")[0] or "COMMIT" for block in node.blocks for each in block.decisions}
+    return {
+        decision.item_id: decision.reason.split(":")[0] or "COMMIT"
+        for block in node.blocks
+        for decision in block.decisions
+    }
 
 
 def _compare(node: ExternalHarness, state: Record, bundles: list[Bundle]) -> None:
@@ -133,7 +148,8 @@ def _compare(node: ExternalHarness, state: Record, bundles: list[Bundle]) -> Non
             _expect(node, f"the deadline of bundle {position}", node.get_pending(bundle).deadline, expected["deadline"])
     for rollup, height in state["suspended"].items():
         _expect(node, f"the suspension of rollup {rollup}", node.get(0, make_suspended_key(rollup)) or 0, height)
-    committed = [leg for each in state["log"] if each["status"] == "COMMIT" for leg in each["legs"]]
+    committed_bundles = [entry for entry in state["log"] if entry["status"] == "COMMIT"]
+    committed = [leg for entry in committed_bundles for leg in entry["legs"]]
     for rollup in (ALPHA, DELTA, EPSILON):
         counter = max((leg["output"] for leg in committed if leg["rollup"] == rollup), default=0)
         _expect(node, f"the counter of rollup {rollup}", node.get(rollup, COUNTER) or 0, counter)

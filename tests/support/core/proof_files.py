@@ -42,24 +42,29 @@ class ProofFixture:
     """
 
     def __init__(self) -> None:
-        harness = self.harness = EngineHarness()
+        harness = EngineHarness()
+        self.harness = harness
         self.committed = harness.make_bundle(LEG, make_leg(GAMMA, set_key("kv/m")), LEG)
         self.aborted = harness.make_bundle(LEG, FAILING_LEG)
         others = [harness.check(harness.make_bundle(LEG, payer=CAROL)) for _ in range(5)]
         malformed = (b"wrong", Rejection(Reason.MALFORMED, "item"))
         items = [*others, malformed, harness.check(self.committed), harness.check(self.aborted)]
         self.block = harness.execute_items(items)
-        self.empty, self.alpha_only = harness.execute(), harness.execute(harness.make_bundle(LEG))
+        self.empty = harness.execute()
+        self.alpha_only = harness.execute(harness.make_bundle(LEG))
         self.later = harness.get_commitments(2)
         self.certificate = sign_certificate(self.later[-1])
 
     def receipt(self, bundle_id: Digest) -> bytes:
+        """Return the receipt file of a bundle at height 1."""
         return build_receipt(self.block, self.later, self.certificate, bundle_id)
 
     def inclusion(self, index: int) -> bytes:
+        """Return the inclusion proof of the item with this index at height 1."""
         return build_inclusion_proof(self.block, self.later, self.certificate, index)
 
     def list(self, namespace: int) -> bytes:
+        """Return the proof of a namespace's list at height 1, or of its absence."""
         return build_list_proof(self.block, self.later, self.certificate, namespace)
 
 

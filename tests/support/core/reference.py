@@ -15,10 +15,11 @@ class ComparedHarness(ExternalHarness):
         self.reference = ReferenceInterpreter(self.genesis)
 
     def run(self, *items: Item) -> ExecutedBlock:
-        block, reference = super().run(*items), self.reference
+        block = super().run(*items)
+        reference = self.reference
         assert reference.apply(block.header, [self.make_item(item) for item in items]) == block.results
-        expected = [(each.item_id, each.reason, each.fee) for each in reference.decisions]
-        assert [(each.item_id, each.reason, each.fee) for each in block.decisions] == expected
+        expected = [(decision.item_id, decision.reason, decision.fee) for decision in reference.decisions]
+        assert [(decision.item_id, decision.reason, decision.fee) for decision in block.decisions] == expected
         counts = reference.reserves.entries | reference.quotas.entries
         assert {key: self.get(0, key) or 0 for key in counts} == counts
         assert block.commitment.digest == reference.compute_commitment_digest(block.commitment.parent)

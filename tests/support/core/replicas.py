@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeVar
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.store.interface import list_header_only_heights
+from sequencer.protocol.bounds import select_queue_sizes
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.commitment import CommitmentCertificate
@@ -49,7 +50,17 @@ def make_bundle(genesis: Genesis, sequence: int, payer: int = 0, nonce_key: int 
     """Return a signed bundle that sets a key."""
     signer = TOKEN_SCHEME.make_signer(f"payer {payer}")
     leg = Leg(1, signer.public_key, (), (Operation("set", (f"kv/{payer}/{sequence}", sequence + 1)),), None)
-    bundle = Bundle(genesis.network_id, signer.public_key, nonce_key, sequence, 0, 2**40, 0, (), (leg,))
+    bundle = Bundle(
+        network_id=genesis.network_id,
+        payer=signer.public_key,
+        nonce_key=nonce_key,
+        sequence=sequence,
+        valid_from=0,
+        valid_until=2**40,
+        decide_within=0,
+        deps=(),
+        legs=(leg,),
+    )
     return SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
 
 
@@ -68,10 +79,12 @@ class FakeDisk:
     epoch: int = 0
 
     def write(self, effect: out.Effect) -> None:
+        """Store the data of an effect, if it has any to persist."""
         match effect:
             case out.PersistVote(record, header, certificates):
                 self.votes.append(record)
-                self.headers.extend([header] if header is not None else [])
+                if header is not None:
+                    self.headers.append(header)
                 self.certificates.extend(certificates)
             case out.PersistBatch(batch):
                 self.batches[batch.digest] = batch
@@ -80,7 +93,9 @@ class FakeDisk:
             case out.PersistEpochChange(change):
                 self.epoch_changes.append(change)
             case out.PersistEpoch(epoch) if epoch > self.epoch:
-                self.epoch, self.headers, self.certificates = epoch, [], []
+                self.epoch = epoch
+                self.headers = []
+                self.certificates = []
             case out.StoreCommitmentCertificate(certificate):
                 self.commitment = certificate
             case out.StoreEvidence(evidence):
@@ -89,6 +104,7 @@ class FakeDisk:
                 pass
 
     def find_batches(self, request: GetBatches) -> tuple[Batch, ...]:
+        """Return the requested batches from the tip downwards, as far as they are stored."""
         found: list[Batch] = []
         digest = request.tip_digest
         while digest in self.batches and len(found) <= request.high - request.low:
@@ -115,7 +131,7 @@ class FakeDisk:
         ordered = {batch.digest for block in self.blocks for batch in block.batches}
         above = [batch for batch in self.batches.values() if batch.digest not in ordered]
         mark = 0 if final is None or final.header.epoch != self.epoch else final.header.view
-        votes = [each for each in self.votes if each.epoch == self.epoch or each.kind is RecordKind.ROLLBACK]
+        votes = [record for record in self.votes if record.epoch == self.epoch or record.kind is RecordKind.ROLLBACK]
         recovery = RecoveredState(
             snapshot=None,
             snapshot_header=None,
@@ -144,6 +160,16 @@ class ReplicaStep(NamedTuple):
     effects: tuple[out.Effect, ...]
 
 
+class _QueuedEvent(NamedTuple):
+    """An event for one run of a replica. The ticket orders events that are due at the same time."""
+
+    due_ms: int
+    ticket: int
+    target: int
+    replica: Replica
+    event: events.Event
+
+
 class ReplicaCluster:
     """Replicas that share a genesis and a virtual clock. `steps` records every call to them."""
 
@@ -161,12 +187,14 @@ class ReplicaCluster:
         self.disks: dict[int, FakeDisk] = {}
         self.steps: list[ReplicaStep] = []
         self.is_dropped: Callable[[int, int, PeerMessage], bool] = lambda source, target, message: False
-        self._queue: list[tuple[int, int, int, Replica, events.Event]] = []
+        self._queue: list[_QueuedEvent] = []
         self._tickets = 0
         self._broken: set[frozenset[int]] = set()
         self.effects_left: dict[int, int] = {}
         """The number of effects that a validator may still perform before it crashes."""
-        for index in range(self.genesis.committee.size) if indices is None else indices:
+        if indices is None:
+            indices = range(self.genesis.committee.size)
+        for index in indices:
             assert index is not None
             self.start(index)
 
@@ -198,6 +226,7 @@ class ReplicaCluster:
         return self.disks[index]
 
     def restart(self, index: int, **changes: object) -> Replica:
+        """Crash a validator and start it from its disk. `changes` override fields of the recovered state."""
         return self.start(index, self.stop(index).recover(**changes))
 
     def disconnect(self, *pairs: tuple[int, int]) -> None:
@@ -211,19 +240,22 @@ class ReplicaCluster:
 
     def heal(self) -> None:
         """Restore all broken links."""
-        broken, self._broken = sorted(sorted(pair) for pair in self._broken), set()
+        broken = sorted(sorted(pair) for pair in self._broken)
+        self._broken = set()
         for first, second in broken:
             self.handle(first, events.PeerConnected(second))
             self.handle(second, events.PeerConnected(first))
 
-    def _is_cut(self, entry: tuple[int, int, int, Replica, events.Event]) -> bool:
-        event = entry[4]
-        return isinstance(event, events.MessageReceived) and frozenset((entry[2], event.peer)) in self._broken
+    def _is_cut(self, entry: _QueuedEvent) -> bool:
+        event = entry.event
+        return isinstance(event, events.MessageReceived) and frozenset((entry.target, event.peer)) in self._broken
 
     def submit(self, index: int, *bundles: SignedBundle, request: int = 1) -> None:
+        """Submit bundles to one replica in a single request."""
         self.handle(index, events.ItemsSubmitted(request, tuple(bundle.item_bytes for bundle in bundles)))
 
     def handle(self, index: int, event: events.Event) -> tuple[out.Effect, ...]:
+        """Give an event to a replica, and perform and return its effects. A stopped replica has none."""
         if index not in self.replicas:
             return ()
         effects = self.replicas[index].handle(event, self.now)
@@ -233,25 +265,46 @@ class ReplicaCluster:
     def run(self, until_ms: int, is_done: Callable[[], bool] = lambda: False) -> None:
         """Process events and timers until `is_done` returns true or the clock reaches `until_ms`."""
         while not is_done():
-            timers = [
-                (timer, index) for index, r in sorted(self.replicas.items()) if (timer := r.get_timer()) is not None
-            ]
-            timer_ms, timer_index = min(timers, default=(until_ms + 1, -1))
-            queue_ms = self._queue[0][0] if self._queue else until_ms + 1
+            timer_ms, timer_index = min(self._list_timers(), default=(until_ms + 1, -1))
+            queue_ms = self._queue[0].due_ms if self._queue else until_ms + 1
             if min(timer_ms, queue_ms) > until_ms:
                 self.now_ms = until_ms
                 return
             self.now_ms = max(self.now_ms, min(timer_ms, queue_ms))
             if queue_ms <= timer_ms:
-                _, _, index, replica, event = heapq.heappop(self._queue)
-                if self.replicas.get(index) is replica:
-                    self.handle(index, event)
+                queued = heapq.heappop(self._queue)
+                if self.replicas.get(queued.target) is queued.replica:
+                    self.handle(queued.target, queued.event)
             else:
-                self.handle(timer_index, events.TimerFired())
-                after = self.replicas[timer_index].get_timer() if timer_index in self.replicas else None
-                assert after is None or after > self.now_ms, (
-                    f"timer of {timer_index} did not advance beyond {self.now_ms}"
-                )
+                self._fire_timer(timer_index)
+
+    def _list_timers(self) -> list[tuple[int, int]]:
+        """Return the due time and the index of each replica that has set a timer."""
+        timers = []
+        for index, replica in sorted(self.replicas.items()):
+            due_ms = replica.get_timer()
+            if due_ms is not None:
+                timers.append((due_ms, index))
+        return timers
+
+    def _fire_timer(self, index: int) -> None:
+        self.handle(index, events.TimerFired())
+        if index in self.replicas:
+            due_ms = self.replicas[index].get_timer()
+            assert due_ms is None or due_ms > self.now_ms, f"timer of {index} did not advance beyond {self.now_ms}"
+
+    def run_until_drained(self, max_ms: int = 10_000) -> None:
+        """Run until the queues of all replicas are empty, and fail if that takes longer than `max_ms` (I11)."""
+        self.run(self.now_ms + max_ms, lambda: not self._list_filled_queues())
+        assert not self._list_filled_queues(), self._list_filled_queues()
+
+    def _list_filled_queues(self) -> list[str]:
+        return [
+            f"{name} of replica {index} is {size}"
+            for index, replica in self.replicas.items()
+            for name, size in select_queue_sizes(replica.get_bounds(self.now)).items()
+            if size
+        ]
 
     @property
     def heights(self) -> list[int]:
@@ -260,7 +313,8 @@ class ReplicaCluster:
 
     def find(self, index: int, kind: type[_E]) -> list[_E]:
         """Return all effects of one type that a replica has produced."""
-        return [e for step in self.steps if step.replica == index for e in step.effects if isinstance(e, kind)]
+        effects = (effect for step in self.steps if step.replica == index for effect in step.effects)
+        return [effect for effect in effects if isinstance(effect, kind)]
 
     def _perform(self, index: int, event: events.Event | None, effects: tuple[out.Effect, ...]) -> None:
         self.steps.append(ReplicaStep(index, self.now_ms, event, effects))
@@ -272,7 +326,7 @@ class ReplicaCluster:
                 case out.Send(peer, message):
                     self._carry(index, [peer], message)
                 case out.Broadcast(message):
-                    self._carry(index, [other for other in sorted(self.replicas) if other != index], message)
+                    self._carry(index, self._list_others(index), message)
                 case out.CheckItems(request, items):
                     results = check_items(items, self.genesis.item_rules, self.verifier)
                     self._post(index, 1, events.ItemsChecked(request, results))
@@ -280,9 +334,8 @@ class ReplicaCluster:
                     blocks = self.disks[index].load_blocks(from_height, count)
                     ends = {change.commitment.height: change for change in self.disks[index].epoch_changes}
                     change = ends.get(blocks[-1].header.height) if blocks else None
-                    self._post(
-                        index, 1, events.LoadedForPeer(peer, sync, StoredBlocks(blocks, None, epoch_change=change))
-                    )
+                    stored = StoredBlocks(blocks, None, epoch_change=change)
+                    self._post(index, 1, events.LoadedForPeer(peer, sync, stored))
                 case out.LoadForPeer(peer, GetEpochChanges(first) as query):
                     changes = tuple(self.disks[index].epoch_changes[first : first + MAX_EPOCH_CHANGES_PER_RESPONSE])
                     self._post(index, 1, events.LoadedForPeer(peer, query, EpochChanges(changes)))
@@ -292,22 +345,25 @@ class ReplicaCluster:
                 case out.Continue():
                     self._post(index, 0, events.Continued())
                 case out.PublishExecutorVotes(votes):
-                    for other in sorted(self.replicas):
-                        if other != index:
-                            self._post(other, HOP_MS, events.ExecutorVotesReceived(votes))
+                    for other in self._list_others(index):
+                        self._post(other, HOP_MS, events.ExecutorVotesReceived(votes))
                 case out.PublishItems(items):
-                    for other in sorted(self.replicas):
-                        if other != index:
-                            self._post(other, HOP_MS, events.ItemsGossiped(items))
+                    for other in self._list_others(index):
+                        self._post(other, HOP_MS, events.ItemsGossiped(items))
                 case _:
                     pass
 
+    def _list_others(self, index: int) -> list[int]:
+        return [other for other in sorted(self.replicas) if other != index]
+
     def _survives(self, index: int) -> bool:
+        """Count one effect against `effects_left`, and return whether the replica still runs to perform it."""
         left = self.effects_left.get(index)
         if left is None or index not in self.replicas:
             return index in self.replicas
         if left == 0:
-            del self.effects_left[index], self.replicas[index]
+            del self.effects_left[index]
+            del self.replicas[index]
             return False
         self.effects_left[index] = left - 1
         return True
@@ -321,7 +377,8 @@ class ReplicaCluster:
     def _post(self, index: int, delay_ms: int, event: events.Event) -> None:
         self._tickets += 1
         if index in self.replicas:
-            heapq.heappush(self._queue, (self.now_ms + delay_ms, self._tickets, index, self.replicas[index], event))
+            queued = _QueuedEvent(self.now_ms + delay_ms, self._tickets, index, self.replicas[index], event)
+            heapq.heappush(self._queue, queued)
 
 
 def get_commitments(engines: Iterable[ExecutionEngine]) -> set[Digest]:
@@ -330,6 +387,7 @@ def get_commitments(engines: Iterable[ExecutionEngine]) -> set[Digest]:
 
 
 def get_chains(cluster: ReplicaCluster) -> list[list[bytes]]:
+    """Return the digests of the finalized blocks on each replica's disk."""
     return [[block.header.digest for block in cluster.disks[index].blocks] for index in sorted(cluster.disks)]
 
 
@@ -344,17 +402,24 @@ def assert_no_equivocation(cluster: ReplicaCluster) -> None:
     for disk in cluster.disks.values():
         signed: dict[tuple[RecordKind, tuple[int, int]], bytes] = {}
         for record in disk.votes:
-            assert signed.setdefault((record.kind, (record.epoch, record.number)), record.digest) == record.digest
+            slot = (record.kind, (record.epoch, record.number))
+            first_digest = signed.setdefault(slot, record.digest)
+            assert first_digest == record.digest
         nullified = {number for kind, number in signed if kind is RecordKind.NULLIFY}
         assert not nullified & {number for kind, number in signed if kind is RecordKind.FINALIZE}
 
 
 def is_executed(cluster: ReplicaCluster, *ids: bytes) -> bool:
     """Return whether every running validator has executed these bundles."""
-    return all(not replica.is_pending(i) for replica in cluster.replicas.values() for i in ids) and all(
-        set(ids) <= {r.item_id for e in cluster.find(index, out.StoreExecution) for r in e.block.results}
-        for index in cluster.replicas
-    )
+    for replica in cluster.replicas.values():
+        if any(replica.is_pending(item_id) for item_id in ids):
+            return False
+    for index in cluster.replicas:
+        blocks = [effect.block for effect in cluster.find(index, out.StoreExecution)]
+        executed = {result.item_id for block in blocks for result in block.results}
+        if not executed.issuperset(ids):
+            return False
+    return True
 
 
 def is_running_evm(replica: Replica) -> bool:

@@ -42,7 +42,11 @@ from tests.support.core.executors import (
 
 USER, THIEF, ACCUSER = (TOKEN_SCHEME.make_signer(f"payer {number}") for number in range(3))
 SEATS = [make_executor_signer(GAMMA, seat) for seat in range(3)]
-BOND, DEPOSIT, FUNDS, WINDOW_HEIGHTS, WINDOW_MS = 10**8, 10**6, 1_000, 10, 5_000
+BOND = 10**8
+DEPOSIT = 10**6
+FUNDS = 1_000
+WINDOW_HEIGHTS = 10
+WINDOW_MS = 5_000
 
 
 def make_secured_genesis(vm: str = "transfer", **parameters: int) -> Genesis:
@@ -73,33 +77,45 @@ class SecuredLog(LogHarness):
 
     def __init__(self, genesis: Genesis | None = None) -> None:
         genesis = genesis or make_secured_genesis()
-        self.validator, self.executor = ExecutionEngine(genesis), ExecutionEngine(genesis, frozenset({GAMMA}))
+        self.validator = ExecutionEngine(genesis)
+        self.executor = ExecutionEngine(genesis, frozenset({GAMMA}))
         super().__init__(self.validator, self.executor, genesis=genesis)
         self._sequences: Counter[Address] = Counter()
         self._delivered: list[int] = []
 
     def bundle(self, *legs: Leg, within: int = 0) -> SignedBundle:
         """Return a bundle that the signer of all its legs pays for. By default it is an escape."""
-        payer = next(each for each in (USER, THIEF, ACCUSER, *SEATS) if each.public_key == legs[0].signer)
+        payer = next(signer for signer in (USER, THIEF, ACCUSER, *SEATS) if signer.public_key == legs[0].signer)
         sequence = max(self._sequences[payer.public_key], self.validator.get_sequence(payer.public_key, 0))
         self._sequences[payer.public_key] = sequence + 1
-        bundle = Bundle(self.genesis.network_id, payer.public_key, 0, sequence, 0, 2**40, within, (), legs)
+        bundle = Bundle(
+            network_id=self.genesis.network_id,
+            payer=payer.public_key,
+            nonce_key=0,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=2**40,
+            decide_within=within,
+            deps=(),
+            legs=legs,
+        )
         return SignedBundle(bundle, (payer.sign(bundle.signing_bytes),))
 
     def run(self, *items: SignedBundle | bytes, step_ms: int = 40) -> tuple[ItemResult, ...]:
         """Execute one block and return the results of its items."""
-        block = self.add(*[each if isinstance(each, bytes) else each.item_bytes for each in items], step_ms=step_ms)
+        block = self.add(*[item if isinstance(item, bytes) else item.item_bytes for item in items], step_ms=step_ms)
         assert self.validator.commitment == self.executor.commitment
         self._sequences.clear()
-        self._delivered += [each.amount for each in list_deliveries(block)]
+        self._delivered += [delivery.amount for delivery in list_deliveries(block)]
         return block.results[: len(block.results) - len(block.appended)]
 
     def restart(self) -> None:
         """Replace both nodes by those that their snapshots restore."""
-        self.validator, self.executor = self.nodes = tuple(
+        self.nodes = tuple(
             ExecutionEngine.restore(self.genesis, node.take_snapshot(), node.header, rollups)
             for node, rollups in ((self.validator, frozenset()), (self.executor, frozenset({GAMMA})))
         )
+        self.validator, self.executor = self.nodes
 
     def attest(self, statement: Attestation | BundleVerdict, seats: Iterable[int] = (0, 1)) -> str:
         """Order a certificate and return why it was rejected, or the empty string."""
@@ -108,6 +124,7 @@ class SecuredLog(LogHarness):
 
     @property
     def progress(self) -> Progress:
+        """The validator's record of gamma's segments and assertions."""
         return read_progress(self.validator.get_system_value, GAMMA)
 
     def make_assertion(self) -> Assertion:
@@ -127,28 +144,34 @@ class SecuredLog(LogHarness):
         return self.executor.get_step_log(GAMMA).make_challenge(vm, self.executor.get_state(GAMMA))
 
     def make_upload(self, content: UploadContent, signer: Signer = ACCUSER) -> list[SignedBundle]:
-        return [self.bundle(each) for each in make_upload_legs(content, signer.public_key)]
+        """Return one bundle for each part of an upload."""
+        return [self.bundle(part) for part in make_upload_legs(content, signer.public_key)]
 
     def upload(self, content: UploadContent, signer: Signer = ACCUSER) -> str:
         """Order all parts in one block, and return why the last one aborted, or the empty string."""
         return self.run(*self.make_upload(content, signer))[-1].reason
 
     def pass_window(self) -> None:
+        """Execute empty blocks for the length of the challenge window."""
         for _ in range(WINDOW_HEIGHTS):
             self.run(step_ms=WINDOW_MS // WINDOW_HEIGHTS)
 
     def deliver(self) -> list[int]:
         """Execute an empty block, and return the amounts that were delivered since the last call."""
         self.run()
-        amounts, self._delivered = self._delivered, []
+        amounts = self._delivered
+        self._delivered = []
         return amounts
 
     def get_gold(self, signer: Signer, rollup: RollupId = ALPHA) -> int:
+        """Return the signer's balance of gold according to the honest executor."""
         return int(self.executor.get_state_value(rollup, make_balance_key("gold", signer.public_key)) or 0)
 
     def get_step_status(self, bundle: SignedBundle, height: int) -> StepStatus | None:
+        """Return the status of a bundle's step on gamma according to the validator."""
         return read_step_status(self.validator.get_system_value, GAMMA, bundle.id, height)
 
     def list_slashed(self) -> list[int]:
+        """Return the seats whose stake has been slashed."""
         read = self.validator.get_system_value
-        return [seat for seat, each in enumerate(SEATS) if read_stake(read, each.public_key).is_slashed]
+        return [seat for seat, signer in enumerate(SEATS) if read_stake(read, signer.public_key).is_slashed]

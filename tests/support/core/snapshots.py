@@ -33,7 +33,8 @@ def make_chain(
         )
         commitments.append(commitment)
         parent = commitment.digest
-    height, digest = commitments[-1].height, commitments[-1].digest
+    height = commitments[-1].height
+    digest = commitments[-1].digest
     certificate = group.commitment_certificate(height, digest)
     if signers is not None:
         signatures = tuple(group.commitment_vote(signer, height, digest).signature for signer in signers)

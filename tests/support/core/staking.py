@@ -34,14 +34,17 @@ L1 = L1Config(31_337, b"\7" * 20)
 
 
 def make_seed(name: str) -> bytes:
+    """Return the 32 secret bytes of the key with this name."""
     return sha256(name.encode()).digest()
 
 
 def make_signer(name: str) -> Ed25519Signer:
+    """Return the Ed25519 key with this name."""
     return Ed25519Signer(make_seed(name))
 
 
 def get_account(owner: int) -> Address:
+    """Return the address of the funded account with this number."""
     return make_signer(f"account {owner}").public_key
 
 
@@ -55,11 +58,13 @@ class KeyNames:
 
     @classmethod
     def of(cls, name: str) -> KeyNames:
+        """Derive the names of all keys from one name."""
         return cls(name, name, (f"{name} votes", f"{name} data", f"{name} open"))
 
     def register(self, network_id: bytes, owner: int, name: str = "", address: str = "") -> Registration:
+        """Return the registration of these keys for an account, by default under the name `v<owner>`."""
         keys = PrivateKeys(make_signer(self.consensus), make_seed(self.l1), make_seed(f"{self.l1} decryption"))
-        hosts = [make_signer(each) for each in self.hosts]
+        hosts = [make_signer(host) for host in self.hosts]
         return make_registration(network_id, get_account(owner), name or f"v{owner}", keys, hosts, address)
 
 
@@ -69,10 +74,20 @@ def make_staking_genesis(
     """Return a genesis in which account i owns the validator "v<i>", whose keys are `KeyNames.of("v<i>")`."""
     validators = []
     for index, power in enumerate(powers):
-        each = KeyNames.of(f"v{index}").register(bytes(32), index)
-        votes, data, open_host = each.peer_ids
-        keys = (get_account(index), get_address(make_seed(f"v{index}")), each.encryption_key)
-        validators.append(GenesisValidator(each.name, each.public_key, power, votes, data, open_host, *keys))
+        registration = KeyNames.of(f"v{index}").register(bytes(32), index)
+        votes, data, open_host = registration.peer_ids
+        validator = GenesisValidator(
+            name=registration.name,
+            public_key=registration.public_key,
+            power=power,
+            votes=votes,
+            data=data,
+            open=open_host,
+            account=get_account(index),
+            l1_address=get_address(make_seed(f"v{index}")),
+            encryption_key=registration.encryption_key,
+        )
+        validators.append(validator)
     genesis = make_genesis([get_account(owner) for owner in range(accounts)], fee_balance=10_000 * UNIT)
     parameters = Parameters(
         epoch_ms=EPOCH_MS, unbonding_ms=UNBONDING_MS, stake_unit=UNIT, jail_min_views=jail_min_views
@@ -84,7 +99,8 @@ def make_staking_genesis(
 
 def make_offence(genesis: Genesis, key: str, epoch: int, kind: int = 1) -> ConsensusOffence:
     """Return a real equivocation by the consensus key with this name."""
-    signer, halves = make_signer(key), []
+    signer = make_signer(key)
+    halves = []
     for signature_kind, digest in zip(SIGNATURE_KINDS[EvidenceKind(kind)], (bytes(32), b"\1" * 32), strict=True):
         message = compute_signing_bytes(genesis.network_id, epoch, signature_kind, 7, digest)
         halves.append(SignedHash(digest, signer.sign(message)))
@@ -102,12 +118,15 @@ class StakingChain:
 
     @property
     def epoch(self) -> int:
-        return self.engine.header.epoch + self.engine.header.is_closing
+        """The epoch of the next block."""
+        header = self.engine.header
+        return header.epoch + 1 if header.is_closing else header.epoch
 
     def _sum_supply(self) -> int:
         state = dict(self.engine.get_state(SYSTEM_NAMESPACE).get_entries())
-        stakes = [read_stake(state.get, bytes.fromhex(key[6:])) for key in state if key.startswith("stake/")]
-        assert state.get("staked", 0) == sum(each.bonded + each.unbonding for each in stakes)
+        accounts = [bytes.fromhex(key.removeprefix("stake/")) for key in state if key.startswith("stake/")]
+        stakes = [read_stake(state.get, account) for account in accounts]
+        assert state.get("staked", 0) == sum(stake.bonded + stake.unbonding for stake in stakes)
         return sum(int(value) for key, value in state.items() if key.split("/")[0] in ("deposit", "burned", "staked"))
 
     def execute(
@@ -119,7 +138,8 @@ class StakingChain:
         header = make_child(engine.header.get_base(committee.size), step_ms)
         while committee.validators[committee.get_leader(header.view)].name in offline:
             header = replace(header, view=header.view + 1)
-        header = replace(header, flags=FLAG_CLOSING) if is_closing else header
+        if is_closing:
+            header = replace(header, flags=FLAG_CLOSING)
         checked = [(item, check_item(item, self.genesis.item_rules, verify_ed25519)) for item in items]
         engine.begin(header, checked)
         while not engine.step(256):
@@ -128,24 +148,38 @@ class StakingChain:
         assert results == self.reference.apply(header, checked)
         assert dict(engine.get_state(SYSTEM_NAMESPACE).get_entries()) == self.reference.system_state
         assert self._sum_supply() == self._supply
-        return [each.reason.removeprefix("NO:system:").partition("@")[0] for each in results]
+        return [result.reason.removeprefix("NO:system:").partition("@")[0] for result in results]
 
     def make_item(self, owner: int, name: str, *arguments: Argument) -> bytes:
         """Return a signed system item."""
         account = get_account(owner)
         leg = Leg(SYSTEM_NAMESPACE, account, (), (Operation(name, arguments),), None)
         sequence = self.engine.get_sequence(account, 0)
-        bundle = Bundle(self.genesis.network_id, account, 0, sequence, 0, 2**40, 0, (), (leg,))
+        bundle = Bundle(
+            network_id=self.genesis.network_id,
+            payer=account,
+            nonce_key=0,
+            sequence=sequence,
+            valid_from=0,
+            valid_until=2**40,
+            decide_within=0,
+            deps=(),
+            legs=(leg,),
+        )
         return SignedBundle(bundle, (make_signer(f"account {owner}").sign(bundle.signing_bytes),)).item_bytes
 
     def run(self, owner: int, name: str, *arguments: Argument) -> str:
+        """Execute one system operation of an account."""
         return self.execute(self.make_item(owner, name, *arguments))[0]
 
     def set_keys(self, owner: int, keys: KeyNames, name: str = "", address: str = "") -> str:
+        """Register validator keys for an account."""
         return self.run(owner, "set_keys", encode(keys.register(self.genesis.network_id, owner, name, address)))
 
     def join(self, owner: int, units: int = 1) -> None:
-        assert self.run(owner, "bond", units * UNIT) == self.set_keys(owner, KeyNames.of(f"v{owner}")) == ""
+        """Make an account a candidate by bonding `units` of stake and registering its keys."""
+        assert self.run(owner, "bond", units * UNIT) == ""
+        assert self.set_keys(owner, KeyNames.of(f"v{owner}")) == ""
 
     def accuse(self, offence: Offence, accuser: int = 9) -> str:
         """Order an unsigned accusation."""
@@ -155,7 +189,10 @@ class StakingChain:
         """End `count` epochs, and return the powers by name in the committee that the last one elected."""
         for _ in range(count):
             self.execute(step_ms=epoch_ms, is_closing=True)
-        return {each.name: each.power for each in self.engine.committees.get_committee(self.epoch + 1).validators}
+        return {
+            validator.name: validator.power
+            for validator in self.engine.committees.get_committee(self.epoch + 1).validators
+        }
 
     def serve_epochs(self, count: int = 1, offline: Collection[str] = (), blocks: int = 12) -> dict[str, int]:
         """Like `close_epochs`, but with so many blocks per epoch that each validator with a fair share leads."""
@@ -166,10 +203,13 @@ class StakingChain:
         return self.close_epochs(0)
 
     def get_service(self, owner: int) -> Service:
+        """Return the record that decides whether an account's validator is jailed."""
         return read_service(self.engine.get_system_value, get_account(owner))
 
     def get_stake(self, owner: int) -> Stake:
+        """Return an account's bonded and unbonding stake."""
         return read_stake(self.engine.get_system_value, get_account(owner))
 
     def get_balance(self, owner: int) -> int:
+        """Return an account's fee balance."""
         return self.engine.get_fee_balance(get_account(owner))

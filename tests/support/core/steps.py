@@ -13,9 +13,13 @@ from sequencer.vm.steps import AppliedStep, make_witness, replay_step
 
 
 class CheckedRollup(SecuredRollup):
+    """A secured rollup that asserts that each step can be replayed and undone."""
+
     def apply(self, step: Step) -> AppliedStep:
-        before, blocks = self.state, len(self.vm.journal.sealed)
-        witness, applied = make_witness(self.vm, before, step), self.vm.apply(step)
+        before = self.state
+        blocks = len(self.vm.journal.sealed)
+        witness = make_witness(self.vm, before, step)
+        applied = self.vm.apply(step)
         assert self.replay(step, witness, before) == applied.result
         assert self.state.update(applied.undo).root == before.root
         if applied.failure is None:
@@ -26,6 +30,7 @@ class CheckedRollup(SecuredRollup):
         return applied
 
     def replay(self, step: Step, witness: Sequence[bytes], state: StateTree | None = None) -> StepResult | None:
+        """Run a step from its witness and a state's root. Return None if the witness is incomplete."""
         return run_to_end(replay_step(self.vm, (state or self.state).root, witness, step))
 
     def get_reason(self, step: Step) -> str | None:
@@ -40,6 +45,7 @@ class CheckedRollup(SecuredRollup):
         return applied.result.transfer
 
     def check_every_node_is_needed(self, step: Step) -> None:
+        """Assert that a step's witness also works in reverse order, but not without any one of its nodes."""
         witness = make_witness(self.vm, self.state, step)
         assert self.replay(step, witness[::-1]) is not None
         for index in range(len(witness)):
@@ -47,4 +53,4 @@ class CheckedRollup(SecuredRollup):
 
 
 class CheckedEvm(CheckedRollup, SecuredEvm):
-    pass
+    """A `CheckedRollup` with the EVM."""

@@ -12,7 +12,7 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.primitives import Address, RollupId
 from sequencer.protocol.security.payments import Backlog, read_backlog
 from sequencer.protocol.security.uploads import ValidityProof, make_upload_legs
-from sequencer.protocol.validity.ledger import Ledger
+from sequencer.protocol.validity.ledger import ValidityLedger
 from sequencer.testing.simulated_proofs import SimulatedCircuits
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
 from sequencer.vm.steps.payments import count_balances, iterate_balances
@@ -23,14 +23,15 @@ DEPOSIT = 10**6
 VALIDITY_GENESIS = replace(
     EXTERNAL_GENESIS,
     rollups=tuple(
-        replace(each, security=Security.VALIDITY, gas_per_second=MAX_GAS_PER_SECOND) if each.executors else each
-        for each in EXTERNAL_GENESIS.rollups
+        replace(rollup, security=Security.VALIDITY, gas_per_second=MAX_GAS_PER_SECOND) if rollup.executors else rollup
+        for rollup in EXTERNAL_GENESIS.rollups
     ),
     parameters=replace(EXTERNAL_GENESIS.parameters, upload_deposit=DEPOSIT),
 )
 
 
 def pay(name: str, *arguments: Argument, signer: Address = ALICE, rollup: RollupId = DELTA) -> Leg:
+    """Return a leg with one operation, by default one of Alice on delta."""
     return make_leg(rollup, Operation(name, arguments), signer=signer)
 
 
@@ -53,9 +54,10 @@ class ValidityLog:
     def run(self, *items: Item, step_ms: int = 40) -> list[str]:
         """Execute one block, and return the reason or else the status of each item."""
         checked = [self.validator.make_item(item) for item in items]
-        block, other = (node.execute_items(checked, step_ms=step_ms) for node in (self.validator, self.executor))
+        block = self.validator.execute_items(checked, step_ms=step_ms)
+        other = self.executor.execute_items(checked, step_ms=step_ms)
         assert block.commitment == other.commitment
-        self._delivered += [each.amount for each in list_deliveries(block)]
+        self._delivered += [delivery.amount for delivery in list_deliveries(block)]
         return [result.reason or result.status.name for result in block.results[: len(items)]]
 
     def escape(self, *legs: Leg) -> None:
@@ -64,24 +66,29 @@ class ValidityLog:
         self.run(step_ms=1_000)
 
     def restart(self) -> None:
+        """Restore both nodes from their snapshots."""
         self.validator.restart()
         self.executor.restart()
 
     def get_backlog(self, rollup: RollupId = DELTA) -> Backlog:
+        """Return what remains to be proven of a rollup, according to the validator."""
         return read_backlog(self.validator.engine.get_system_value, rollup)
 
-    def make_ledger(self, rollup: RollupId = DELTA) -> Ledger:
+    def make_ledger(self, rollup: RollupId = DELTA) -> ValidityLedger:
         """Return the proven state as a new prover gets it from the executor."""
-        definition, state = self.genesis.get_rollup(rollup), self.executor.engine.find_final_state(rollup)
+        definition = self.genesis.get_rollup(rollup)
+        state = self.executor.engine.find_final_state(rollup)
         assert state is not None
         balances = iterate_balances(definition, state, range(count_balances(definition, state)))
         return make_ledger(definition, self.get_backlog(rollup), balances)
 
     def fold(self, circuits: SimulatedCircuits, rollup: RollupId = DELTA, previous: SavedFold | None = None) -> Folded:
+        """Prove a rollup's backlog, continuing the fold `previous` if there is one."""
         arguments = self.genesis.get_rollup(rollup), self.get_backlog(rollup), self.make_ledger(rollup)
         return fold_backlog(circuits, *arguments, previous, lambda _: None)
 
     def make_upload(self, proof: ValidityProof | Folded, payer: Address = CAROL) -> list[Bundle]:
+        """Return one bundle for each part of a proof's upload."""
         if isinstance(proof, Folded):
             proof = ValidityProof((proof.segments,), proof.saved.fold)
         return [self.bundle(leg, payer=payer) for leg in make_upload_legs(proof, payer)]
@@ -89,9 +96,10 @@ class ValidityLog:
     def upload(self, proof: ValidityProof | Folded) -> str:
         """Order a proof, and return `accepted`, `refused` or why its last part aborted. Check the deposit."""
         engine = self.validator.engine
-        balance, before = engine.get_fee_balance(CAROL), [self.get_backlog(each).record for each in (DELTA, EPSILON)]
+        balance = engine.get_fee_balance(CAROL)
+        before = [self.get_backlog(rollup).record for rollup in (DELTA, EPSILON)]
         result = self.run(*self.make_upload(proof))[-1]
-        has_advanced = before != [self.get_backlog(each).record for each in (DELTA, EPSILON)]
+        has_advanced = before != [self.get_backlog(rollup).record for rollup in (DELTA, EPSILON)]
         if result == "COMMIT":
             result = "accepted" if has_advanced else "refused"
         assert has_advanced == (result == "accepted")
@@ -101,5 +109,6 @@ class ValidityLog:
     def deliver(self) -> list[int]:
         """Execute an empty block, and return the amounts that were delivered since the last call."""
         self.run()
-        amounts, self._delivered = self._delivered, []
+        amounts = self._delivered
+        self._delivered = []
         return amounts

@@ -45,7 +45,7 @@ class VoteReceiver:
         return self._verifier(public_key, message, signature)
 
     def _add_to_lane(self, item_id: Digest, item: bytes, now: Instant) -> bool:
-        certificate = check_item(item, self._engine.genesis.item_rules, self._verifier)
+        certificate = check_item(item, self._engine.amended_genesis.item_rules, self._verifier)
         assert isinstance(certificate, ExecutorCertificate), certificate
         self._lane.append(certificate)
         return True

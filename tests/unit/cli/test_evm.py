@@ -13,7 +13,8 @@ from sequencer.cli.sending.evm import parse_legs
 from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call
 
-KEY, TO = bytes([1]) * 32, bytes([2]) * 20
+KEY = bytes([1]) * 32
+TO = bytes([2]) * 20
 
 
 def test_each_leg_has_its_own_rollup_calldata_and_value() -> None:

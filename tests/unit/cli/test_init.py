@@ -35,15 +35,26 @@ def test_full_node_follows_all_validators_by_default(
     result = json.loads(capsys.readouterr().out)
     home = read_home(tmp_path / "full")
     network = make_network_config(home)
-    assert result["follows"] == [peer.name for peer in network.peers] == ["a", "b", "c"]
+    assert result["follows"] == genesis.with_name("peers.txt").read_text().split()
+    assert [peer.name for peer in network.peers] == ["a", "b", "c"]
     assert network.peers[1].open.address == "/ip4/10.0.0.2/tcp/21502"
     assert (network.votes, network.data, home.accounts) == (None, None, None)
     assert str(home.config.rpc.listen) == "127.0.0.1:8700"
 
 
 def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_path: Path) -> None:
+    last = genesis.with_name("peers.txt").read_text().split()[-1]
     assert (
-        init(genesis, tmp_path / "full", "--peers", "c,a=a.example.org:99", "--rpc", "127.0.0.1:1", "--name", "mine")
+        init(
+            genesis,
+            tmp_path / "full",
+            "--peers",
+            f"{last},a=a.example.org:99",
+            "--rpc",
+            "127.0.0.1:1",
+            "--name",
+            "mine",
+        )
         == 0
     )
     home = read_home(tmp_path / "full")
@@ -58,7 +69,7 @@ def test_full_node_options_set_peers_rpc_address_and_name(genesis: Path, tmp_pat
 @pytest.mark.parametrize(
     ("arguments", "detail"),
     [
-        (["--peers", "a,missing"], "peers: 'missing'"),
+        (["--peers", "/dns/a/tcp/1"], "/p2p/PEER_ID"),
         (["--peers", "a=nowhere"], "'nowhere'"),
         (["--rollups", "alpha"], "--rollups"),
         (["--rpc", "here"], "rpc:"),
@@ -180,8 +191,8 @@ def test_candidate_gets_new_validator_keys_and_dials_the_other_genesis_validator
 
 def test_full_node_with_seeds_does_not_dial_the_genesis_validators(genesis: Path, tmp_path: Path) -> None:
     peer_id = compute_peer_id(bytes(32))
-    assert init(genesis, tmp_path, "--seeds", "a@10.0.0.9:1") == 2
-    assert init(genesis, tmp_path, "--seeds", f"{peer_id}@10.0.0.9:1") == 0
+    assert init(genesis, tmp_path, "--peers", "/ip4/10.0.0.9/tcp/1/p2p/a") == 2
+    assert init(genesis, tmp_path, "--peers", f"/ip4/10.0.0.9/tcp/1/p2p/{peer_id}") == 0
     (peer,) = make_network_config(read_home(tmp_path)).peers
     assert (peer.open.peer_id, peer.open.address) == (peer_id, "/ip4/10.0.0.9/tcp/1")
 

@@ -64,7 +64,8 @@ def test_alice_can_afford_the_largest_registration_on_a_network_from_init(tmp_pa
 
 def test_genesis_funds_named_keys_and_addresses(tmp_path: Path) -> None:
     assert main(["account", "new", "erin"]) == 0
-    erin, other = Account(read_key(tmp_path / "erin.pem")).address, bytes(32)
+    erin = Account(read_key(tmp_path / "erin.pem")).address
+    other = bytes(32)
     assert init(tmp_path / "net", "erin,fees=5,beta/usd=7", "erin,fees=1", f"0x{other.hex()}") == 0
     genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
     assert {(erin, 6), (other, 10**11)} <= set(genesis.fee_balances)
@@ -80,7 +81,8 @@ def test_invalid_allocation_creates_nothing(tmp_path: Path, suffix: str, capsys:
 
 
 def test_init_gives_ether_only_to_allocated_addresses(tmp_path: Path) -> None:
-    first, second = bytes([1]) * 20, bytes([2]) * 20
+    first = bytes([1]) * 20
+    second = bytes([2]) * 20
     assert init(tmp_path / "net", f"0x{first.hex()},evm-b/wei={10**30},evm-b/wei=1", f"0x{second.hex()}") == 0
     genesis = Genesis.from_bytes((tmp_path / "net" / "genesis.bin").read_bytes())
     for name, expected in (("evm-a", 0), ("evm-b", 10**30 + 1)):

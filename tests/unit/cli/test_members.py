@@ -24,7 +24,9 @@ class Ceremony:
     """The validator `a` and the executor `x` after the coordinator has assembled their genesis."""
 
     def __init__(self, directory: Path, cli: JsonCli) -> None:
-        self._cli, self.home, self._path = cli, directory / "a", directory / "net" / "genesis.bin"
+        self._cli = cli
+        self.home = directory / "a"
+        self._path = directory / "net" / "genesis.bin"
         cli("init", "--home", self.home, "--keys", "a=127.0.0.1:21000", "--stake-account", "0x" + "aa" * 32)
         cli("init", "--home", directory / "x", "--keys", "x=0.0.0.0:22000", "--executes", "delta")
         members = ("--member", self.home / "member.json", "--member", directory / "x" / "member.json")
@@ -49,7 +51,8 @@ def test_genesis_with_a_state_of_its_own_is_refused_if_the_operator_expects_a_co
 
 
 def test_genesis_with_an_executor_or_validator_that_the_members_omit_is_refused(ceremony: Ceremony) -> None:
-    (delta, alpha), (validator,) = ceremony.genesis.rollups, ceremony.genesis.validators
+    delta, alpha = ceremony.genesis.rollups
+    (validator,) = ceremony.genesis.validators
     delta = replace(delta, executors=(*delta.executors, GenesisExecutor("y", OUTSIDER)))
     hidden = replace(validator, name="b", public_key=OUTSIDER, account=OUTSIDER)
     for changes in ({"rollups": (delta, alpha)}, {"validators": (validator, hidden)}):

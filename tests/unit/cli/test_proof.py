@@ -6,6 +6,7 @@ import json
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -23,9 +24,15 @@ ID = "0x" + Receipt.from_bytes(RECEIPT).outcome.bundle_id.hex()
 
 def serve(monkeypatch: pytest.MonkeyPatch, proof: bytes) -> None:
     response = {"proof": "0x" + proof.hex(), "status": "committed", "finality": "certified"}
-    client = SimpleNamespace(call=lambda method, params: response | {"id": params.get("id")})
+
+    def call(method: str, params: Any) -> object:
+        return None if method == "seq_getRawBundle" else response | {"id": params.get("id")}
+
+    client = SimpleNamespace(call=call)
     monkeypatch.setattr(commands, "connect", lambda url: nullcontext(client))
-    monkeypatch.setattr(commands, "follow_node", lambda *_: nullcontext(LightClient(GENESIS, verify_ed25519)))
+    monkeypatch.setattr(
+        commands, "follow_node", lambda *_, pin_genesis: nullcontext(LightClient(GENESIS, verify_ed25519))
+    )
 
 
 def test_receipt_prints_the_proven_status_instead_of_the_reported_one(

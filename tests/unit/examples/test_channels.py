@@ -28,11 +28,18 @@ from tests.support.core.contracts import COMMITTED
 from tests.support.core.evm import CHAIN_A, CHAIN_B, ROLLUPS, make_evm_genesis
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 
-HOME, REMOTE = CHAIN_A, CHAIN_B
+HOME = CHAIN_A
+REMOTE = CHAIN_B
 ALICE_KEY, BOB_KEY, TOWER_KEY = KEYS = [derive_key(index) for index in range(3)]
-ALICE, BOB = get_address(ALICE_KEY), get_address(BOB_KEY)
-DEPOSITS, FUNDS, SECONDS, BLOCKS = (70, 30), 1_000, 60, 5
-BAD_SIGNATURE, NOT_CLOSED, NOT_OPEN = "Channels: bad signature", "Channels: not closed", "Channels: not open"
+ALICE = get_address(ALICE_KEY)
+BOB = get_address(BOB_KEY)
+DEPOSITS = (70, 30)
+FUNDS = 1_000
+SECONDS = 60
+BLOCKS = 5
+BAD_SIGNATURE = "Channels: bad signature"
+NOT_CLOSED = "Channels: not closed"
+NOT_OPEN = "Channels: not open"
 NOTHING = "Channels: nothing to withdraw"
 UNREACHABLE = "Channels: the token cannot reach that chain"
 GENESIS = make_evm_genesis(evm_gas_per_second=10**9, evm_gas_burst=10**8)
@@ -142,7 +149,8 @@ def test_lone_deposit_cannot_be_spent_and_is_returned() -> None:
 
 @pytest.mark.parametrize("is_watched", [True, False])
 async def test_close_with_an_old_state_succeeds_only_without_a_watchtower(chains: Chains, is_watched: bool) -> None:
-    stale, latest = sign(chains.channel, 2, (60, 40)), sign(chains.channel, 4, (10, 90))
+    stale = sign(chains.channel, 2, (60, 40))
+    latest = sign(chains.channel, 4, (10, 90))
     watchtower = Watchtower(chains.make_client(), chains.channel, TOWER_KEY)
     watchtower.store(latest)
     watchtower.store(stale)
@@ -162,7 +170,8 @@ async def test_close_with_an_old_state_succeeds_only_without_a_watchtower(chains
 
 
 async def test_watchtower_keeps_running_when_its_node_fails(chains: Chains, monkeypatch: pytest.MonkeyPatch) -> None:
-    client, failures = chains.make_client(), [UnreachableError("down")]
+    client = chains.make_client()
+    failures = [UnreachableError("down")]
     transact = client.transact
 
     async def fail_once(call: Call) -> None:
@@ -190,7 +199,8 @@ def test_state_cannot_be_replayed_on_another_chain_or_a_reopened_channel(chains:
     final = sign(chains.channel, 2, (0, 100), is_final=True)
     assert chains.update(final) == chains.withdraw(BOB_KEY) == COMMITTED
     assert chains.open(chains.channel) == "Channels: already funded"
-    elsewhere, reopened = replace(chains.channel, chain=REMOTE), replace(chains.channel, salt=b"\1" * 32)
+    elsewhere = replace(chains.channel, chain=REMOTE)
+    reopened = replace(chains.channel, salt=b"\1" * 32)
     assert elsewhere.id == chains.channel.id
     for channel in (elsewhere, reopened):
         assert chains.open(channel) == COMMITTED
@@ -212,7 +222,8 @@ def test_state_needs_both_signatures_for_all_its_fields(chains: Chains) -> None:
 
 
 def test_B8_dispute_and_its_answer_can_be_forced_through_the_l1() -> None:
-    genesis, state = add_l1(GENESIS), tuple(sorted(make_evm_state(has_public_keys=False).items()))
+    genesis = add_l1(GENESIS)
+    state = tuple(sorted(make_evm_state(has_public_keys=False).items()))
     rollups = tuple(replace(each, state=state) if each.chain_id else each for each in genesis.rollups)
     chains = Chains(replace(genesis, rollups=rollups))
     channel = chains.channel
@@ -244,7 +255,8 @@ def test_parties_that_restart_after_every_message_pay_exactly_once(tmp_path: Pat
 
 
 def test_party_that_cannot_store_a_state_releases_no_signature(tmp_path: Path) -> None:
-    proposal, bob = load(tmp_path)[0].propose(5), load(tmp_path / "missing")[1]
+    proposal = load(tmp_path)[0].propose(5)
+    bob = load(tmp_path / "missing")[1]
     for action in (lambda: bob.accept(proposal), lambda: bob.accept(proposal), lambda: bob.propose(1)):
         with pytest.raises(SequencerError, match="cannot write"):
             action()
@@ -270,7 +282,8 @@ def test_party_refuses_a_harmful_proposal(tmp_path: Path, state: State, signer: 
 
 def test_second_party_wins_if_proposals_cross(tmp_path: Path) -> None:
     alice, bob = load(tmp_path)
-    first, second = alice.propose(5), bob.propose(7)
+    first = alice.propose(5)
+    second = bob.propose(7)
     with pytest.raises(LocalError, match="crossed"):
         bob.accept(first)
     bob.confirm(alice.accept(second))

@@ -32,8 +32,10 @@ from tests.support.core.evm import CHAIN_A, CHAIN_B, CHAIN_C, FOREVER, make_evm_
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
 
 SELLER, BUYER, MATCHER, OTHER = (derive_key(index) for index in range(4))
-FUNDS, EXTERNAL_CHAIN = 10_000, 950
-BELOW_LIMIT, USED_UP = "Exchange: below a limit price", "filled or cancelled"
+FUNDS = 10_000
+EXTERNAL_CHAIN = 950
+BELOW_LIMIT = "Exchange: below a limit price"
+USED_UP = "filled or cancelled"
 UNCHANGED = [(FUNDS, 0), (0, FUNDS), (0, 0)]
 EXCHANGE = Exchange()
 GENESIS = make_evm_genesis(base=EXTERNAL_GENESIS, chains=3, evm_gas_per_second=10**9, evm_gas_burst=10**8)
@@ -46,7 +48,8 @@ class Chains(ClientHarness):
         super().__init__(genesis)
         for chain in (CHAIN_A, CHAIN_B):
             assert self.send([EXCHANGE.make_deployment(chain, key=OTHER)], 2_000_000) == COMMITTED
-        self.gold, self.dollar = self.add_asset(CHAIN_A, SELLER), self.add_asset(CHAIN_B, BUYER)
+        self.gold = self.add_asset(CHAIN_A, SELLER)
+        self.dollar = self.add_asset(CHAIN_B, BUYER)
         self.matcher = Matcher(self.make_client(), EXCHANGE, Book(self.gold, self.dollar, lot=10), MATCHER)
 
     def add_asset(self, chain: int, key: bytes) -> Asset:
@@ -95,7 +98,8 @@ def change(signed: SignedOrder, **fields: Any) -> SignedOrder:
 
 
 def test_matcher_without_tokens_fills_orders_in_parts_from_either_chain_but_not_beyond(chains: Chains) -> None:
-    ask, bid = chains.ask(10, 1_000), chains.bid(20, 2_040)
+    ask = chains.ask(10, 1_000)
+    bid = chains.bid(20, 2_040)
     assert chains.match_both_ways(ask, 4, bid, 408) == {COMMITTED}
     assert chains.match_both_ways(ask, 3, bid, 306) == {USED_UP}
     assert chains.match(ask, 2, bid, 204) == COMMITTED
@@ -123,7 +127,8 @@ def test_maker_who_cannot_pay_receives_nothing(chains: Chains) -> None:
 
 
 def test_order_with_another_signer_or_changed_terms_fails(chains: Chains) -> None:
-    ask, bid = chains.ask(10, 1_000), chains.bid(10, 1_000)
+    ask = chains.ask(10, 1_000)
+    bid = chains.bid(10, 1_000)
     for forged in (
         SignedOrder(ask.order, sign_digest(MATCHER, EXCHANGE.hash_order(ask.order))),
         SignedOrder(structs.replace(ask.order, maker=bytes(20)), bytes(65)),
@@ -142,7 +147,8 @@ def test_order_cannot_be_paid_in_another_token_or_on_another_chain(chains: Chain
 
 
 def test_expired_or_cancelled_order_fails_and_only_its_maker_cancels_it(chains: Chains) -> None:
-    ask, bid = chains.ask(10, 1_000), chains.bid(10, 1_000)
+    ask = chains.ask(10, 1_000)
+    bid = chains.bid(10, 1_000)
     assert chains.match_both_ways(chains.ask(10, 1_000, expiry=chains.time - 1), 10, bid, 1_000) == {"expired"}
     assert chains.send([EXCHANGE.make_cancellation(ask.order, key=OTHER)]) == "Exchange: not the maker"
     cancellation = EXCHANGE.make_cancellation(ask.order, key=SELLER)
@@ -176,7 +182,8 @@ def test_order_that_buys_on_an_external_rollup_or_a_chain_without_the_exchange_f
 
 
 def test_nobody_but_the_paying_instance_takes_a_makers_tokens(chains: Chains) -> None:
-    ask, thief = chains.ask(10, 1_000), get_address(MATCHER)
+    ask = chains.ask(10, 1_000)
+    thief = get_address(MATCHER)
     fill = "((address,uint256,address,uint128,uint256,address,uint128,uint64,bytes32),bytes,uint128)"
     arguments = (structs.astuple(ask.order), ask.signature, 10), thief, 10, thief
     data = encode_call(f"deliver({fill},address,uint256,address)", *arguments)
@@ -213,7 +220,8 @@ async def test_best_order_that_cannot_be_filled_does_not_stall_the_book(
 
         def sandwich(calls: list[Call]) -> str:
             send([revocation])
-            outcome, revert_data = send(calls), chains.revert_data
+            outcome = send(calls)
+            revert_data = chains.revert_data
             send([approval])
             chains.revert_data = revert_data
             return outcome
@@ -248,7 +256,8 @@ async def test_full_book_drops_its_worst_order_for_a_better_one(chains: Chains) 
 
 
 async def test_server_lists_valid_orders_and_refuses_the_others(chains: Chains, nursery: trio.Nursery) -> None:
-    ask, external = chains.ask(10, 5), chains.dollar._replace(chain=EXTERNAL_CHAIN)
+    ask = chains.ask(10, 5)
+    external = chains.dollar._replace(chain=EXTERNAL_CHAIN)
     async with Endpoint(await MatcherServer(chains.matcher).start(nursery)) as server:
         assert (await server.request(SUBMIT_ORDER, ask)).id == EXCHANGE.hash_order(ask.order)
         for signed, problem in (

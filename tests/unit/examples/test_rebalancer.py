@@ -25,7 +25,8 @@ from tests.support.core.execution import ALICE, BALANCE, BOB, sign_certificate, 
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
 from tests.support.markets import RIVAL, ROLLUPS, TRADER, Market
 
-A, B = Holding("alpha", "A"), Holding("gamma", "B")
+A = Holding("alpha", "A")
+B = Holding("gamma", "B")
 POLICY = Policy(
     targets={A: Fraction(45, 100), B: Fraction(55, 100)},
     prices={"A": 1, "B": 1},
@@ -49,10 +50,12 @@ class EngineClient(Client):
         super().__init__("http://unused", self.market.genesis, max_age_seconds=math.inf)
 
     async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
-        harness, request = self.market.harness, methods.GET_PROOF.read_params(parameters)
+        harness = self.market.harness
+        request = methods.GET_PROOF.read_params(parameters)
         if self.ms_per_call:
             harness.execute(step_ms=self.ms_per_call)
-        height, signers = getattr(request, "height", None) or harness.engine.header.height, [0, 1, 2]
+        height = getattr(request, "height", None) or harness.engine.header.height
+        signers = [0, 1, 2]
         if isinstance(request, methods.SequenceProofParams):
             proof = harness.engine.prove_sequence(height, request.address, request.nonce_key)
         else:
@@ -164,7 +167,8 @@ async def test_manipulated_pool_neither_fills_a_bundle_nor_causes_another(tmp_pa
 
 @pytest.mark.parametrize("policy", [replace(POLICY, loss_budget=1_000), replace(POLICY, fee_budget=600_000)])
 async def test_oscillating_targets_cannot_exceed_a_budget_across_restarts(tmp_path: Path, policy: Policy) -> None:
-    client, fees = EngineClient(), 0
+    client = EngineClient()
+    fees = 0
     for turn in range(20):
         share = Fraction(48 if turn % 2 else 53, 100)
         progress = await client.step(

@@ -39,7 +39,8 @@ from tests.support.core.external_rollups import (
 )
 from tests.support.markets import ASSETS, NOW, RIVAL, ROLLUPS, SOLVER, TRADER, Market
 
-SOURCE, TARGET = Holding("alpha", "A"), Holding("gamma", "C")
+SOURCE = Holding("alpha", "A")
+TARGET = Holding("gamma", "C")
 ORDER = Order(SOURCE, TARGET, 1_000)
 POOLS = [Pool("beta", ("A", "B"), (10**6, 10**6)), Pool("alpha", ("B", "C"), (10**6, 10**6))]
 
@@ -58,7 +59,8 @@ def search_exhaustively(order: Order, pools: list[Pool]) -> tuple[int, int] | No
     best = None
     for length in range(4):
         for path in permutations(pools, length):
-            asset, amount = order.source.asset, order.amount
+            asset = order.source.asset
+            amount = order.amount
             for pool in path:
                 reserves = dict(zip(pool.assets, pool.reserves, strict=True))
                 if asset not in reserves:
@@ -208,7 +210,8 @@ def test_solver_declines_an_unfair_bundle(name: str) -> None:
 
 def test_solver_signs_only_after_the_trader_and_within_its_limit_per_window() -> None:
     market = Market([])
-    solver, first = make_solver(market, limit=3_000), market.build_fill(Quote(ORDER, BOB, 2_000))
+    solver = make_solver(market, limit=3_000)
+    first = market.build_fill(Quote(ORDER, BOB, 2_000))
     with pytest.raises(DeclinedError, match="signature"):
         solver.sign(first, RIVAL.sign(first), NOW)
     assert solver.sign(first, TRADER.sign(first), NOW) == solver.sign(first, TRADER.sign(first), NOW + 1)
@@ -239,7 +242,8 @@ def test_fill_is_inadmissible_after_a_fallback_with_the_same_sequence_number() -
 @pytest.mark.parametrize("is_exit", [True, False])
 @pytest.mark.parametrize("verdict", ["YES", "NO", "TIMEOUT"])
 def test_fill_on_an_external_rollup_pays_both_sides_or_neither(is_exit: bool, verdict: str) -> None:
-    embedded, external = Holding("alpha", "USD"), Holding("delta", "USD")
+    embedded = Holding("alpha", "USD")
+    external = Holding("delta", "USD")
     order = Order(external, embedded, 1_000) if is_exit else Order(embedded, external, 1_000)
     solver = Solver(EXTERNAL_GENESIS, SOLVER, {(order.source, order.target): Fraction(99, 100)}, {order.target: 1_000})
     quote = solver.quote(order, NOW)

@@ -47,7 +47,8 @@ def test_A12_false_no_or_false_reason_is_disputed_without_a_freeze(amount: int) 
 
 
 def test_A12_false_outputs_are_disputed() -> None:
-    pair, copy = NodePair(), Operation("set", ("kv/copy", OutputReference(0, "amount")))
+    pair = NodePair()
+    copy = Operation("set", ("kv/copy", OutputReference(0, "amount")))
     bundle = pair.executor.bundle(make_leg(DELTA, transfer(BOB, 1)), make_leg(ALPHA, copy))
     verdict = yes_verdict(bundle, outputs=((0, "amount", 2),))
     pair.run(bundle, verdict)

@@ -72,7 +72,8 @@ def test_A7_waiting_bundle_without_access_set_does_not_delay_unrelated_transfers
 
 
 def test_A7_builder_derives_the_keys_of_a_leg_that_uses_an_external_output() -> None:
-    chain, amount = make_chain(), OutputReference(0, "amount")
+    chain = make_chain()
+    amount = OutputReference(0, "amount")
     operations = [
         operation("require_at_least", 500, amount),
         operation("swap", "USD", "ETH", amount, 400),

@@ -52,20 +52,21 @@ def make_chain() -> ExternalHarness:
 
 
 def export(engine: ExecutionEngine) -> Export:
-    return make_export(engine, sign_certificate(engine.commitment, genesis=engine.genesis), ())
+    return make_export(engine, sign_certificate(engine.commitment, genesis=engine.amended_genesis), ())
 
 
 def trust(engine: ExecutionEngine) -> VerifiedExport:
     """Return what verifying an export of the first epoch yields."""
-    genesis = engine.genesis.original
+    genesis = engine.amended_genesis.original
     return VerifiedExport(genesis, engine.commitment, (), genesis.committee, engine.capture_snapshot())
 
 
 def make_continuation(engine: ExecutionEngine, **parameters: int) -> Genesis:
     """Return a genesis in which only the first validator stays, with new keys."""
-    old = engine.genesis.original
+    old = engine.amended_genesis.original
     key, *hosts = (Ed25519Signer(old.hash[1:] + bytes([number])).public_key for number in range(4))
-    first, (votes, data, public) = old.committee.validators[0], map(encode_peer_id, hosts)
+    first = old.committee.validators[0]
+    votes, data, public = map(encode_peer_id, hosts)
     validator = GenesisValidator(first.name, key, first.power, votes, data, public, first.account)
     draft = replace(
         old, time_ms=engine.time_ms, validators=(validator,), parameters=replace(old.parameters, **parameters)

@@ -109,7 +109,9 @@ def test_A43_transaction_without_a_chain_id_runs_on_each_rollup_that_its_item_na
 
 
 def test_A44_edit_changes_an_account_without_a_new_block(harness: Harness) -> None:
-    address, word, size = bytes([9]) * 20, (5).to_bytes(32), harness.engine.get_state_bytes(A)
+    address = bytes([9]) * 20
+    word = (5).to_bytes(32)
+    size = harness.engine.get_state_bytes(A)
     block = harness.apply(edit(A, address, (7).to_bytes(30), 3, bytes(2_000), ((word, word),)))
     assert block.evm_blocks == ()
     assert harness.get_account(CHAIN_A, address)[:2] == (3, 7)
@@ -138,11 +140,9 @@ def test_A44_exact_timestamp_holds_until_a_block_is_sealed_and_then_runs_on_all_
 def test_A44_revert_restores_all_rollups_and_the_clock_and_discards_later_snapshots(harness: Harness) -> None:
     harness.apply(controls.Mine(1))
     harness.apply(controls.TakeSnapshot(1))
-    before, system_bytes, timestamp = (
-        harness.describe(),
-        harness.engine.get_state_bytes(0),
-        harness.get_head().timestamp,
-    )
+    before = harness.describe()
+    system_bytes = harness.engine.get_state_bytes(0)
+    timestamp = harness.get_head().timestamp
     harness.run(harness.encode_bundle(harness.make(to=CONTRACT), harness.make(CHAIN_B, to=bytes([8]) * 20, value=1)))
     harness.apply(controls.TakeSnapshot(2))
     harness.apply(edit(A, BOB, code=bytes(3_000)))

@@ -75,7 +75,8 @@ def test_A3_waiting_entries_are_limited_in_bytes_until_they_are_decided(chain: D
 
 
 def test_A23_bundle_that_is_ordered_repeatedly_is_published_once_at_its_admitted_copy(chain: DataHarness) -> None:
-    first, second = chain.bundle(data_leg(b"a")), chain.bundle(data_leg(b"b"))
+    first = chain.bundle(data_leg(b"a"))
+    second = chain.bundle(data_leg(b"b"))
     assert chain.publish(second, first, first, second, second) == [b"a", b"b"]
     assert chain.publish(first, second) == []
 

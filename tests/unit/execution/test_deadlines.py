@@ -51,7 +51,8 @@ def test_A21_decided_bundle_leaves_the_deadline_index() -> None:
 
 def test_A16_decided_bundle_leaves_the_index_of_its_undecided_deps() -> None:
     chain = ExternalHarness()
-    slow, failing = chain.bundle(write_leg(DELTA, "a"), within=200), chain.bundle(write_leg(DELTA, "b"))
+    slow = chain.bundle(write_leg(DELTA, "a"), within=200)
+    failing = chain.bundle(write_leg(DELTA, "b"))
     bundle = chain.bundle(write_leg(ALPHA, "m"), deps=(slow.id, failing.id))
     chain.run(slow, failing, bundle)
     chain.run(no_verdict(failing))
@@ -213,7 +214,8 @@ def test_A11_roots_that_an_executor_signs_exclude_pending_bundles() -> None:
 
 
 def test_dry_run_with_pending_bundles_changes_nothing_before_or_during_a_block() -> None:
-    chain, same = ExternalHarness(), ExternalHarness()
+    chain = ExternalHarness()
+    same = ExternalHarness()
     for each in (chain, same):
         external = each.bundle(write_leg(GAMMA, "k"), write_leg(DELTA, "m"))
         each.run(external)

@@ -30,7 +30,8 @@ def list_names(*owners: int) -> list[str]:
 
 @pytest.mark.parametrize("size", [1, 3, 4, 7])
 def test_K1_newcomers_that_never_sign_get_at_most_a_fifth_of_the_power_whatever_they_bond(size: int) -> None:
-    chain, absent = make_chain(size, jail_min_views=10**9), list_names(7, 8, 9)
+    chain = make_chain(size, jail_min_views=10**9)
+    absent = list_names(7, 8, 9)
     for owner, units in ((7, 2), (8, 9), (9, 9_000)):
         chain.join(owner, units)
     for _ in range(6):
@@ -47,7 +48,8 @@ def test_K1_newcomer_and_offline_validator_cannot_halt_the_chain_together() -> N
 
 
 def test_K1_incumbent_grows_by_a_quarter_of_the_proven_stake_every_two_epochs_while_it_signs() -> None:
-    chain, counted = make_chain(4), []
+    chain = make_chain(4)
+    counted = []
     chain.run(0, "bond", 9_000 * UNIT)
     for _ in range(5):
         chain.serve_epochs()
@@ -68,7 +70,8 @@ def test_K1_key_changes_take_turns_and_leave_all_shares_unchanged() -> None:
     chain = make_chain(7)
     for owner in range(7):
         assert chain.set_keys(owner, KeyNames.of(f"new {owner}")) == ""
-    old_keys, changed = {each.public_key for each in chain.genesis.validators}, []
+    old_keys = {each.public_key for each in chain.genesis.validators}
+    changed = []
     for _ in range(7):
         assert set(chain.serve_epochs().values()) == {1}
         elected = chain.engine.committees.get_committee(chain.epoch + 1).validators

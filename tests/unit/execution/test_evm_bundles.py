@@ -274,7 +274,8 @@ def test_A34_long_transaction_runs_in_many_steps_and_is_invisible_until_it_ends(
 def test_A34_items_are_inadmissible_until_the_gas_budgets_of_their_own_rollups_have_refilled() -> None:
     harness = make_harness(evm_gas_burst=30_000, evm_gas_per_second=10_000)
     first, second, third = (encode_plain(harness.make(max_fee_per_gas=2 * MIN_BASE_FEE)) for _ in range(3))
-    both, other = harness.encode_bundle(harness.make(CHAIN_B), harness.make(sender=BOB)), harness.make(CHAIN_B, BOB)
+    both = harness.encode_bundle(harness.make(CHAIN_B), harness.make(sender=BOB))
+    other = harness.make(CHAIN_B, BOB)
     block = harness.run(first, second, third, both, encode_plain(other))
     assert [reason for _, reason in get_results(block)] == ["", "", "GAS_FULL", "GAS_FULL", ""]
     assert list(map(harness.engine.meters.get_available_gas, ROLLUPS.values())) == [-12_000, 9_000]
@@ -284,7 +285,8 @@ def test_A34_items_are_inadmissible_until_the_gas_budgets_of_their_own_rollups_h
 
 def make_full_harness() -> EvmHarness:
     """Return a network whose first EVM rollup has no room."""
-    genesis, full = make_evm_genesis(CONTRACTS), ROLLUPS[CHAIN_A]
+    genesis = make_evm_genesis(CONTRACTS)
+    full = ROLLUPS[CHAIN_A]
     state = enable_withdrawals(genesis.get_rollup(full).state)
     rollups = tuple(replace(each, state=state) if each.id == full else each for each in genesis.rollups)
     genesis = replace(genesis, rollups=rollups)
@@ -302,11 +304,14 @@ def test_A28_A32_transaction_that_would_overfill_its_rollup_aborts_and_other_rol
 
 
 def test_A28_small_withdrawals_exceed_a_quota_by_a_sixteenth_and_large_ones_always_commit() -> None:
-    harness, rollup = make_full_harness(), ROLLUPS[CHAIN_A]
-    quota, payees = harness.engine.get_state_bytes(rollup), (number.to_bytes(20) for number in range(1, 100))
+    harness = make_full_harness()
+    rollup = ROLLUPS[CHAIN_A]
+    quota = harness.engine.get_state_bytes(rollup)
+    payees = (number.to_bytes(20) for number in range(1, 100))
 
     def withdraw(gwei: int, tip: int = 0) -> str:
-        data, fee = encode_call("withdraw(address)", next(payees)), 2 * MIN_BASE_FEE
+        data = encode_call("withdraw(address)", next(payees))
+        fee = 2 * MIN_BASE_FEE
         call = harness.make(
             to=WITHDRAWALS_ADDRESS, data=data, value=gwei * 10**9, max_fee_per_gas=fee, max_priority_fee_per_gas=tip
         )
@@ -367,7 +372,8 @@ def test_A32_leg_that_did_not_run_pays_the_calldata_floor(harness: EvmHarness) -
 
 
 def test_A33_prev_randao_is_the_same_in_the_header_and_the_opcode_and_differs_per_block() -> None:
-    harness, values = EvmHarness(make_evm_genesis({COUNTER: bytes.fromhex("445f55")})), set()
+    harness = EvmHarness(make_evm_genesis({COUNTER: bytes.fromhex("445f55")}))
+    values = set()
     for _ in range(3):
         header = harness.run(encode_plain(harness.make(to=COUNTER))).evm_blocks[0].header
         assert harness.get_storage(CHAIN_A, COUNTER) == int.from_bytes(header.prev_randao) != 0
@@ -376,7 +382,8 @@ def test_A33_prev_randao_is_the_same_in_the_header_and_the_opcode_and_differs_pe
 
 
 def test_A42_base_fee_rises_only_on_the_congested_rollup_and_returns_to_its_minimum() -> None:
-    harness, fees = make_harness(evm_gas_per_second=1_000_000, evm_gas_burst=1_000_000), []
+    harness = make_harness(evm_gas_per_second=1_000_000, evm_gas_burst=1_000_000)
+    fees = []
     for _ in range(10):
         item = encode_plain(harness.make(to=LOOP, gas=1_000_000, max_fee_per_gas=2 * MIN_BASE_FEE))
         fees.append(harness.run(item, step_ms=1_000).evm_blocks[0].header.base_fee_per_gas)
@@ -394,15 +401,15 @@ def test_A42_base_fee_rises_only_on_the_congested_rollup_and_returns_to_its_mini
 
 def make_boundary_transaction(harness: EvmHarness, rng: Random) -> Transaction:
     """Return a transaction whose fields are mostly at, or just beyond, a limit of admission or of the engine."""
-    sender, chain_id = rng.choice([ALICE, BOB, CAROL]), rng.choice([CHAIN_A, CHAIN_B])
-    account, base_fee = harness.get_account(chain_id, sender), harness.engine.get_base_fee(ROLLUPS[chain_id])
+    sender = rng.choice([ALICE, BOB, CAROL])
+    chain_id = rng.choice([CHAIN_A, CHAIN_B])
+    account = harness.get_account(chain_id, sender)
+    base_fee = harness.engine.get_base_fee(ROLLUPS[chain_id])
     fee = rng.choice([base_fee] * 8 + [3 * base_fee] * 8 + [base_fee - 1, 2**64, 2**96 - 1, 2**96, 2**128, 2**256 - 1])
     fields: dict[str, Any] = {"type": rng.choice([0, 1, 2, 2, 2]), "max_fee_per_gas": fee, "nonce": account.nonce}
     if rng.random() < 0.3:
-        authority, contract = (
-            rng.choice([ALICE, BOB, CAROL]),
-            rng.choice([*CONTRACTS, bytes(20), BOB, bytes(19) + b"\1"]),
-        )
+        authority = rng.choice([ALICE, BOB, CAROL])
+        contract = rng.choice([*CONTRACTS, bytes(20), BOB, bytes(19) + b"\1"])
         nonce = rng.choice(
             [harness.get_account(chain_id, authority).nonce + (authority == sender)] * 3 + [0, 2**64 - 1]
         )
@@ -430,8 +437,10 @@ def test_A31_engine_runs_every_admitted_item_and_ether_is_conserved(seeds: range
     """The engine raises if it refuses a transaction, which would stop every node."""
     reasons: set[str] = set()
     for seed in seeds:
-        rng, harness = Random(seed), make_harness(evm_gas_per_second=10 ** (6 + seed % 2))
-        supply, burned = sum_ether(harness), 0
+        rng = Random(seed)
+        harness = make_harness(evm_gas_per_second=10 ** (6 + seed % 2))
+        supply = sum_ether(harness)
+        burned = 0
         for _ in range(60):
             legs = [make_boundary_transaction(harness, rng) for _ in range(rng.choice([1, 1, 2]))]
             item = (

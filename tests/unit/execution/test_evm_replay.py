@@ -21,14 +21,15 @@ from sequencer.sdk.abi import encode_call
 from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, run_to_end
-from sequencer.vm.evm.replay import Replay, ReplayedChain
+from sequencer.vm.evm.replay import HeightReplay, ReplayedChain
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 from tests.support.core.claims import ClaimsHarness
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 
-PROBE, REVERTER = (0xC0DE).to_bytes(20), (0xDEAD).to_bytes(20)
+PROBE = (0xC0DE).to_bytes(20)
+REVERTER = (0xDEAD).to_bytes(20)
 CONTRACTS = {PROBE: bytes.fromhex("475f55"), REVERTER: bytes.fromhex("5f5ffd")}
 """The probe stores its own balance, so that its gas depends on deposits and on its earlier calls."""
 ROLLUP = ROLLUPS[CHAIN_A]
@@ -39,10 +40,12 @@ def start_chain() -> tuple[ClaimsHarness, EvmHarness]:
     state = make_evm_state(has_public_keys=False)
     for address, code in CONTRACTS.items():
         state.update(list_account_entries(address, code=code))
-    base, entries = add_l1(make_evm_genesis()), tuple(sorted(state.items()))
+    base = add_l1(make_evm_genesis())
+    entries = tuple(sorted(state.items()))
     rollups = tuple(replace(each, state=entries) if each.is_embedded_evm else each for each in base.rollups)
     genesis = replace(base, rollups=rollups)
-    chain, wallet = ClaimsHarness(genesis), EvmHarness(genesis)
+    chain = ClaimsHarness(genesis)
+    wallet = EvmHarness(genesis)
     chain.enter(*(Deposit(L1_SENDER, rollup, ALICE.rjust(32, b"\0"), 10**9) for rollup in ROLLUPS.values()))
     return chain, wallet
 
@@ -75,18 +78,19 @@ def chain() -> ClaimsHarness:
 
 def replay(chain: ClaimsHarness, *rollups: int, **changes: object) -> tuple[list[EvmBlock], list[bool]]:
     """Return the blocks that a replay of the latest height seals, and which of the transactions ran."""
-    parts, has_run = [], []
+    parts = []
+    has_run = []
     for block in (each for each in chain.blocks[-1].evm_blocks if each.rollup in rollups):
-        history, rollup = chain.engine.evm_histories[block.rollup], chain.genesis.get_rollup(block.rollup)
-        state, inputs = history.get(block.header.number - 1), history.get_inputs(block.header.number)
+        history = chain.engine.evm_histories[block.rollup]
+        rollup = chain.genesis.get_rollup(block.rollup)
+        state = history.get(block.header.number - 1)
+        inputs = history.get_inputs(block.header.number)
         assert state is not None
         assert inputs is not None
-        vm, environment = (
-            EvmVM(rollup, chain.genesis.parameters, Engine(), state),
-            Environment.from_header(rollup.chain_id, block.header),
-        )
+        vm = EvmVM(rollup, chain.genesis.parameters, Engine(), state)
+        environment = Environment.from_header(rollup.chain_id, block.header)
         parts.append(ReplayedChain(vm, environment, block.transactions, replace(inputs, **changes)))  # type: ignore[arg-type]
-    run = Replay(parts)
+    run = HeightReplay(parts)
     while run.next_leg is not None:
         has_run.append(run_to_end(run.run_next()) is not None)
     for vm, environment, transactions, _ in parts:
@@ -134,7 +138,8 @@ def test_replay_reproduces_chains_whose_calls_deposits_and_aborts_interleave() -
 
 def test_inputs_count_towards_the_size_of_the_history_and_leave_with_the_parent_state() -> None:
     state = EvmHarness().engine.get_state(ROLLUP)
-    history, large = EvmHistory(state, 0), BlockInputs(messages={BOB: {BOB: (0, bytes(evm_history.MAX_BYTES // 10))}})
+    history = EvmHistory(state, 0)
+    large = BlockInputs(messages={BOB: {BOB: (0, bytes(evm_history.MAX_BYTES // 10))}})
     for height in range(2, 42, 2):
         history.append(state, large, height)
 
@@ -158,7 +163,8 @@ def test_empty_blocks_evict_no_state_and_have_the_states_that_execution_produced
     monkeypatch.setattr(evm_history, "MAX_EMPTY_RUN", 280)
     harness = EvmHarness()
     harness.run(encode_plain(harness.make()))
-    history, roots = harness.engine.evm_histories[ROLLUP], {}
+    history = harness.engine.evm_histories[ROLLUP]
+    roots = {}
     for _ in range(300):
         harness.run(step_ms=2_000)
         roots[history.numbers[-1]] = harness.engine.get_state(ROLLUP).root

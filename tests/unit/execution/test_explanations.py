@@ -42,7 +42,8 @@ def test_dry_run_predicts_an_embedded_failure_without_the_external_verdict() -> 
 
 def test_dry_run_on_an_executor_evaluates_its_external_rollup() -> None:
     chain = ExternalHarness(runs=RUNS)
-    good, bad = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")), chain.bundle(FAILING, nonce_key=1)
+    good = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m"))
+    bad = chain.bundle(FAILING, nonce_key=1)
     results = [chain.engine.dry_run(good), chain.engine.dry_run(bad)]
     assert [result.unevaluated_rollups for result in results] == [(), ()]
     assert results[0].status is Status.COMMIT
@@ -73,7 +74,8 @@ def test_only_an_executor_has_the_details_of_a_certified_no() -> None:
 
 def test_waits_are_reported_before_and_after_the_decision() -> None:
     chain = ExternalHarness()
-    first, second = chain.bundle(write_leg(DELTA, "k")), chain.bundle(write_leg(DELTA, "k"))
+    first = chain.bundle(write_leg(DELTA, "k"))
+    second = chain.bundle(write_leg(DELTA, "k"))
     chain.run(first, second)
     before = chain.engine.get_waits(second.id)
     chain.run(no_verdict(first))
@@ -113,7 +115,8 @@ def test_reading_a_rollup_that_the_node_does_not_execute_raises() -> None:
 
 
 def test_dry_run_during_a_block_uses_the_last_finished_block() -> None:
-    chain, other = ExternalHarness(), ExternalHarness()
+    chain = ExternalHarness()
+    other = ExternalHarness()
     first = [chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")), chain.bundle(write_leg(ALPHA, "n"))]
     for one in (chain, other):
         one.run(first[0])

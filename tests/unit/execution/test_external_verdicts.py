@@ -52,7 +52,8 @@ def test_A8_bundle_has_no_effect_until_its_external_verdict_is_certified() -> No
 def test_A8_embedded_bundle_waits_only_if_it_has_an_undecided_ancestor() -> None:
     chain = ExternalHarness()
     external = chain.bundle(write_leg(GAMMA, "k", value=5), write_leg(DELTA, "m"))
-    embedded, other = chain.bundle(write_leg(GAMMA, "k", value=2, add=True)), chain.bundle(write_leg(GAMMA, "other"))
+    embedded = chain.bundle(write_leg(GAMMA, "k", value=2, add=True))
+    other = chain.bundle(write_leg(GAMMA, "other"))
     block = chain.run(external, embedded, other)
     assert [result.status for result in block.results] == [Status.PENDING, Status.PENDING, Status.COMMIT]
     assert chain.get_pending(embedded).deadline == chain.get_pending(external).deadline == 11
@@ -79,9 +80,11 @@ def test_A8_commitments_do_not_depend_on_which_rollups_a_node_executes() -> None
 
 
 def test_A8_restart_before_every_block_gives_the_same_commitments() -> None:
-    straight, restarted = ExternalHarness(), ExternalHarness()
+    straight = ExternalHarness()
+    restarted = ExternalHarness()
     for chain in (straight, restarted):
-        first, second = chain.bundle(write_leg(DELTA, "k"), write_leg(ALPHA, "k")), chain.bundle(write_leg(DELTA, "k"))
+        first = chain.bundle(write_leg(DELTA, "k"), write_leg(ALPHA, "k"))
+        second = chain.bundle(write_leg(DELTA, "k"))
         third = chain.bundle(write_leg(ALPHA, "k", value=9), deps=(second.id,))
         for items in (
             (first, second),

@@ -51,15 +51,18 @@ def run(chain: ExternalHarness, *legs: Leg, nonce_key: int = 0) -> tuple[str, in
 
 
 def test_A28_new_entries_pay_for_state_and_overwrites_only_for_their_bytes() -> None:
-    chain, leg = make_chain(), make_leg(GAMMA, *(set_key(f"kv/{i:02}", bytes(1_024)) for i in range(62)))
-    first, second = run(chain, leg)[1], run(chain, leg)[1]
+    chain = make_chain()
+    leg = make_leg(GAMMA, *(set_key(f"kv/{i:02}", bytes(1_024)) for i in range(62)))
+    first = run(chain, leg)[1]
+    second = run(chain, leg)[1]
     assert first - second == 100 * 62 * (32 + 5 + 1_024)
     assert second > 62 * 1_024
 
 
 @pytest.mark.parametrize(("to", "nonce_key", "size"), [(UNFUNDED_ACCOUNT, 0, 108), (BOB, 1, NONCE_KEY_BYTES)])
 def test_A28_new_balance_or_nonce_key_is_paid_for_once(to: bytes, nonce_key: int, size: int) -> None:
-    chain, leg = make_chain(), make_leg(ALPHA, transfer(to, 1))
+    chain = make_chain()
+    leg = make_leg(ALPHA, transfer(to, 1))
     assert run(chain, leg, nonce_key=nonce_key)[1] - run(chain, leg, nonce_key=nonce_key)[1] == 100 * size
 
 
@@ -73,7 +76,8 @@ def test_O8_header_check_includes_the_price_of_a_new_nonce_key() -> None:
 
 
 def test_A17_references_and_conditions_cost_more_than_their_bytes() -> None:
-    chain, check = make_chain(), Operation("require_at_least", (OutputReference(0, "amount"),) * 8)
+    chain = make_chain()
+    check = Operation("require_at_least", (OutputReference(0, "amount"),) * 8)
     checks = make_leg(ALPHA, *[check] * 4, conditions=(AtLeast("kv/a", 0),) * 4)
     bundle = chain.bundle(make_leg(ALPHA, transfer(BOB, 1)), checks)
     assert chain.run(bundle).results[0].fee == 1_000 + bundle.size + 4 * 250
@@ -107,7 +111,8 @@ def test_A28_deposit_covers_the_state_fee(leg: Leg) -> None:
 
 
 def test_A28_full_state_refuses_growth_but_allows_transfers_and_deletions() -> None:
-    chain, second = make_chain(room=36), make_leg(GAMMA, set_key("kv/b"))
+    chain = make_chain(room=36)
+    second = make_leg(GAMMA, set_key("kv/b"))
     legs = make_leg(GAMMA, set_key("kv/a")), second, make_leg(ALPHA, transfer(BOB, 1))
     assert [run(chain, leg)[0] for leg in legs] == ["", "STATE_FULL", ""]
     assert [run(chain, leg)[0] for leg in (make_leg(GAMMA, set_key("kv/a", 0)), second)] == ["", ""]

@@ -23,7 +23,8 @@ from tests.support.tools import needs_engine
 pytestmark = needs_engine
 PIN = Pin(1, 1_000, b"\7" * 32, 500)
 COUNTER, FAILING, READER = (bytes([number]) * 20 for number in (0xA1, 0xA2, 0xA3))
-SLOT, COLD_SLOTS = layout.make_storage_key(COUNTER, 0), 300
+SLOT = layout.make_storage_key(COUNTER, 0)
+COLD_SLOTS = 300
 CODES = {
     COUNTER: op("SSTORE", 0, op("ADD", 1, op("SLOAD", 0))),
     FAILING: op("REVERT", 0, op("SLOAD", 0)),
@@ -45,7 +46,9 @@ class ForkHarness(EvmHarness):
 
     def __init__(self, delay: int = 0) -> None:
         super().__init__(make_genesis())
-        self.rollup, self.misses, self._delay = self.genesis.rollups[-1], list[str](), delay
+        self.rollup = self.genesis.rollups[-1]
+        self.misses = list[str]()
+        self._delay = delay
         self.reads = Counter[str]()
         self.upstream = Upstream(self.rollup, self._look_up)
         self.engine = ExecutionEngine(self.genesis, frozenset(), load_node_vms(self.genesis, (), [self.upstream]))
@@ -62,7 +65,8 @@ class ForkHarness(EvmHarness):
     ("last", "counts"), [(COUNTER, [1, 9]), (FAILING, [0, 0]), (READER, [1, 8])], ids=["commit", "abort", "many"]
 )
 def test_A56_result_does_not_depend_on_when_values_arrive(last: bytes, counts: list[int]) -> None:
-    warm, cold = ForkHarness(), ForkHarness(delay=2)
+    warm = ForkHarness()
+    cold = ForkHarness(delay=2)
     for each in (warm, cold):
         legs = (CHAIN_A, COUNTER), (CHAIN_B, COUNTER), (CHAIN_B, last)
         each.run(each.encode_bundle(*(each.make(chain, to=to, gas=800_000) for chain, to in legs)))
@@ -122,7 +126,8 @@ def test_A56_covered_key_has_a_proof_only_once_it_is_written() -> None:
 def test_A56_malformed_pin_and_continuation_are_refused() -> None:
     with pytest.raises(DecodeError, match="pin"):
         make_genesis(b"\1").validate()
-    genesis, commitment = make_genesis(), ForkHarness().engine.commitment
+    genesis = make_genesis()
+    commitment = ForkHarness().engine.commitment
     predecessor = Predecessor(
         commitment,
         (genesis.committee.validators, genesis.committee.validators),

@@ -118,7 +118,8 @@ def test_B4_outsiders_or_altered_entries_cannot_invent_a_deposit() -> None:
 
 
 def test_B4_ranges_are_cut_greedily_and_fit_an_item_of_the_largest_committee() -> None:
-    small, large = ForcedItem(L1_SENDER, b"x"), ForcedItem(L1_SENDER, bytes(4_096))
+    small = ForcedItem(L1_SENDER, b"x")
+    large = ForcedItem(L1_SENDER, bytes(4_096))
     entries = [deposit(1, 1)] * 70 + [small] * 17 + [large] * 11 + [deposit(1, 1)] * 60 + [large] * 2
     ranges = list(inbox.cut_ranges(InboxRange(0, bytes(32), tuple(each.to_bytes() for each in entries))))
     assert [len(inbox_range.entries) for inbox_range in ranges] == [64, 22, 64, 10]

@@ -24,7 +24,8 @@ def get_reserves(chain: ComparedHarness, *rollups: int) -> list[object]:
 
 def test_A24_pending_bundles_share_one_reserve_across_a_restart() -> None:
     chain = ComparedHarness()
-    first, second = make_export(chain, HELD), make_export(chain, HELD, destination=BETA)
+    first = make_export(chain, HELD)
+    second = make_export(chain, HELD, destination=BETA)
     chain.run(first, second)
     chain.restart()
     chain.run(yes_verdict(second), yes_verdict(first))

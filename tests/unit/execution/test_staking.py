@@ -156,7 +156,8 @@ def test_K2_key_that_is_recovered_from_an_arbitrary_signature_is_rejected(chain:
 
 
 def test_K2_rotation_keeps_the_id_unless_the_hosts_change_and_a_retired_key_never_returns(chain: StakingChain) -> None:
-    old, new = KeyNames.of("v0"), KeyNames.of("new")
+    old = KeyNames.of("v0")
+    new = KeyNames.of("new")
     assert chain.set_keys(0, replace(new, consensus="v0")) == "BAD_ROTATION"
     assert chain.set_keys(0, replace(new, hosts=("a", *old.hosts[1:]))) == "BAD_ROTATION"
     assert chain.set_keys(0, replace(old, consensus="second"), address="example.org:9000") == ""
@@ -172,7 +173,8 @@ def test_K2_rotation_keeps_the_id_unless_the_hosts_change_and_a_retired_key_neve
 def test_K3_equivocation_takes_all_stake_and_pays_the_accuser_five_percent(chain: StakingChain, kind: int) -> None:
     chain.run(0, "bond", 3 * UNIT)
     chain.run(0, "unbond", UNIT)
-    balance, offence = chain.get_balance(9), make_offence(GENESIS, "v0", 0, kind)
+    balance = chain.get_balance(9)
+    offence = make_offence(GENESIS, "v0", 0, kind)
     assert chain.accuse(offence) == ""
     assert (chain.get_stake(0), chain.get_balance(9)) == (ledger.Stake(is_slashed=True), balance + 4 * UNIT // 20)
     (record,) = read_slashings(chain.engine.get_system_value, 0, 10)
@@ -203,7 +205,8 @@ def sign_checkpoint(key: str, epoch: int, content: int, l1: L1Config = L1) -> Si
 def test_K3_two_l1_checkpoints_for_one_epoch_are_slashable(chain: StakingChain) -> None:
     offence = make_l1_offence(sign_checkpoint("v0", 1, 2), sign_checkpoint("v0", 1, 1))
     assert chain.accuse(offence) == "WRONG_CHAIN"
-    chain, other = StakingChain(make_staking_genesis(l1=L1)), L1Config(L1.chain_id, b"\x08" * 20)
+    chain = StakingChain(make_staking_genesis(l1=L1))
+    other = L1Config(L1.chain_id, b"\x08" * 20)
     for second, reason in (
         (offence.first, "MALFORMED"),
         (sign_checkpoint("v0", 2, 2), "WRONG_CHAIN"),
@@ -275,7 +278,8 @@ def test_K1_random_operations_conserve_fee_units_and_match_the_specification(see
     rng = random.Random(seed)
     chain = StakingChain(make_staking_genesis((1, 1, 1, 1, 1, 2, 1), jail_min_views=2))
     for _ in range(120):
-        owner, keys = rng.randrange(10), KeyNames.of(f"v{rng.randrange(60)}")
+        owner = rng.randrange(10)
+        keys = KeyNames.of(f"v{rng.randrange(60)}")
         match rng.choice("bbbuukkkeessjja"):
             case "b":
                 chain.run(owner, "bond", rng.choice((1, UNIT, 500 * UNIT)))

@@ -59,7 +59,8 @@ PAYMENT = pay(BOB, 1)
 def test_A27_failed_or_self_payment_costs_only_the_predicted_fee(leg: Leg, code: str) -> None:
     harness = EngineHarness(PRICED_GENESIS)
     bundle = harness.make_bundle(leg)
-    predicted, block = harness.engine.dry_run(bundle), harness.execute(bundle)
+    predicted = harness.engine.dry_run(bundle)
+    block = harness.execute(bundle)
     (result,) = block.results
     assert code in result.reason
     assert result.status is (Status.ABORT if code else Status.COMMIT)
@@ -105,7 +106,8 @@ def test_A27_payment_that_creates_an_account_pays_for_its_state() -> None:
 
     def execute(leg: Leg) -> None:
         bundle = harness.make_bundle(leg)
-        predicted, block = harness.engine.dry_run(bundle), harness.execute(bundle)
+        predicted = harness.engine.dry_run(bundle)
+        block = harness.execute(bundle)
         assert reference.apply(block.header, [harness.check(bundle)]) == block.results
         assert (predicted.reason, predicted.fee) == (block.results[0].reason, block.results[0].fee)
         results.extend(block.results)

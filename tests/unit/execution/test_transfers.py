@@ -62,7 +62,8 @@ def test_A19_send_is_credited_at_the_height_of_its_commit(source: int) -> None:
 
 @pytest.mark.slow
 def test_A19_system_state_is_as_large_after_10_000_deliveries_as_after_ten() -> None:
-    chain, sizes = ExternalHarness(), []
+    chain = ExternalHarness()
+    sizes = []
     for bundles in (1, *[99] * 10, 9):
         chain.run(*(chain.bundle(send(BETA, 10)) for _ in range(bundles)))
         system = dict(chain.engine.get_state(SYSTEM_NAMESPACE).get_entries())
@@ -90,7 +91,8 @@ def test_A19_dead_and_full_destination_delays_no_other_and_is_served_after_a_res
     chain.run(*(chain.bundle(make_leg(DELTA)) for _ in range(8)))
     assert len(chain.run(chain.bundle(send(DELTA, 2))).appended) == 2  # This room is reserved for deliveries.
     assert not chain.run(*(chain.bundle(send(DELTA, 16)) for _ in range(MAX_IN_FLIGHT // 16))).appended
-    unrelated, excess = chain.bundle(send(BETA)), chain.bundle(send(DELTA))
+    unrelated = chain.bundle(send(BETA))
+    excess = chain.bundle(send(DELTA))
     assert [each.reason for each in chain.run(unrelated, excess).results] == ["", "TRANSFERS_FULL", ""]
     assert (chain.get_balance(BETA, BOB), chain.engine.dry_run(excess).reason) == (BALANCE + 1, "TRANSFERS_FULL")
     chain.restart()
@@ -158,7 +160,8 @@ def time_out(pair: NodePair, _: Bundle) -> None:
 @pytest.mark.parametrize("decide", [certify_yes, certify_no, time_out])
 def test_A19_delivery_waits_for_a_pending_bundle_on_the_same_balance(decide: Decide, is_restarted: bool) -> None:
     pair = NodePair()
-    bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
+    bundle = pair.bundle(DELTA, ALPHA)
+    blocker = make_blocker(pair)
     pair.run(bundle, blocker)
     assert pair.get_results() == ["COMMIT", "PENDING", "PENDING"]
     assert pair.executor.get(DELTA, USD_BOB) == BALANCE
@@ -177,7 +180,8 @@ def test_A19_delivery_waits_for_a_pending_bundle_on_the_same_balance(decide: Dec
 
 def test_A19_verdict_on_a_delivery_is_stale() -> None:
     pair = NodePair()
-    bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
+    bundle = pair.bundle(DELTA, ALPHA)
+    blocker = make_blocker(pair)
     pair.run(bundle, blocker)
     pair.run(BundleVerdict(DELTA, get_transfer_id(bundle), Verdict.NO, "X@legs[0].operations[0]", (), EMPTY_ASSUMPTION))
     assert pair.get_results() == ["STALE"]
@@ -197,7 +201,8 @@ def test_A19_delivery_to_a_frozen_rollup_still_commits() -> None:
 
 def test_A19_delayed_delivery_commits_without_verdicts_or_fee() -> None:
     pair = NodePair()
-    bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
+    bundle = pair.bundle(DELTA, ALPHA)
+    blocker = make_blocker(pair)
     pair.run(bundle, blocker)
     certify_yes(pair, blocker)
     decision = pair.validator.blocks[-1].decisions[1]

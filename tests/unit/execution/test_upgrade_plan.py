@@ -9,14 +9,17 @@ import pytest
 from msgspec import msgpack
 
 from sequencer.execution.continuation.export import Export, VerifiedExport, make_export, verify_export
-from sequencer.execution.continuation.genesis import verify_continuation
+from sequencer.execution.continuation.genesis import continue_genesis, verify_continuation
 from sequencer.execution.continuation.plan import UpgradePlan, check_plan, derive_genesis
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.execution.security.uploads import DEPOSITS_KEY, Uploads
 from sequencer.protocol.chain.block import FLAG_CLOSING
+from sequencer.protocol.chain.directory import Listing, RollupRequest, make_listing_key
 from sequencer.protocol.chain.epoch_change import EpochChange
 from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, Genesis
+from sequencer.protocol.chain.kinds import MIN_GAS_PER_SECOND
+from sequencer.protocol.codec import encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, VerificationError
 from sequencer.protocol.items.assets import make_fee_balance_key
@@ -25,6 +28,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import build_tree
 from sequencer.protocol.version import PROTOCOL_VERSION, ProtocolVersionError
 from sequencer.vm.interface import BlockContext
+from tests.support.core import geth_rollup
 from tests.support.core.execution import ALICE, BOB, make_child, sign_certificate
 from tests.support.core.external_rollups import DELTA, EXTERNAL_GENESIS
 
@@ -45,7 +49,7 @@ def halt(engine: ExecutionEngine) -> Export:
     """Close the first epoch with one block, and export it."""
     engine.begin(replace(make_child(engine.header), flags=FLAG_CLOSING), [])
     engine.complete()
-    certificate = sign_certificate(engine.commitment, genesis=engine.genesis)
+    certificate = sign_certificate(engine.commitment, genesis=engine.amended_genesis)
     following = engine.committees.get_committee(engine.header.epoch + 1)
     change = EpochChange(engine.commitment, certificate, following.validators)
     return make_export(engine, certificate, [change], keep_external_states=True)
@@ -56,15 +60,15 @@ def verify(export: Export, genesis: Genesis = GENESIS) -> VerifiedExport:
 
 
 def upgrade(engine: ExecutionEngine, **changes: Any) -> ExecutionEngine:
-    export = verify(halt(engine), engine.genesis)
-    genesis = Genesis.from_bytes(derive_genesis(make_plan(engine.genesis, **changes), export).to_bytes())
+    export = verify(halt(engine), engine.amended_genesis)
+    genesis = Genesis.from_bytes(derive_genesis(make_plan(engine.amended_genesis, **changes), export).to_bytes())
     verify_continuation(genesis, export)
     return ExecutionEngine.restore(genesis, bytes(export.snapshot), genesis.header)
 
 
 def test_U3_two_upgrades_keep_the_validators_and_the_earlier_changes() -> None:
     engine = upgrade(ExecutionEngine(GENESIS), parameters={"fee_base": 7}, state_quotas={"alpha": 9_000})
-    genesis = upgrade(engine).genesis
+    genesis = upgrade(engine).amended_genesis
     assert genesis.committee.validators == genesis.founders.validators == GENESIS.committee.validators
     assert genesis.allowed_accounts == frozenset(FOUNDERS)
     assert (genesis.parameters.fee_base, genesis.get_rollup_by_name("alpha").state_quota) == (7, 9_000)
@@ -81,13 +85,13 @@ def test_U3_plans_change_who_may_validate_and_register() -> None:
         registration_state_bytes=0,
         registration_places=300,
     )
-    assert engine.genesis.allowed_accounts == frozenset((BOB, *FOUNDERS[1:]))
-    assert engine.genesis.registration == replace(
+    assert engine.amended_genesis.allowed_accounts == frozenset((BOB, *FOUNDERS[1:]))
+    assert engine.amended_genesis.registration == replace(
         GENESIS.registration, accounts=(BOB,), call_groups=(1, 2), state_bytes=0, places=300
     )
     engine = upgrade(engine, open_staking=True, open_registration=True)
-    assert (engine.genesis.allowed_accounts, engine.genesis.registration.accounts) == (None, None)
-    closed = upgrade(engine, open_staking=False, open_registration=False).genesis
+    assert (engine.amended_genesis.allowed_accounts, engine.amended_genesis.registration.accounts) == (None, None)
+    closed = upgrade(engine, open_staking=False, open_registration=False).amended_genesis
     assert (closed.allowed_accounts, closed.registration.accounts) == (frozenset(FOUNDERS), ())
 
 
@@ -169,11 +173,33 @@ def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_conti
     earlier = Genesis.from_predecessor_bytes(data)
     assert earlier.to_bytes() == data
     assert make_genesis_states(earlier)[0].root == make_genesis_states(GENESIS)[0].root
-    assert upgrade(ExecutionEngine(earlier)).genesis.network_id == earlier.hash != GENESIS.hash
+    assert upgrade(ExecutionEngine(earlier)).amended_genesis.network_id == earlier.hash != GENESIS.hash
+
+
+def test_U3_plan_for_a_genesis_with_geth_rollups_is_refused_only_under_version_18() -> None:
+    check_plan(make_plan(geth_rollup.GENESIS), geth_rollup.GENESIS)
+    earlier = replace(geth_rollup.GENESIS, protocol_version=18)
+    with pytest.raises(VerificationError, match=r"\(gamma, delta\) cannot switch to the Osaka rules"):
+        check_plan(make_plan(earlier), earlier)
+
+
+def test_U3_geth_rollup_that_registered_under_version_18_stops_an_upgrade_and_a_recovery() -> None:
+    earlier = replace(GENESIS, protocol_version=18)
+    export = verify(halt(ExecutionEngine(earlier)), earlier)
+    request = RollupRequest("team", "geth", (bytes(32),), gas_per_second=MIN_GAS_PER_SECOND)
+    listing_key = make_listing_key(earlier.rollups[-1].id + 1)
+    state = export.system.update({"rollups": 1, listing_key: encode(Listing(request, 5_000))})
+    system, *others = export.snapshot.namespaces
+    export = replace(export, snapshot=replace(export.snapshot, namespaces=(replace(system, state=state), *others)))
+
+    with pytest.raises(VerificationError, match=r"\(team\) cannot switch"):
+        derive_genesis(make_plan(earlier), export)
+    with pytest.raises(VerificationError, match=r"\(team\) cannot switch"):
+        continue_genesis(GENESIS, export)
 
 
 def test_U2_continuation_of_version_18_loses_the_joint_limit_in_both_sets_of_parameters() -> None:
-    continuation = upgrade(ExecutionEngine(GENESIS)).genesis
+    continuation = upgrade(ExecutionEngine(GENESIS)).amended_genesis
     fields = msgpack.decode(continuation.to_bytes())
     fields[0] = 18
     *_, first_parameters, _ = fields[Genesis.__struct_fields__.index("predecessor")]

@@ -49,7 +49,8 @@ async def test_stuck_inbox_is_reported_with_its_current_cause(mock_clock: MockCl
     assert bridge.check_after(30) == {}
     bridge.reader.error = "HTTP 503"
     assert "HTTP 503" in (bridge.check_after(31))["inbox_stuck"]
-    bridge.reader.error, bridge.missing = None, ["val2", "val3"]
+    bridge.reader.error = None
+    bridge.missing = ["val2", "val3"]
     bridge.finalized.inbox_count = bridge.inbox.position.entry_count = 5
     assert "val2, val3" in (bridge.check_after(61))["inbox_stuck"]
     for bridge.inbox.executed_count in range(1, 6):
@@ -63,12 +64,14 @@ async def test_validator_without_an_endpoint_names_the_setting(mock_clock: MockC
 
 async def test_missing_checkpoint_is_reported_before_the_freeze_nears(mock_clock: MockClock) -> None:
     bridge = Bridge(mock_clock)
-    bridge.anchoring, bridge.relayer.problem = Anchoring(1, 0, False), "the fee cap is 50 gwei"
+    bridge.anchoring = Anchoring(1, 0, False)
+    bridge.relayer.problem = "the fee cap is 50 gwei"
     assert bridge.check_after(1_800) == {}
     assert "fee cap" in (bridge.check_after(1_801))["checkpoints_stuck"]
     bridge.reader.freezable_in_seconds = 3 * DAY
     assert set(bridge.check_after(1)) == {"checkpoints_stuck", "freeze_near"}
-    bridge.finalized.anchored_epochs, bridge.reader.freezable_in_seconds = 1, 6 * DAY
+    bridge.finalized.anchored_epochs = 1
+    bridge.reader.freezable_in_seconds = 6 * DAY
     assert bridge.check_after(DAY) == {}
     bridge.anchoring = Anchoring(9, 1, True)
     assert set(bridge.check_after(DAY)) == {"bridge_frozen"}

@@ -49,12 +49,11 @@ def read_progress(store: NodeStore, bundle: Bundle) -> tuple[BundleStatus, objec
 
 
 def test_trace_and_receipt_of_a_late_decision_survive_a_restart(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ExternalHarness()
+    home = make_home(tmp_path)
+    chain = ExternalHarness()
     store = open_store(home)
-    bundle, other = (
-        chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m")),
-        chain.bundle(write_leg(ALPHA, "n"), nonce_key=1),
-    )
+    bundle = chain.bundle(write_leg(ALPHA, "m"), write_leg(DELTA, "m"))
+    other = chain.bundle(write_leg(ALPHA, "n"), nonce_key=1)
     run_stored(chain, store)
     run_stored(chain, store, other, bundle)
     waiting = read_progress(store, bundle)
@@ -84,7 +83,8 @@ def test_trace_and_receipt_of_a_late_decision_survive_a_restart(tmp_path: Path) 
 
 
 def test_receipt_omits_the_position_if_the_node_lacks_the_block_that_ordered_the_bundle(tmp_path: Path) -> None:
-    chain, store = ExternalHarness(), open_store(make_home(tmp_path))
+    chain = ExternalHarness()
+    store = open_store(make_home(tmp_path))
     bundle = chain.bundle(write_leg(DELTA, "m"))
     chain.run(bundle)
     run_stored(chain, store, yes_verdict(bundle))
@@ -98,7 +98,8 @@ def test_receipt_omits_the_position_if_the_node_lacks_the_block_that_ordered_the
 
 
 def test_stale_certificate_is_listed_with_its_rejection_reason(tmp_path: Path) -> None:
-    chain, store = ExternalHarness(), open_store(make_home(tmp_path))
+    chain = ExternalHarness()
+    store = open_store(make_home(tmp_path))
     bundle = chain.bundle(write_leg(DELTA, "m"))
     run_stored(chain, store, bundle)
     run_stored(chain, store, no_verdict(bundle), yes_verdict(bundle))
@@ -109,7 +110,8 @@ def test_stale_certificate_is_listed_with_its_rejection_reason(tmp_path: Path) -
 
 
 def test_executor_certificate_has_no_receipt(tmp_path: Path) -> None:
-    chain, store = ExternalHarness(), open_store(make_home(tmp_path))
+    chain = ExternalHarness()
+    store = open_store(make_home(tmp_path))
     bundle = chain.bundle(write_leg(DELTA, "m"))
     run_stored(chain, store, bundle)
     run_stored(chain, store, yes_verdict(bundle))
@@ -125,7 +127,8 @@ def test_unknown_bundle_has_no_trace(tmp_path: Path) -> None:
 
 
 def test_trace_finds_the_bundle_when_its_batch_header_misstates_the_item_count(tmp_path: Path) -> None:
-    chain, store = ExternalHarness(), open_store(make_home(tmp_path))
+    chain = ExternalHarness()
+    store = open_store(make_home(tmp_path))
     bundle = chain.bundle(write_leg(ALPHA, "m"))
     run_stored(chain, store, bundle, count_error=-1)
     trace = read_bundle_trace(store.reader, EXTERNAL_GENESIS, bundle.id)

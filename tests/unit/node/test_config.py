@@ -10,14 +10,15 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p.addresses import HostPort
+from p2p.addresses import HostPort, compute_peer_id
 from sequencer.cli.main import main
 from sequencer.node.home.config import NodeConfig, Role
 from sequencer.node.home.config_file import ConfigError, parse_config, render_config
 from sequencer.node.home.home import HomeError, change_setting, read_config, read_home
 from sequencer.node.node import run_node
 from sequencer.node.stop_record import unwrap_exception_group
-from tests.support.node_cluster import NodeCluster
+from tests.support.homes import Homes
+from tests.support.node_calls import send_transfer
 
 
 @pytest.fixture
@@ -46,8 +47,8 @@ def test_generated_file_round_trips_and_documents_every_setting(role: Role) -> N
         (b'rpc.listen = "127.0.0.1:82"\np2p.listen = "[::]:80"', "rpc.listen:"),
         (b'p2p.listen = "a:65534"', "p2p.listen:"),
         (b'p2p.advertise = "0.0.0.0:1"', "p2p.advertise:"),
-        (b'p2p.peers.b = "b:0"', "p2p.peers.b:"),
-        (b'p2p.peers.a = "a:1"', "p2p.peers.a:"),
+        (b'p2p.peers.b = "b"', "p2p.peers.b:"),
+        (b'p2p.peers.z = "a:1"', "p2p.peers.z:"),
         (b'p2p.peers = ["b=b:1"]', "p2p.peers:"),
         (b'p2p.allowed_peer_ids = ["b"]', "p2p.allowed_peer_ids:"),
         (b'p2p.gossip = "no"', "p2p.gossip:"),
@@ -102,11 +103,11 @@ def test_named_pipe_is_rejected_without_blocking(home: Path) -> None:
 def test_set_changes_only_its_value_and_refuses_invalid_ones(home: Path) -> None:
     path = home / "config.toml"
     path.write_text(before := "# Mine.\n" + path.read_text())
-    assert main(["node", "config", "set", "--home", str(home), "p2p.peers.b", "[::1]:7"]) == 0
+    assert main(["node", "config", "set", "--home", str(home), "p2p.advertise", "[::1]:7"]) == 0
     for setting in ("storage.retain_heights", "name.x", "x.y.z", "", "p2p"):
         assert main(["node", "config", "set", "--home", str(home), setting, "-1"]) == 2
-    assert path.read_text() == before.replace("b.test:21000", "[::1]:7")
-    assert read_config(home)[0].p2p.peers == {"b": HostPort("::1", 7)}
+    assert path.read_text() == before.replace("a.test:21000", "[::1]:7")
+    assert read_config(home)[0].p2p.advertise == HostPort("::1", 7)
 
 
 def test_set_changes_several_settings_together_or_none_of_them(home: Path) -> None:
@@ -141,15 +142,26 @@ async def test_node_restarts_in_a_relative_linked_home_with_an_unusual_name(
     name = "file:a b?c#d%41[é]*"
     await trio.Path("x" * 250).mkdir()
     await trio.Path(name).symlink_to("x" * 250)
-    cluster = NodeCluster(Path(name), nursery, ("val0",))
+    homes = Homes(Path(name), nursery, ("val0",))
     for _ in range(2):
-        await cluster.start()
-        await cluster.transfer("val0", 1)
-        await cluster.kill()
+        await homes.start()
+        await send_transfer(homes, "val0", 1)
+        await homes.kill()
     assert len(list(await trio.Path().iterdir())) == 2
 
 
 async def test_path_too_long_for_the_index_is_refused(tmp_path: Path, nursery: trio.Nursery) -> None:
     with pytest.raises(HomeError) as caught:
-        NodeCluster(tmp_path / ("x" * 250) / ("y" * 250), nursery, ("val0",))
+        Homes(tmp_path / ("x" * 250) / ("y" * 250), nursery, ("val0",))
     assert caught.value.reason == "path_too_long"
+
+
+def test_peer_tables_of_release_0_3_are_read_and_then_converted_by_the_next_change(home: Path) -> None:
+    expected = (*read_config(home)[0].p2p.peers, f"/ip6/::1/tcp/7/p2p/{compute_peer_id(bytes(32))}")
+    tables = f'[p2p.peers]\nb = "b.test:21000"\n[p2p.seeds]\n{compute_peer_id(bytes(32))} = "[::1]:7"\n'
+    path = home / "config.toml"
+    path.write_text(f'name = "a"\n[p2p]\ngossip = true\n{tables}[p2p.limits]\nmax_peers = 3\n')
+    assert read_config(home)[0].p2p.peers == expected
+    assert main(["node", "config", "set", "--home", str(home), "log.level", "debug"]) == 0
+    assert "[p2p.seeds]" not in path.read_text()
+    assert read_config(home)[0].p2p.peers == expected

@@ -40,7 +40,7 @@ from sequencer.protocol.host.events import (
     SnapshotInstalled,
     TimerFired,
 )
-from sequencer.protocol.host.execution_api import SealBlock
+from sequencer.protocol.host.execution_api import ClientBlock, CommitBlock
 from sequencer.protocol.host.peer_messages import SyncRequest
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.host.stored_data import StoredBlocks
@@ -56,7 +56,8 @@ def make_persist(view: int) -> PersistVote:
 
 
 async def test_D2_send_after_a_persist_waits_for_the_write(nursery: trio.Nursery) -> None:
-    store, sink = GatedStore(), RecordingSink()
+    store = GatedStore()
+    sink = RecordingSink()
     store.gate.clear()
     core = ScriptedCore(first=[make_send(1), make_persist(1), make_send(2)])
     nursery.start_soon(make_driver(core, store, sink).run)
@@ -69,10 +70,11 @@ async def test_D2_send_after_a_persist_waits_for_the_write(nursery: trio.Nursery
 
 
 async def test_A37_client_seals_a_block_only_after_the_preceding_writes(nursery: trio.Nursery) -> None:
-    store, call = GatedStore(), SealBlock(bytes(32), 1, b"", (), False)
+    store = GatedStore()
+    call = CommitBlock(ClientBlock(1, bytes(32), 1, b"", ()))
     store.gate.clear()
     driver = make_driver(ScriptedCore(first=[make_persist(1), CallExecutionClient(call)]), store, RecordingSink())
-    driver.call_geth = client = Mock()
+    driver.call_client = client = Mock()
     nursery.start_soon(driver.run)
 
     await wait_until(lambda: store.entered)
@@ -85,7 +87,8 @@ async def test_A37_client_seals_a_block_only_after_the_preceding_writes(nursery:
 async def test_R2_snapshot_is_announced_only_when_the_replica_has_its_state(nursery: trio.Nursery) -> None:
     """Otherwise a client would see the snapshot's height, and then read a state from before it."""
     manifest = make_peer_manifest(ChainBuilder().grow()[0].header, make_commitment_certificate(2))
-    core, sink = ScriptedCore(lambda event: [make_send(1)], [InstallSnapshot(manifest, STATE)]), RecordingSink()
+    core = ScriptedCore(lambda event: [make_send(1)], [InstallSnapshot(manifest, STATE)])
+    sink = RecordingSink()
     nursery.start_soon(make_driver(core, GatedStore(), sink).run)
 
     with trio.fail_after(60):
@@ -97,7 +100,8 @@ async def test_R2_snapshot_is_announced_only_when_the_replica_has_its_state(nurs
 
 
 async def test_effects_submitted_during_a_write_form_one_group_in_order(nursery: trio.Nursery) -> None:
-    store, sink = GatedStore(), RecordingSink()
+    store = GatedStore()
+    sink = RecordingSink()
     store.gate.clear()
 
     def script(event: Event) -> list[Effect]:
@@ -122,7 +126,8 @@ async def test_effects_submitted_during_a_write_form_one_group_in_order(nursery:
 
 
 async def test_D2_failed_write_stops_the_driver_without_sending_later_effects() -> None:
-    store, sink = GatedStore(), RecordingSink()
+    store = GatedStore()
+    sink = RecordingSink()
     store.failure = StoreError("cannot sync: Input/output error")
     core = ScriptedCore(first=[make_send(1), make_persist(1), make_send(2)])
 

@@ -8,19 +8,20 @@ import trio
 from trio.testing import MockClock
 
 from sequencer.node.executor.execution_client import PROBE_SECONDS, ExecutionClient
-from sequencer.node.executor.geth import Geth
 from sequencer.protocol.host.events import ExecutionClientResponded
-from sequencer.protocol.host.execution_api import OpenGeth
+from sequencer.protocol.host.execution_api import OpenClient
 
 
 async def test_A37_client_is_not_probed_before_its_rollup_starts(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
-    log, responses = Mock(), list[ExecutionClientResponded]()
-    client = ExecutionClient(Geth(30_000_000), 1, Mock(), AsyncMock(), AsyncMock(), log)
+    log = Mock()
+    responses = list[ExecutionClientResponded]()
+    fail = AsyncMock(side_effect=OSError)
+    client = ExecutionClient(Mock(open=fail, read_head=fail), Mock(), {}, log)
     nursery.start_soon(client.run, responses.append)
     await trio.sleep(10 * PROBE_SECONDS)
     assert (len(responses), log.warning.call_count) == (0, 0)
-    client.submit(OpenGeth())
+    client.submit(OpenClient())
     await trio.sleep(1.5 * PROBE_SECONDS)
-    assert [each.call for each in responses] == [OpenGeth(), None]
+    assert [each.call for each in responses] == [OpenClient(), None]

@@ -35,8 +35,11 @@ def test_validator_is_refused_under_a_hard_limit_of_256(monkeypatch: pytest.Monk
 async def test_failed_accept_is_counted_and_retried_without_a_traceback(
     autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
-    full, stream = OSError(errno.EMFILE, "full"), MagicMock()
-    listener, handler, on_failure = AsyncMock(), AsyncMock(), Mock()
+    full = OSError(errno.EMFILE, "full")
+    stream = MagicMock()
+    listener = AsyncMock()
+    handler = AsyncMock()
+    on_failure = Mock()
     listener.accept.side_effect = [full, stream, *[full] * 100]
     with trio.move_on_after(1):
         await serve_listeners(handler, [listener], on_failure)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from p2p.network import LocalHost, NetworkConfig
+from p2p.libp2p_network import Libp2pNetwork
 from sequencer.node.peers.follower_server import (
     ALLOWED_PEER_WEIGHT,
     MAX_REQUESTS,
@@ -38,8 +39,8 @@ from sequencer.protocol.parameters import MAX_BATCH_PAYLOAD_BYTES
 from sequencer.protocol.results.executed import NamespaceList
 from sequencer.protocol.signing import SignatureKind
 from sequencer.replica.sync.recent_chain import MAX_DEFERRAL_MS, MAX_DEFERRED_BLOCKS
-from tests.support.memory_network import MemoryHub, MemoryNetwork
 from tests.support.node_fakes import FakeProgress, GatedStore
+from tests.support.p2p_cluster import make_config
 from tests.support.store import (
     ChainBuilder,
     make_batch,
@@ -51,19 +52,21 @@ from tests.support.store import (
 )
 from tests.support.waiting import wait_until
 
-HOST = LocalHost(bytes(32), "/memory")
 
-
-class RecordingNetwork(MemoryNetwork):
+class RecordingNetwork(Libp2pNetwork):
     """Records the messages that are sent to followers."""
 
     def __init__(self) -> None:
-        super().__init__(MemoryHub(), NetworkConfig("val0", bytes(8), HOST, HOST, HOST, ()))
+        super().__init__(make_config(0, 1, {}))
+        self.strikes: Counter[str] = Counter()
         self.sent: list[tuple[str, PeerMessage]] = []
         self.rejected = 0
         self.is_up = True
         self.stalled = ""
         """The name of a follower whose send queue is always full."""
+
+    def report_misbehaviour(self, name: str) -> None:
+        self.strikes[name] += 1
 
     def send(self, name: str, stream: str, payload: bytes) -> bool:
         assert stream == "open"
@@ -78,7 +81,9 @@ class ServerHarness:
     """A running follower server with a fake store and chain height."""
 
     def __init__(self, nursery: trio.Nursery, height: int, allowed: frozenset[str] = frozenset()) -> None:
-        self.network, self.store, self.progress = RecordingNetwork(), GatedStore(), FakeProgress(height)
+        self.network = RecordingNetwork()
+        self.store = GatedStore()
+        self.progress = FakeProgress(height)
         self.followers = FollowerServer(self.network, self.store, allowed=allowed)
         self.chain = ChainBuilder()
         nursery.start_soon(self.followers.run, self.progress)
@@ -326,7 +331,8 @@ async def test_disconnect_during_a_response_leaves_no_state(
 
 
 async def test_evidence_is_sent_once_per_connection_and_oversized_evidence_is_skipped(nursery: trio.Nursery) -> None:
-    network, store = RecordingNetwork(), GatedStore()
+    network = RecordingNetwork()
+    store = GatedStore()
     evidence = [*(make_equivocation(view) for view in range(5)), make_large_evidence()]
     followers = FollowerServer(network, store, lambda: evidence)
     nursery.start_soon(followers.run, FakeProgress(7))
@@ -346,7 +352,8 @@ async def test_evidence_is_sent_once_per_connection_and_oversized_evidence_is_sk
 
 
 async def test_evidence_is_not_marked_as_sent_when_the_response_fails(nursery: trio.Nursery) -> None:
-    network, store = RecordingNetwork(), GatedStore()
+    network = RecordingNetwork()
+    store = GatedStore()
     followers = FollowerServer(network, store, lambda: (make_equivocation(1),))
     nursery.start_soon(followers.run, FakeProgress(1))
     network.is_up = False

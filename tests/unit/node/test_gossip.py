@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 import trio
 import trio.testing
 
 from p2p.gossip_topic import GossipLimiter
-from p2p.network import LocalHost, NetworkConfig
+from p2p.libp2p_network import Libp2pNetwork
 from p2p.protocols import MAX_GOSSIP_BYTES, TopicName
 from sequencer.node.peers.gossip import (
     MAX_WAITING_BYTES,
@@ -24,18 +25,16 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
-from tests.support.memory_network import MemoryHub, MemoryNetwork
+from tests.support.p2p_cluster import make_config
 
 TIME = bytes(8)
 
 
-class Sink(MemoryNetwork):
+class Sink(Libp2pNetwork):
     """Records published messages."""
 
     def __init__(self) -> None:
-        hub = MemoryHub()
-        host = LocalHost(bytes(32), "/memory")
-        super().__init__(hub, NetworkConfig("sink", bytes(8), host, None, None, ()))
+        super().__init__(make_config(0, 1, {}))
         self.published: list[bytes] = []
         self.times: list[float] = []
         self.is_open = True
@@ -67,16 +66,17 @@ async def test_items_queued_together_share_a_message(autojump_clock: trio.testin
 
     assert [decode_gossip_message(data) for data in sink.published] == [items]
     assert gossip.counters["gossip_items_published"] == 100
+    assert gossip.get_queue_sizes() == {"gossip_items": 0, "gossip_items_bytes": 0}
 
 
 async def test_retransmission_with_a_later_timestamp_is_a_different_message(
-    autojump_clock: trio.testing.MockClock,
+    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Gossip deduplicates by content and would drop an identical message."""
     sink = Sink()
-    now = iter((1, 1, 2))
-    gossip = GossipBatcher(sink, get_time=lambda: next(now))
-    for _ in range(3):
+    gossip = GossipBatcher(sink)
+    for now_ms in (1_000, 1_900, 2_000):
+        monkeypatch.setattr("time.time_ns", Mock(return_value=now_ms * 1_000_000))
         gossip.publish([b"item"])
         await drain(gossip)
     assert sink.published[0] == sink.published[1] != sink.published[2]
@@ -143,7 +143,8 @@ async def test_only_wanted_items_are_checked_and_the_first_invalid_one_ends_the_
 
 
 async def test_O7_item_of_the_maximum_size_is_gossiped(autojump_clock: trio.testing.MockClock) -> None:
-    sink, items = Sink(), (bytes(MAX_ITEM_BYTES),)
+    sink = Sink()
+    items = (bytes(MAX_ITEM_BYTES),)
     gossip = GossipBatcher(sink)
     gossip.publish(items)
     await drain(gossip)

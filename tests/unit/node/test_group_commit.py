@@ -27,7 +27,8 @@ BATCHES = [PersistBatch(make_batch(lane, 1)) for lane in range(2)]
 
 
 async def test_D2_small_batches_share_one_write_that_precedes_the_next_message(nursery: trio.Nursery) -> None:
-    store, released = GatedStore(), list[Effect]()
+    store = GatedStore()
+    released = list[Effect]()
     commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
     for batch in BATCHES:
         commit.submit([batch])
@@ -95,13 +96,15 @@ class TimedStore(GatedStore):
 async def test_event_loop_writes_small_groups_only_while_the_disk_is_fast(
     nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store, released = TimedStore(), list[Effect]()
+    store = TimedStore()
+    released = list[Effect]()
     monkeypatch.setattr(group_commit, "time", SimpleNamespace(perf_counter=lambda: store.now))
     commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
     nursery.start_soon(commit.run)
 
     async def write(count: int, seconds: float, batch: PersistBatch = BATCHES[0]) -> list[bool]:
-        store.seconds, store.is_inline = seconds, []
+        store.seconds = seconds
+        store.is_inline = []
         for _ in range(count):
             released.clear()
             commit.submit([batch, make_send(1)])
@@ -122,7 +125,8 @@ async def test_D2_failed_write_on_the_event_loop_releases_nothing_and_is_raised_
     def fail(effects: Sequence[StoreEffect]) -> None:
         raise StoreError("the disk is full")
 
-    store, released = GatedStore(), list[Effect]()
+    store = GatedStore()
+    released = list[Effect]()
     monkeypatch.setattr(store, "perform", fail)
     commit = GroupCommit(store, released.append, CollectorRegistry(), nullcontext)
     commit._recent_seconds.extend([0] * RECENT_WRITES)

@@ -47,7 +47,7 @@ EXECUTOR = ExecutorStatus(rollup=1, index=0, resolved_height=0, is_suspended=Fal
         ({"key_mismatch": "encryption.pem does not match"}, {"wrong_key"}),
         ({"role": "executor", "executor": replace(EXECUTOR, is_frozen=True)}, {"frozen"}),
         ({"role": "executor", "executor": replace(EXECUTOR, dispute="a false NO")}, {"alarm"}),
-        ({"executor": replace(EXECUTOR, geth_error="down")}, {"geth_unavailable"}),
+        ({"executor": replace(EXECUTOR, client_error="down")}, {"client_unavailable"}),
         ({"executor": replace(EXECUTOR, watcher_error="unfunded")}, {"not_watching"}),
         ({"is_halted": True}, {"certificates_lagging"}),
         ({"certified_height": 2}, {"certificates_lagging"}),
@@ -92,7 +92,7 @@ async def test_problem_is_reported_and_logged_until_the_node_recovers(
         ("stalled no_peers", 9, False),
         ("starting", 9, False),
         ("not_signing", 9, False),
-        ("geth_unavailable", 9, False),
+        ("client_unavailable", 9, False),
     ],
 )
 def test_node_is_ready_unless_it_has_a_problem_of_its_own(problems: str, height: int, expected: bool) -> None:
@@ -130,7 +130,9 @@ async def test_clock_skew_is_logged_once_per_episode_and_block_time_ahead_is_a_w
 
 async def test_filling_state_is_logged_once_per_threshold(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
     state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
-    usages, log, counts = {"data": StateUsage(0, 0)}, Mock(), []
+    usages = {"data": StateUsage(0, 0)}
+    log = Mock()
+    counts = []
     monitor = HealthMonitor(
         GENESIS, lambda: MEMBERSHIP, 10, lambda: (state, 0), log, (), lambda: find_state_warnings(usages)
     )
@@ -141,3 +143,19 @@ async def test_filling_state_is_logged_once_per_threshold(nursery: trio.Nursery,
         counts.append(log.warning.call_count)
     assert counts == [0, 1, 1, 2, 2]
     assert "--param system_state_quota=BYTES" in monitor.get_warnings()["state_full:system"]
+
+
+async def test_validator_without_mesh_connections_lacks_a_quorum_and_says_why() -> None:
+    state: Any = SimpleNamespace(**HEALTHY, **dict.fromkeys(HEIGHTS, 0))
+    monitor = HealthMonitor(
+        genesis=GENESIS,
+        get_membership=lambda: MEMBERSHIP,
+        max_lag_seconds=10,
+        observe=lambda: (state, 0),
+        log=Mock(),
+        is_in_mesh=lambda peer: peer == 1,
+        get_dial_errors=lambda: {"val2": "timed out"},
+    )
+    assert (
+        monitor.get_problems()["no_quorum"] == "only 2 of 4 validators are reachable; cannot connect to val2: timed out"
+    )

@@ -53,7 +53,8 @@ def test_malformed_file_is_reported_with_its_name(home: Home, file: str, text: s
 
 
 def test_passphrase_encrypts_every_key(home: Home, tmp_path: Path) -> None:
-    keys, path = replace(home.keys, executor=bytes(32)), tmp_path / "encrypted"
+    keys = replace(home.keys, executor=bytes(32))
+    path = tmp_path / "encrypted"
     write_home(path, home.config, keys, home.genesis, passphrase=b"secret")
     assert ["ENCRYPTED" in file.read_text() for file in (path / "keys").iterdir()] == [True] * 7
     assert read_home(path, b"secret").keys == keys

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from p2p.addresses import HostPort
+from p2p.address_book import PeerRecord
+from p2p.addresses import HostPort, Scope, format_peer_address
 from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.home import Home
 from sequencer.node.home.peer_directory import FIRST_SEED_ID, PeerDirectory
@@ -25,9 +26,11 @@ def make_directory(config: P2pConfig) -> PeerDirectory:
 
 
 def test_E6_member_joins_the_mesh_with_the_old_and_the_new_hosts_of_a_moved_validator() -> None:
-    peers = make_directory(P2pConfig(peers={"val1": SETTING})).select_peers((OWN, OTHER, LATER))
+    peers = make_directory(P2pConfig(peers=(format_peer_address(OTHER.open, SETTING),))).select_peers(
+        (OWN, OTHER, LATER)
+    )
     assert {peer: (each.name, each.hosts["data"].address) for peer, each in peers.items()} == {
-        1: ("val1", "/ip4/10.0.0.1/tcp/203"),
+        1: ("val1", "/ip4/10.0.0.1/tcp/201"),
         2: ("val1#2", "/dns/later.example.org/tcp/101"),
     }
 
@@ -39,14 +42,25 @@ def test_E6_node_outside_the_membership_dials_only_the_open_hosts_that_it_can_lo
     ]
 
 
-def test_seed_is_a_peer_of_its_own_unless_it_overrides_the_address_of_a_validator() -> None:
-    directory = make_directory(P2pConfig(seeds={LATER.open: SETTING}))
+def test_seed_is_a_peer_of_its_own_unless_it_is_a_validator() -> None:
+    directory = make_directory(P2pConfig(peers=(format_peer_address(LATER.open, SETTING),)))
     assert list(directory.select_peers((OWN,))) == [FIRST_SEED_ID]
     ((peer, remote),) = directory.select_peers((OWN, LATER)).items()
     assert (peer, [host.address for host in remote.hosts.values()]) == (
         2,
         [f"/ip4/10.0.0.1/tcp/{port}" for port in (200, 201, 202)],
     )
+
+
+def test_listed_advertised_and_registered_addresses_are_all_tried() -> None:
+    directory = make_directory(P2pConfig(peers=(format_peer_address(LATER.open, SETTING),)))
+    directory.book.add(PeerRecord(LATER.open, 1, "/dns/moved.example.org/tcp/302", b""), "", Scope.PUBLIC)
+    votes = directory.select_peers((OWN, LATER))[2].hosts["votes"]
+    assert [(host.address, host.scope) for host in (votes, *votes.alternatives)] == [
+        ("/ip4/10.0.0.1/tcp/200", Scope.LOCAL),
+        ("/dns/moved.example.org/tcp/300", Scope.PUBLIC),
+        ("/dns/later.example.org/tcp/100", Scope.LOCAL),
+    ]
 
 
 @pytest.mark.parametrize("address", ["", "host", "a:0", "a:65535", "a:99999", "0.0.0.0:1", "[:]:1", "a" * 99 + ":1"])

@@ -22,8 +22,10 @@ def test_walk_includes_the_head_however_large_it_is() -> None:
 
 
 def test_walk_omits_the_blocks_that_a_revert_discarded() -> None:
-    recent, base = RecentBlocks(), seal(bytes(32), 1)
-    discarded, replacement = seal(base.hash, 2), seal(base.hash, 2, timestamp=1)
+    recent = RecentBlocks()
+    base = seal(bytes(32), 1)
+    discarded = seal(base.hash, 2)
+    replacement = seal(base.hash, 2, timestamp=1)
     history = base, discarded, seal(discarded.hash, 3), replacement
     for block, sealed in zip(ChainBuilder().grow(4), history, strict=True):
         recent.add_block(replace(make_executed(block), evm_blocks=(sealed,)))

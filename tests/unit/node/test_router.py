@@ -4,21 +4,18 @@ from __future__ import annotations
 
 from collections import Counter
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 import trio
 from structlog import wrap_logger
 from structlog.testing import LogCapture
-from trio.testing import wait_all_tasks_blocked
 
-from p2p.addresses import HostPort
-from p2p.network import (
-    GossipArrived,
-    MessageArrived,
-    ValidationResult,
-)
+from p2p.addresses import HostPort, compute_peer_id, format_peer_address
+from p2p.libp2p_network import Libp2pNetwork
+from p2p.network import GossipArrived, MessageArrived, ValidationResult
 from sequencer.node.home.config import NodeConfig, P2pConfig
-from sequencer.node.home.home import Home, NodeKeys
+from sequencer.node.home.home import Home, NodeKeys, get_validator_hosts
 from sequencer.node.home.identity import make_network_config
 from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
@@ -47,7 +44,7 @@ from sequencer.protocol.host.peer_messages import (
     Have,
     Hello,
     Rate,
-    Stream,
+    StreamKind,
     SyncRequest,
     SyncResponse,
     decode_message,
@@ -56,11 +53,15 @@ from sequencer.protocol.host.peer_messages import (
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.event_log import EventLog
-from tests.support.memory_network import MemoryHub
 from tests.support.node_fakes import GatedStore
-from tests.support.waiting import wait_until
+from tests.support.waiting import pass_virtual_time, wait_until
 from tests.unit.node.test_verdict_gossip import EXTERNAL_GENESIS, VOTES, pack
 
+pytestmark = pytest.mark.usefixtures("world")
+
+ADDRESSES = {"val0": HostPort("127.0.0.1", 21_000), "val1": HostPort("127.0.0.1", 21_010)}
+DELIVERY_SECONDS = 0.1
+"""Everything that has been sent arrives within this much virtual time."""
 MESSAGE = GetBlockHeaders(bytes(32), 3)
 NETWORK = generate_network(DevnetConfig(2, "alpha", 7))
 VALIDATORS = NETWORK.genesis.committee.validators
@@ -75,14 +76,15 @@ class RouterHarness:
     """The router of val0, connected to a network endpoint for val1 that the test drives."""
 
     def __init__(self, genesis: Genesis, *, is_validator: bool = True) -> None:
-        hub, homes = MemoryHub(), [make_home(genesis, keys) for keys in NETWORK.keys]
+        homes = [make_home(genesis, keys) for keys in NETWORK.keys]
         if not is_validator:
             homes[0] = make_home(genesis, NodeKeys((), None, None, bytes(32)))
-        self.own, self.other = (hub.create(make_network_config(home, VALIDATORS)) for home in homes)
+        self.own, self.other = (Libp2pNetwork(make_network_config(home, VALIDATORS)) for home in homes)
         self.event_queue = EventQueue()
         self.is_worth_gossiping = True
         self.other_events = EventLog()
-        self.log, self.wire_log = LogCapture(), LogCapture()
+        self.log = LogCapture()
+        self.wire_log = LogCapture()
         self.store = GatedStore()
         self.followers = FollowerServer(self.own, self.store)
         self.router = MessageRouter(
@@ -107,11 +109,18 @@ class RouterHarness:
         await nursery.start(self.other.run, self.other_events)
         await wait_until(lambda: self.event_queue)
         assert self.event_queue.pop() == PeerConnected(1)
+        await pass_virtual_time(DELIVERY_SECONDS)
 
 
 def make_home(genesis: Genesis, keys: NodeKeys) -> Home:
     name = f"val{NETWORK.keys.index(keys)}" if keys.is_validator else "full"
-    return Home(Path(), NodeConfig(name, P2pConfig(peers={"val1": HostPort("localhost", 1)})), keys, genesis, None)
+    peers = tuple(
+        format_peer_address(founder.open, get_validator_hosts(ADDRESSES[founder.name])["open"])
+        for founder in NETWORK.genesis.validators
+        if founder.name in ADDRESSES and (keys.is_validator or founder.name == "val1")
+    )
+    p2p = P2pConfig(listen=ADDRESSES.get(name, HostPort("127.0.0.1", 0)), peers=peers)
+    return Home(Path(), NodeConfig(name, p2p), keys, genesis, None)
 
 
 async def test_G4_message_is_decoded_and_attributed_to_the_authenticated_sender(
@@ -133,7 +142,7 @@ async def test_queue_full_of_batches_pauses_only_the_data_stream(nursery: trio.N
     harness.event_queue.put_nowait(batch)
     harness.other.send("val0", "data", encode_message(SyncRequest(1, 2)))
     harness.other.send("val0", "votes", encode_message(MESSAGE))
-    await wait_all_tasks_blocked()
+    await pass_virtual_time(DELIVERY_SECONDS)
     assert list(iter(harness.event_queue.pop, None)) == [MessageReceived(1, MESSAGE), batch]
     await wait_until(lambda: harness.event_queue)
     assert harness.event_queue.pop() == MessageReceived(1, SyncRequest(1, 2))
@@ -150,7 +159,7 @@ async def test_message_type_selects_the_stream(nursery: trio.Nursery, genesis: G
         event = await harness.other_events.pop()
         stream = getattr(event, "stream", None)
         if stream is not None:
-            arrived[stream] = decode_message(event.payload, Stream(stream))  # type: ignore[union-attr]  # has a stream
+            arrived[stream] = decode_message(event.payload, StreamKind(stream))  # type: ignore[union-attr]  # has a stream
         if len(arrived) == 2:
             break
     assert arrived == {"votes": MESSAGE, "data": SyncRequest(1, 2)}
@@ -282,7 +291,8 @@ async def test_message_on_the_wrong_stream_bans_its_sender(nursery: trio.Nursery
 async def test_gossip_is_accepted_and_delivered_only_if_it_has_a_wanted_valid_bundle(
     nursery: trio.Nursery, genesis: Genesis
 ) -> None:
-    harness, account = RouterHarness(genesis), Account(bytes(32))
+    harness = RouterHarness(genesis)
+    account = Account(bytes(32))
     await harness.start(nursery)
     builder = BundleBuilder(genesis).add_leg("alpha", account, [operation("set", "kv/a", 1)])
     signed = sign_bundle(builder.build(account, 0, 1), (account,))
@@ -322,9 +332,9 @@ async def test_G4_full_node_sends_only_requests(nursery: trio.Nursery, genesis: 
     await harness.start(nursery)
     for message in (MESSAGE, SyncResponse((), None), SyncRequest(1, 2)):
         harness.router.send(1, message)
-    await wait_all_tasks_blocked()
+    await pass_virtual_time(DELIVERY_SECONDS)
     assert harness.other_events.log[1:] == [
-        MessageArrived(harness.own.peer_id, "open", encode_message(SyncRequest(1, 2)))
+        MessageArrived(compute_peer_id(bytes(32)), "open", encode_message(SyncRequest(1, 2)))
     ]
     nursery.cancel_scope.cancel()
 
@@ -334,9 +344,10 @@ async def test_non_request_from_a_follower_earns_a_strike_without_being_decoded(
 ) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
-    for payload in (encode_message(MESSAGE), encode_message(SyncResponse((), None)), b"no message"):
-        harness.router.on_event(MessageArrived("untrusted", "open", payload))
-    assert harness.own.strikes == {"untrusted": 3}
+    with patch.object(harness.own, "report_misbehaviour") as report:
+        for payload in (encode_message(MESSAGE), encode_message(SyncResponse((), None)), b"no message"):
+            harness.router.on_event(MessageArrived("untrusted", "open", payload))
+    assert [call.args for call in report.call_args_list] == [("untrusted",)] * 3
     assert harness.router.counters == {}
     nursery.cancel_scope.cancel()
 
@@ -352,7 +363,8 @@ async def test_only_an_executors_first_vote_on_paid_work_is_refunded(nursery: tr
     harness = RouterHarness(EXTERNAL_GENESIS)
     await nursery.start(harness.router.run, harness.event_queue)
     refunds = []
-    for vote in VOTES:  # The harness finds no paid work for the first, and the same for all others.
-        await harness.router.on_gossip(GossipArrived("peer", pack(vote), "verdicts"))
-        refunds.append(harness.own.counters["gossip_refunded"])
+    with patch.object(harness.own, "refund_gossip") as refund:
+        for vote in VOTES:  # The harness finds no paid work for the first, and the same for all others.
+            await harness.router.on_gossip(GossipArrived("peer", pack(vote), "verdicts"))
+            refunds.append(refund.call_count)
     assert refunds == [0, 1, 1, 1]

@@ -69,7 +69,8 @@ async def test_dry_run_waits_for_the_end_of_the_block(autojump_clock: MockClock)
 
 
 async def test_dry_run_is_unavailable_if_the_block_does_not_end(autojump_clock: MockClock) -> None:
-    node, start = Node(), trio.current_time()
+    node = Node()
+    start = trio.current_time()
     with pytest.raises(UnavailableError):
         await node.backend.simulate_bundle(node.item, is_signed=False)
     assert trio.current_time() - start == pytest.approx(DRY_RUN_TIMEOUT_SECONDS)

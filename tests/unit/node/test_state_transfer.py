@@ -19,7 +19,8 @@ def test_A49_head_that_contradicts_the_state_is_skipped() -> None:
     included = IncludedTransaction(signed.raw, signed.sender, bytes(32), True, 21_000, (), b"")
     receipts = EvmBlock(1, b"", (included,)).encode_receipts()
     header = Header(transactions_root=compute_list_root([signed.raw]), receipts_root=compute_list_root(receipts))
-    head, state = EvmBlock(1, header.to_bytes(), (included,), True), build_tree(list_head_entries(header))
+    head = EvmBlock(1, header.to_bytes(), (included,), True)
+    state = build_tree(list_head_entries(header))
     forged = (
         replace(head, rollup=2),
         replace(head, encoded_header=header._replace(number=1).to_bytes()),

@@ -50,7 +50,9 @@ def test_new_peer_replaces_the_least_deserving_one(connected: list[Connected], v
 
 
 def test_active_peers_of_the_same_address_are_replaced_only_slowly() -> None:
-    admission, new, connected = AdmissionControl(CONFIG), Connected("a"), [Connected("a", 0), Connected("a", 0)]
+    admission = AdmissionControl(CONFIG)
+    new = Connected("a")
+    connected = [Connected("a", 0), Connected("a", 0)]
     victims = [admission.select_eviction(new, connected, now) for now in (0, 0, ACTIVE_EVICTION_SECONDS)]
     assert victims == [connected[0], new, connected[0]]
 

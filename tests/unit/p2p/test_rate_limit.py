@@ -22,7 +22,8 @@ def test_idle_bucket_allows_exactly_one_burst_without_delay() -> None:
 
 
 def test_flood_is_delayed_to_the_sustained_rate() -> None:
-    bucket, now = TokenBucket(rate=10, burst=20), 0.0
+    bucket = TokenBucket(rate=10, burst=20)
+    now = 0.0
     for _ in range(120):
         now += charge_one(bucket, now)
     assert now == pytest.approx(10)

@@ -9,13 +9,19 @@ import trio
 
 from p2p.work_budget import HARD_LIMIT_FACTOR, WorkBudget, measure_cpu
 
-TOTAL, PER_ADDRESS, PER_PEER = 0.05, 0.04, 0.03
-SECONDS, STEPS_PER_SECOND, COST = 100, 50, 0.005
+TOTAL = 0.05
+PER_ADDRESS = 0.04
+PER_PEER = 0.03
+SECONDS = 100
+STEPS_PER_SECOND = 50
+COST = 0.005
 
 
 def flood(get_sender: Callable[[int], tuple[str, str]], honest_address: str = "honest") -> tuple[float, int]:
     """Return the rate of work that a flood achieves, and how often a light peer has to wait once it is steady."""
-    budget, work, waits = WorkBudget(TOTAL, PER_ADDRESS, PER_PEER), 0.0, 0
+    budget = WorkBudget(TOTAL, PER_ADDRESS, PER_PEER)
+    work = 0.0
+    waits = 0
     for step in range(SECONDS * STEPS_PER_SECOND):
         now = step / STEPS_PER_SECOND
         if not budget.get_delay(*get_sender(step), now):

@@ -74,13 +74,15 @@ async def read_exactly(stream: Stream, count: int) -> bytes:
 
 async def test_partial_writes_of_two_streams_arrive_intact(nursery: trio.Nursery, sockets: Sockets) -> None:
     """The second stream is read first, so the full window of the first must not block it."""
-    sender, receiver = start(nursery, sockets[0], is_initiator=True), start(nursery, sockets[1])
+    sender = start(nursery, sockets[0], is_initiator=True)
+    receiver = start(nursery, sockets[1])
     sent = [random.Random(seed).randbytes(3 * INITIAL_WINDOW_BYTES) for seed in range(2)]
     for data in sent:
         sender.open_stream().enqueue(data)
     sender.flush()
     assert sender._socket.is_blocked
-    first, second = await receiver.accept_stream(), await receiver.accept_stream()
+    first = await receiver.accept_stream()
+    second = await receiver.accept_stream()
     assert await read_exactly(second, len(sent[1])) == sent[1]
     assert len(first.unread) == INITIAL_WINDOW_BYTES
     assert await read_exactly(first, len(sent[0])) == sent[0]
@@ -163,7 +165,8 @@ async def test_reset_fails_a_blocked_write(nursery: trio.Nursery, sockets: Socke
 async def test_ping_flood_is_throttled_and_its_unread_replies_are_bounded(
     nursery: trio.Nursery, sockets: Sockets, autojump_clock: MockClock
 ) -> None:
-    muxer, sent = start(nursery, sockets[0]), 0
+    muxer = start(nursery, sockets[0])
+    sent = 0
     attacker = trio.SocketStream(trio.socket.from_stdlib_socket(sockets[1]))
     with suppress(trio.BrokenResourceError):
         while sent < 1_000_000:

@@ -185,7 +185,8 @@ def test_truncated_arrays_are_rejected_before_allocation(decoder: Decoder) -> No
 def test_thread_switch_inside_the_codec_corrupts_neither_thread() -> None:
     """Python 3.11 can collect garbage inside a C encoder and switch threads there. This forces such a switch."""
     pixels = (Pixel(Colour.RED),) * 20
-    data, sample_data = msgpack.packb(pixels), encode(SAMPLE)
+    data = msgpack.packb(pixels)
+    sample_data = encode(SAMPLE)
     results = []
 
     def use_codec() -> None:
@@ -193,7 +194,8 @@ def test_thread_switch_inside_the_codec_corrupts_neither_thread() -> None:
         results.append(decode(sample_data, CodecSample, "sample") == SAMPLE)
 
     with ThreadPoolExecutor(1) as pool:
-        worker, garbage = pool.submit(threading.get_ident).result(), []
+        worker = pool.submit(threading.get_ident).result()
+        garbage = []
 
         def switch(phase: str, _: object) -> None:
             if phase == "stop" and threading.get_ident() != worker:

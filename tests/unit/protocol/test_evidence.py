@@ -30,7 +30,9 @@ from tests.support.errors import raises
 
 VALIDATORS = SigningCommittee()
 A, B = sorted((name_digest("a"), name_digest("b")))
-NOTARIZE, NULLIFY, FINALIZE = SignatureKind.NOTARIZE, SignatureKind.NULLIFY, SignatureKind.FINALIZE
+NOTARIZE = SignatureKind.NOTARIZE
+NULLIFY = SignatureKind.NULLIFY
+FINALIZE = SignatureKind.FINALIZE
 PAIRS = [
     (EvidenceKind.DOUBLE_NOTARIZE, NOTARIZE, A, NOTARIZE, B),
     (EvidenceKind.DOUBLE_FINALIZE, FINALIZE, A, FINALIZE, B),

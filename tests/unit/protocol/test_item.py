@@ -40,7 +40,8 @@ HEARTBEAT = HeartbeatAttestation(DELTA, 7)
 ROOT = RootAttestation(DELTA, 7, 6, b"s" * 32, b"r" * 32)
 TRANSFER = Transfer(ALPHA, DELTA, "USD", ALICE, ALICE, 5, b"b" * 32, 0, 1)
 CERTIFICATE = sign_attestation(ROOT)
-OUT, VALUE = OutputReference(0, "out"), OutputReference(1, "value")
+OUT = OutputReference(0, "out")
+VALUE = OutputReference(1, "value")
 
 
 def get_rejection(checked: CheckedItem) -> tuple[Reason, str]:

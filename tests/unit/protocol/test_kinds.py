@@ -33,7 +33,7 @@ from sequencer.sdk.bridge import Bridge
 from sequencer.sdk.bridge.vault import list_backed_rollups
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.traffic.legs import Legs, make_creations
-from sequencer.testing.devnet.traffic.signer import EthereumSender, Payer, Signer
+from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
 from sequencer.vm import discovery
 from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.core.execution import make_child
@@ -66,8 +66,9 @@ class Network:
         self.genesis = genesis = replace(network.genesis, l1=L1 if has_l1 else None)
         self.rollup, self.peer = genesis.rollups
         self.engine = ExecutionEngine(genesis, vms=discovery.load_node_vms(genesis))
-        self.account, self.sender = Account(network.accounts[0].seed), EthereumSender(derive_key(0))
-        self.payer = Payer(self.account, 0, 0)
+        self.account = Account(network.accounts[0].seed)
+        self.sender = EthereumSender(derive_key(0))
+        self.payer = TrafficPayer(self.account, 0, 0)
         self.payment = Legs(genesis).make_plain(self.rollup, self.account.address, b"\x77" * 32, 0)
 
     def make_bundle(self, *legs: Leg) -> Bundle:
@@ -86,7 +87,8 @@ class Network:
 def try_registration(example: str) -> bool:
     network = Network(example)
     model = network.rollup
-    quota, rate = min(model.state_quota, QUOTA_UNIT), model.gas_per_second
+    quota = min(model.state_quota, QUOTA_UNIT)
+    rate = model.gas_per_second
     request = RollupRequest("new", model.vm, model.seat_accounts, model.plugin, quota, rate, security=model.security)
     try:
         bundle = BundleBuilder(network.genesis).add_rollup(network.account, request).build(network.account, 0, 0)
@@ -104,7 +106,8 @@ def test_H5_every_kind_takes_encrypted_bundles(kind: Kind) -> None:
     example = kind.example
     network = Network(example)
     genesis = network.genesis
-    signer, rules = Signer(genesis), genesis.item_rules
+    signer = TrafficSigner(genesis)
+    rules = genesis.item_rules
     item = signer.sign([network.payment], network.payer, network.sender, is_encrypted=True).item
     allocation = allocate_shares(genesis.committee)
     assert allocation is not None
@@ -129,7 +132,7 @@ def try_bridge(example: str) -> bool:
 def try_calls(example: str) -> bool:
     network = Network(example)
     drafts = make_creations([network.peer, network.rollup], bytes(32))
-    return network.commits(Signer(network.genesis).sign(drafts, network.payer, network.sender).item.item_bytes)
+    return network.commits(TrafficSigner(network.genesis).sign(drafts, network.payer, network.sender).item.item_bytes)
 
 
 def try_controls(example: str) -> bool:
@@ -144,7 +147,7 @@ def try_escapes(example: str) -> bool:
     if not isinstance(leg, Leg):
         leg = make_plain_leg(network.rollup.id, [network.sender.sign_plain(leg)], network.account.address)
     bundle = network.make_bundle(leg)
-    return network.commits(bundle) and is_escape(bundle, network.genesis.item_rules.securities)
+    return network.commits(bundle) and is_escape(bundle, network.genesis.item_rules.secured_kinds)
 
 
 ATTEMPTS: dict[Feature, Callable[[str], bool]] = {

@@ -43,7 +43,7 @@ from sequencer.protocol.host.peer_messages import (
     SnapshotChunk,
     SnapshotOffer,
     StateNodes,
-    Stream,
+    StreamKind,
     SyncRequest,
     SyncResponse,
     decode_message,
@@ -132,7 +132,7 @@ def test_message_round_trips(message: PeerMessage) -> None:
 
 @pytest.mark.parametrize("message", MESSAGES, ids=name)
 def test_message_on_the_wrong_stream_is_rejected(message: PeerMessage) -> None:
-    other = Stream.DATA if get_stream(message) is Stream.VOTES else Stream.VOTES
+    other = StreamKind.DATA if get_stream(message) is StreamKind.VOTES else StreamKind.VOTES
     with raises(DecodeError, "message.number"):
         decode_message(encode_message(message), other)
 
@@ -160,12 +160,12 @@ def test_corrupted_message_is_rejected_or_decodes_differently(message: PeerMessa
 @pytest.mark.parametrize("number", [0, 15, 65_535])
 def test_number_unknown_on_the_votes_stream_is_rejected(number: int) -> None:
     with raises(DecodeError, "message.number"):
-        decode_message(encode((number, ())), Stream.VOTES)
+        decode_message(encode((number, ())), StreamKind.VOTES)
 
 
 def test_message_above_the_stream_limit_is_rejected_before_decoding() -> None:
     with raises(DecodeError, "message"):
-        decode_message(bytes((1 << 20) + 1), Stream.VOTES)
+        decode_message(bytes((1 << 20) + 1), StreamKind.VOTES)
 
 
 @pytest.mark.parametrize("message", MESSAGES, ids=name)
@@ -180,7 +180,7 @@ def test_oversized_message_is_rejected_before_decoding(message: PeerMessage) -> 
 def test_L6_request_for_an_invalid_batch_range_is_rejected(low: int, high: int) -> None:
     data = encode_message(GetBatches(1, CHAIN[1].digest, low, high))
     with raises(DecodeError, "message[11].high"):
-        decode_message(data, Stream.DATA)
+        decode_message(data, StreamKind.DATA)
 
 
 def test_every_kind_of_message_has_a_sample() -> None:

@@ -82,7 +82,8 @@ def test_X5_undetected_lane_fork_resolves_to_one_branch_on_all_replicas(depth: i
     """Evidence is suppressed, so finalization alone must select the branch."""
     first = next(leader for leader in map(GROUP.committee.get_leader, range(1, 9)) if leader in HONEST)
     second, third = (index for index in HONEST if index != first)
-    left, right = GROUP.chain(BYZANTINE, 4, "left"), GROUP.chain(BYZANTINE, depth, "right")
+    left = GROUP.chain(BYZANTINE, 4, "left")
+    right = GROUP.chain(BYZANTINE, depth, "right")
     cluster = ByzantineCluster()
     cluster.is_dropped = lambda source, target, message: isinstance(message, EvidenceMessage | SignedDigest)
     for batch in left[:3]:
@@ -101,7 +102,8 @@ def test_X5_undetected_lane_fork_resolves_to_one_branch_on_all_replicas(depth: i
 
 @pytest.mark.parametrize("depth", [1, 2, 3])
 def test_X5_L8_replicas_agree_and_progress_after_a_lane_fork_is_proven(depth: int) -> None:
-    left, right = GROUP.chain(BYZANTINE, 4, "left"), GROUP.chain(BYZANTINE, depth, "right")
+    left = GROUP.chain(BYZANTINE, 4, "left")
+    right = GROUP.chain(BYZANTINE, depth, "right")
     cluster = ByzantineCluster()
     for batch in left[:3]:
         cluster.inject(batch, 0, 1)

@@ -29,8 +29,10 @@ def is_vote_at(effect: out.Effect, height: int) -> bool:
 def test_S9_claims_are_stored_before_the_closing_block_and_the_vote_on_its_commitment() -> None:
     cluster = ReplicaCluster(GENESIS)
     cluster.run(60_000, lambda: bool(cluster.disks[0].epoch_changes))
-    effects, (stored,) = list_effects(cluster), cluster.find(0, out.PersistClaims)
-    commitment, position = cluster.disks[0].epoch_changes[0].commitment, effects.index(stored)
+    effects = list_effects(cluster)
+    (stored,) = cluster.find(0, out.PersistClaims)
+    commitment = cluster.disks[0].epoch_changes[0].commitment
+    position = effects.index(stored)
     assert compute_claims_root(stored.claims.assets) == commitment.claims_root
     assert effects[position + 1] == out.PersistBlock(cluster.disks[0].blocks[commitment.height - 1])
     assert next(index for index, each in enumerate(effects) if is_vote_at(each, commitment.height)) > position
@@ -42,7 +44,8 @@ def test_S6_wrong_total_raises_the_alarm_and_is_never_signed_even_after_a_restar
     monkeypatch.setattr(claims, "compute_supplies", lambda genesis, deposited: Counter(gold=1))
     cluster = ReplicaCluster(GENESIS)
     cluster.run(3_000)
-    (alarm,), (stored,) = cluster.find(0, out.RaiseAlarm), cluster.find(0, out.PersistClaims)
+    (alarm,) = cluster.find(0, out.RaiseAlarm)
+    (stored,) = cluster.find(0, out.PersistClaims)
     assert cluster.restart(0).get_alarm() == alarm.reason
     cluster.run(4_000)
     assert all(replica.get_alarm() and replica.committee.epoch == 0 for replica in cluster.replicas.values())

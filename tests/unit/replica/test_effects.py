@@ -22,7 +22,7 @@ from sequencer.protocol.host.peer_messages import (
     HaveEntry,
     Hello,
     PeerMessage,
-    Stream,
+    StreamKind,
     SyncRequest,
     get_stream,
 )
@@ -218,7 +218,8 @@ def make_invalid_messages() -> list[tuple[str, PeerMessage]]:
     ("name", "message"), make_invalid_messages(), ids=lambda value: value if isinstance(value, str) else ""
 )
 def test_invalid_message_bans_its_sender_and_changes_nothing_else(name: str, message: PeerMessage) -> None:
-    disturbed, control = ReplicaCluster(), ReplicaCluster()
+    disturbed = ReplicaCluster()
+    control = ReplicaCluster()
     effects = disturbed.handle(0, events.MessageReceived(1, message))
     for cluster in (disturbed, control):
         cluster.run(1_200)
@@ -231,7 +232,7 @@ def test_F5_hello_is_the_first_message_on_the_votes_stream() -> None:
     cluster.run(1_200)
     cluster.handle(0, events.PeerDisconnected(1))
     sent = [effect.message for effect in cluster.handle(0, events.PeerConnected(1)) if isinstance(effect, out.Send)]
-    assert isinstance(next(message for message in sent if get_stream(message) is Stream.VOTES), Hello)
+    assert isinstance(next(message for message in sent if get_stream(message) is StreamKind.VOTES), Hello)
 
 
 def test_invalid_message_is_counted_and_the_ban_has_a_reason() -> None:

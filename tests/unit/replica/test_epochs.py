@@ -136,7 +136,9 @@ def test_E6_validator_that_lost_its_blocks_signs_nothing_in_past_epochs() -> Non
     cluster = ReplicaCluster(GENESIS)
     run_to_epoch(cluster, 3)
     disk = cluster.stop(3)
-    disk.blocks, disk.epoch_changes, disk.commitment = [], [], None
+    disk.blocks = []
+    disk.epoch_changes = []
+    disk.commitment = None
     cluster.steps.clear()
     cluster.start(3, disk.recover())
     run_to_epoch(cluster, 5)

@@ -60,6 +60,7 @@ def test_A9_bundles_commit_with_at_most_one_executor_missing(cluster: ExecutorCl
         cluster.replicas[0].engine.get_state_value(GAMMA, "kv/hot")
     assert len({engine.get_local_entry(GAMMA) for engine in engines}) == 1
     assert get_commitments(e for e in engines if e.height == engines[0].height) == {engines[0].commitment.digest}
+    cluster.run_until_drained()
 
 
 def test_A9_executor_signs_each_heights_own_roots_when_one_slice_finishes_several_blocks(
@@ -86,10 +87,8 @@ def test_A9_executor_signs_each_heights_own_roots_when_one_slice_finishes_severa
 
 def compute_roots(cluster: ExecutorCluster, last: Height) -> dict[Height, ExecutionEntry]:
     """Return gamma's roots at each height by executing the blocks one at a time."""
-    config, engine = (
-        ReplicaConfig(cluster.genesis, (), VERIFY),
-        ExecutionEngine(cluster.genesis, frozenset({GAMMA})),
-    )
+    config = ReplicaConfig(cluster.genesis, (), VERIFY)
+    engine = ExecutionEngine(cluster.genesis, frozenset({GAMMA}))
     entries = {}
     for block in cluster.disks[0].blocks:
         if block.header.height <= last:
@@ -110,6 +109,7 @@ def test_A9_few_redundant_certificates_are_ordered(cluster: ExecutorCluster) -> 
     results = [result for effect in cluster.find(0, out.StoreExecution) for result in effect.block.results]
     redundant = [result for result in results if result.reason in ("DUPLICATE", "STALE")]
     assert len(redundant) <= len(results) // 10
+    cluster.run_until_drained()
 
 
 def test_A14_no_verdict_from_an_external_rollup_aborts_the_embedded_leg(cluster: ExecutorCluster) -> None:
@@ -187,7 +187,8 @@ def test_A11_idle_network_certifies_the_final_roots_and_then_orders_nothing(clus
     cluster.submit_all(bundle)
     cluster.run_until_decided(bundle)
     cluster.run(cluster.now_ms + 5_000)
-    engine, decided = cluster.replicas[0].engine, cluster.decisions[bundle.id][0]
+    engine = cluster.replicas[0].engine
+    decided = cluster.decisions[bundle.id][0]
     before = engine.height
     assert decided <= engine.get_certified_height(GAMMA) < before
     cluster.run(cluster.now_ms + 10_000)
@@ -199,7 +200,8 @@ def test_A11_idle_network_certifies_the_final_roots_and_then_orders_nothing(clus
 def test_R1_pending_bundles_commit_after_all_executors_restart(cluster: ExecutorCluster) -> None:
     for index in range(3):
         cluster.start_executor(index)
-    before, after = sign_pairs(cluster, 4), sign_pairs(cluster, 4)
+    before = sign_pairs(cluster, 4)
+    after = sign_pairs(cluster, 4)
     cluster.submit_all(*before)
     cluster.run(cluster.now_ms + 60)
     for index in range(3):
@@ -213,7 +215,8 @@ def test_R1_pending_bundles_commit_after_all_executors_restart(cluster: Executor
 
 @with_seeds(4, default=1)
 def test_A8_bundles_stay_atomic_under_lost_votes_and_executor_crashes(cluster: ExecutorCluster, seed: int) -> None:
-    random, network = Random(seed), Random(seed + 1_000)
+    random = Random(seed)
+    network = Random(seed + 1_000)
     for index in range(3):
         cluster.start_executor(index)
     posted = cluster._post
@@ -248,6 +251,7 @@ def test_A8_bundles_stay_atomic_under_lost_votes_and_executor_crashes(cluster: E
         ]
         assert shown == [decision.status is Status.COMMIT] * 4, (seed, number, decision)
     assert {decision.status for decision in decided} == {Status.COMMIT, Status.ABORT}
+    cluster.run_until_drained()
 
 
 def test_I11_executor_prunes_its_vote_when_the_bundle_is_decided(cluster: ExecutorCluster) -> None:
@@ -270,7 +274,8 @@ def test_I11_executor_prunes_its_vote_when_the_bundle_is_decided(cluster: Execut
 def test_R1_validator_and_executor_restart_from_snapshots_with_pending_bundles(cluster: ExecutorCluster) -> None:
     for index in range(3):
         cluster.start_executor(index)
-    first, then = sign_pairs(cluster, 3), sign_pairs(cluster, 3)
+    first = sign_pairs(cluster, 3)
+    then = sign_pairs(cluster, 3)
     cluster.submit_all(*first)
     cluster.run_until_decided(*first)
     cluster.submit_all(*then)

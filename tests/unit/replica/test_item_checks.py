@@ -26,7 +26,8 @@ def complete(checks: ItemChecks) -> list[bytes]:
 
 
 def test_batch_is_checked_once_and_cached_until_released() -> None:
-    checks, batch = ItemChecks({}), make_batch(1, b"x")
+    checks = ItemChecks({})
+    batch = make_batch(1, b"x")
     checks.check_batch(batch)
     checks.check_batch(batch)
     assert (complete(checks), checks.require_batch(batch)) == ([b"x"], ((b"x", MALFORMED),))
@@ -40,7 +41,8 @@ def test_batch_without_items_needs_no_check() -> None:
 
 def test_items_known_from_the_mempool_or_another_batch_are_not_checked_again() -> None:
     signed = make_bundle()
-    checks, batch = ItemChecks({signed.item_bytes: signed}), make_batch(2, b"y", signed.item_bytes, b"x", b"y")
+    checks = ItemChecks({signed.item_bytes: signed})
+    batch = make_batch(2, b"y", signed.item_bytes, b"x", b"y")
     checks.check_batch(make_batch(1, b"x"))
     complete(checks)
     checks.check_batch(batch)
@@ -50,18 +52,21 @@ def test_items_known_from_the_mempool_or_another_batch_are_not_checked_again() -
 
 def test_known_bundle_with_another_signature_is_checked() -> None:
     signed = make_bundle()
-    checks, forged = ItemChecks({signed.item_bytes: signed}), replace(signed, signatures=(b"f" * 64,)).item_bytes
+    checks = ItemChecks({signed.item_bytes: signed})
+    forged = replace(signed, signatures=(b"f" * 64,)).item_bytes
     assert (checks.start(GossipCheck((forged,), (), 0)), complete(checks)) == (None, [forged])
 
 
 def test_results_of_the_wrong_length_are_ignored() -> None:
-    checks, batch = ItemChecks({}), make_batch(1, b"x")
+    checks = ItemChecks({})
+    batch = make_batch(1, b"x")
     checks.check_batch(batch)
     assert (checks.on_checked(checks.output.drain()[0].request, ()), checks.require_batch(batch)) == (None, None)
 
 
 def test_O9_lane_with_many_batches_holds_up_neither_other_lanes_nor_the_next_block() -> None:
-    checks, flood = ItemChecks({}, 4), [make_batch(number, b"%d" % number) for number in range(1, 50)]
+    checks = ItemChecks({}, 4)
+    flood = [make_batch(number, b"%d" % number) for number in range(1, 50)]
     for batch in (*flood, make_batch(1, b"other", lane=2)):
         checks.check_batch(batch)
     checks.require_batch(flood[-1])
@@ -69,7 +74,8 @@ def test_O9_lane_with_many_batches_holds_up_neither_other_lanes_nor_the_next_blo
 
 
 def test_O9_lane_whose_decoded_results_fill_its_share_waits_until_they_are_released() -> None:
-    checks, first = ItemChecks({}, 4, max_bytes=40_000), make_batch(1, *[b"x"] * 10)
+    checks = ItemChecks({}, 4, max_bytes=40_000)
+    first = make_batch(1, *[b"x"] * 10)
     checks.check_batch(first)
     checks.check_batch(make_batch(2, b"y"))
     assert (complete(checks), complete(checks)) == ([b"x"], [])
@@ -78,7 +84,8 @@ def test_O9_lane_whose_decoded_results_fill_its_share_waits_until_they_are_relea
 
 
 def test_I11_cache_discards_results_that_do_not_fit_but_a_larger_block_still_completes() -> None:
-    checks, block = ItemChecks({}, max_bytes=3_000), [make_batch(1, bytes([n]), lane=n) for n in (1, 2, 3)]
+    checks = ItemChecks({}, max_bytes=3_000)
+    block = [make_batch(1, bytes([n]), lane=n) for n in (1, 2, 3)]
     for batch in block:
         checks.check_batch(batch)
     complete(checks)

@@ -75,7 +75,8 @@ def get_fields(value: object) -> Iterator[object]:
 def make_flood(number: int) -> list[PeerMessage]:
     """Return round `number` of a flood from the Byzantine validator 1."""
     noise = name_digest(f"noise {number}")
-    near, far = 1 + number % 40, 2**20 + number
+    near = 1 + number % 40
+    far = 2**20 + number
     leading = GROUP.find_view(1, number % 30)
     cut = set_tip(GROUP.root.cut, number % 4, Tip(1 + number % 4, noise))
     header = replace(GROUP.child(GROUP.root, view=leading, cut=cut), time_ms=GROUP.root.time_ms + 1 + number)
@@ -161,3 +162,4 @@ def test_I11_every_reported_table_stays_within_its_limit() -> None:
             over = {name: pair for name, pair in replica.get_bounds(at(until_ms)).items() if pair[0] > pair[1]}
             assert over == {}
     assert len(cluster.replicas[0].get_bounds(at(3_000))) >= 30
+    cluster.run_until_drained()

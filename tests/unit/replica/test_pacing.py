@@ -108,7 +108,8 @@ class SlowCluster(LoadedCluster):
     def measure(self) -> tuple[int, int]:
         """Return the blocks and batches of validator 0 in three seconds of load, after a warm-up."""
         self.load(4_000)
-        height, batches = self.heights[0], self.count_sent(0)[Batch]
+        height = self.heights[0]
+        batches = self.count_sent(0)[Batch]
         self.load(3_000)
         return self.heights[0] - height, self.count_sent(0)[Batch] - batches
 

@@ -76,7 +76,8 @@ def test_L2b_lane_backlog_from_a_partition_is_executed_after_healing() -> None:
     cluster.run(600)
     cluster.disconnect(*ALL)
     for sequence in range(90):
-        payer, number = sequence % 4, sequence // 4
+        payer = sequence % 4
+        number = sequence // 4
         cluster.submit(0, make_bundle(cluster.genesis, number, payer), request=sequence + 1)
         cluster.run(cluster.now_ms + 25)
     cluster.heal()

@@ -31,7 +31,8 @@ from tests.support.store import ChainBuilder, make_batch, make_executed
 
 
 def test_R1_replay_verifies_only_the_items_that_were_not_admitted() -> None:
-    harness, verified = EngineHarness(), []
+    harness = EngineHarness()
+    verified = []
     valid, other = (harness.check(harness.make_bundle(make_leg(ALPHA, transfer(BOB, 5))))[0] for _ in range(2))
     forged = other[:-64] + bytes(64)
     batch = replace(make_batch(0, 1), payload=encode_payload([valid, forged]))
@@ -57,7 +58,8 @@ def test_R1_replay_rejects_a_forged_item_within_or_after_an_inbox_item(is_forced
     block = FinalizedBlock(
         make_child(genesis.header), None, (replace(make_batch(0, 1), payload=encode_payload(items)),)
     )
-    config, stored = ReplicaConfig(genesis, (), verify_token), replace(EMPTY_RECOVERY, blocks=[block])
+    config = ReplicaConfig(genesis, (), verify_token)
+    stored = replace(EMPTY_RECOVERY, blocks=[block])
     (first,) = recover(config, stored, lambda *_: None).replayed
     assert [result.reason for result in first.results] == ["", "BAD_SIGNATURE" if is_forced else "", "BAD_SIGNATURE"]
     admitted = {result.index for result in first.results if result.status is not Status.INADMISSIBLE}

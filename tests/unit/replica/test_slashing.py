@@ -66,7 +66,8 @@ class RecentCommittees:
 
 
 def test_K3_evidence_expires_with_its_epoch_and_is_not_accepted_again() -> None:
-    old, recent = equivocate(GENESIS, 5, 1), equivocate(GENESIS, 6, 1)
+    old = equivocate(GENESIS, 5, 1)
+    recent = equivocate(GENESIS, 6, 1)
     pool = EvidencePool(GENESIS, 0, VERIFY, (old, recent), print, RecentCommittees(range(6, 9)), 8, is_verified=True)
     assert not pool.on_evidence(1, EvidenceMessage(old))
     assert pool.held == (recent,)

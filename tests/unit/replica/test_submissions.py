@@ -80,7 +80,8 @@ def test_O6_gossip_flood_is_cut_off_and_does_not_shut_out_clients() -> None:
 def test_O5_accepted_transaction_that_no_peer_received_is_ordered_once_after_a_crash(is_resent: bool) -> None:
     cluster = ReplicaCluster()
     cluster.disconnect(*LINKS)
-    accepted, held = make_bundle(cluster.genesis, 0), make_bundle(cluster.genesis, 2)
+    accepted = make_bundle(cluster.genesis, 0)
+    held = make_bundle(cluster.genesis, 2)
     cluster.submit(0, accepted, held)
     cluster.run(1_000, lambda: bool(list_statuses(cluster)))
     assert list_statuses(cluster) == [SubmissionStatus.ACCEPTED, SubmissionStatus.HELD]
@@ -144,7 +145,8 @@ def test_O8_unfunded_stale_or_rewrapped_ethereum_transaction_is_not_worth_gossip
 
 def test_O8_gossiped_item_is_checked_once_and_its_repeats_are_not_wanted() -> None:
     cluster = ReplicaCluster()
-    signed, is_wanted = make_bundle(cluster.genesis, 0), cluster.replicas[0].wants_gossiped_item
+    signed = make_bundle(cluster.genesis, 0)
+    is_wanted = cluster.replicas[0].wants_gossiped_item
     assert is_wanted(signed.item_bytes)
     assert not is_wanted(replace(signed, bundle=replace(signed.bundle, payer=bytes(32))).item_bytes)
     cluster.handle(0, ItemsGossiped((signed.item_bytes,), {signed.item_bytes: signed}))

@@ -20,7 +20,8 @@ from tests.support.core.executor_cluster import EXECUTOR, ExecutorCluster
 from tests.support.core.executors import ALPHA, EXECUTORS, GAMMA, GENESIS
 
 BALANCE = 1_000
-PAYER, RECIPIENT = make_payer(0), make_payer(1)
+PAYER = make_payer(0)
+RECIPIENT = make_payer(1)
 
 
 def fund(rollup: Rollup) -> Rollup:

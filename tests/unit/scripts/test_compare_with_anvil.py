@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 import pytest
 
-from scripts import compare_with_anvil
 from scripts.compare_with_anvil import PRECOMPILES, compare
-from sequencer.protocol.ethereum.transaction import Fork
-from sequencer.vm.evm.engine import Engine
 from tests.support.tools import TOOL_PATH, needs_foundry
 
 pytestmark = [pytest.mark.slow, needs_foundry]
@@ -38,7 +33,7 @@ def test_A33_random_programs_agree_with_anvil_and_use_every_feature() -> None:
     assert features.keys() == {*kinds, *results, *(f"precompile {address:#05x}" for address in PRECOMPILES)}
 
 
-def test_engine_with_the_rules_of_cancun_differs(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(compare_with_anvil, "Engine", partial(Engine, Fork.CANCUN))
+def test_engine_that_loses_its_changes_differs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sequencer.vm.evm.engine._apply_change", lambda *_: None)
     differences, _ = compare(range(20))
     assert differences

@@ -20,7 +20,7 @@ from sequencer.protocol.errors import LocalError, SequencerError, VerificationEr
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.sdk.bridge import FeeBudget, L1Client, PaymentJournal
 from sequencer.sdk.bridge.journal import Signed
-from sequencer.sdk.bridge.l1 import Failure, L1Error, Poller, classify_failure
+from sequencer.sdk.bridge.l1 import L1Error, L1FailureKind, Poller, classify_failure
 from sequencer.sdk.bridge.relayer import Turns
 from sequencer.sdk.bridge.transactions import Fees, transact
 from sequencer.sdk.errors import ResponseError, UnreachableError
@@ -81,14 +81,14 @@ async def test_rate_limit_is_retried_with_growing_delays_but_a_revert_is_not(
 @pytest.mark.parametrize(
     ("error", "expected"),
     [
-        (ResponseError(-32005, "query returned more than 10000 results", {}), Failure.REFUSED),
-        (ResponseError(-32005, "project ID request rate exceeded", {}), Failure.RATE_LIMIT),
-        (UnreachableError("http://a: eth_getLogs: HTTP 429 Too Many Requests"), Failure.RATE_LIMIT),
-        (UnreachableError("http://quota.example: eth_getLogs: HTTP 502 Bad Gateway"), Failure.UNAVAILABLE),
-        (UnreachableError("too large", check="response.size"), Failure.REFUSED),
+        (ResponseError(-32005, "query returned more than 10000 results", {}), L1FailureKind.REFUSED),
+        (ResponseError(-32005, "project ID request rate exceeded", {}), L1FailureKind.RATE_LIMIT),
+        (UnreachableError("http://a: eth_getLogs: HTTP 429 Too Many Requests"), L1FailureKind.RATE_LIMIT),
+        (UnreachableError("http://quota.example: eth_getLogs: HTTP 502 Bad Gateway"), L1FailureKind.UNAVAILABLE),
+        (UnreachableError("too large", check="response.size"), L1FailureKind.REFUSED),
     ],
 )
-def test_rate_limits_are_told_from_range_limits(error: SequencerError, expected: Failure) -> None:
+def test_rate_limits_are_told_from_range_limits(error: SequencerError, expected: L1FailureKind) -> None:
     assert classify_failure(error) is expected
 
 
@@ -234,7 +234,7 @@ def test_validators_have_distinct_turns_and_each_goes_first_in_some_epoch() -> N
 @pytest.mark.parametrize("code", [3, -32000])
 def test_revert_whose_reason_resembles_a_rate_limit_is_a_revert(code: int) -> None:
     error = ResponseError(code, "http://l1: eth_call: execution reverted: over capacity", {})
-    assert classify_failure(error) is Failure.REVERTED
+    assert classify_failure(error) is L1FailureKind.REVERTED
 
 
 async def test_underflow_of_a_call_that_anvil_ran_while_mining_is_retried(

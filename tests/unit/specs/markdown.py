@@ -28,13 +28,18 @@ def split_sections(text: str) -> list[Section]:
     """Return the sections of a document in order; a `#` inside a fenced block is not a heading."""
     sections: list[Section] = []
     lines: list[str] = []
-    level, title, is_fenced = 0, "", False
+    level = 0
+    title = ""
+    is_fenced = False
     for line in text.splitlines():
-        is_fenced ^= line.startswith("```")
+        if line.startswith("```"):
+            is_fenced = not is_fenced
         found = None if is_fenced else _HEADING.match(line)
         if found:
             sections.append(Section(level, title, tuple(lines)))
-            level, title, lines = len(found[1]), found[2], []
+            level = len(found[1])
+            title = found[2]
+            lines = []
         else:
             lines.append(line)
     return [*sections, Section(level, title, tuple(lines))]

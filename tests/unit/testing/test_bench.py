@@ -17,7 +17,7 @@ from sequencer.sdk.builder import Account
 from sequencer.testing.bench import erc20
 from sequencer.testing.bench.bare_vm import BLOCK_TRANSACTIONS, BareVm
 from sequencer.testing.bench.chart import HEIGHT, WIDTH, draw_chart
-from sequencer.testing.bench.network import Activity, BenchReport
+from sequencer.testing.bench.network import BenchReport, ValidatorActivity
 from sequencer.testing.bench.sweep import find_peak, run_sweep
 from sequencer.testing.bench.workloads import MAX_ACCOUNTS, WORKLOADS, BenchTraffic
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
@@ -68,7 +68,8 @@ def test_genesis_with_the_most_accounts_is_valid() -> None:
 def test_bare_vm_moves_tokens_between_the_accounts_and_seals_blocks() -> None:
     keys = [bytes([number]) * 32 for number in range(1, 8)]
     network, traffic = erc20.prepare(DevnetConfig(1, WORKLOADS["erc20"].rollups, 1), keys)
-    vm, addresses = BareVm(network.genesis, traffic), [get_address(key) for key in keys]
+    vm = BareVm(network.genesis, traffic)
+    addresses = [get_address(key) for key in keys]
     vm.execute(BLOCK_TRANSACTIONS + 5)
     state = vm.seal()
     assert (read_head(state).number, {read_account(state, address).nonce for address in addresses}) == (2, {15})
@@ -105,7 +106,7 @@ def test_cost_is_cpu_time_per_final_transaction() -> None:
 
 
 def test_cost_per_block_covers_only_the_blocks_of_the_run() -> None:
-    activity = Activity(12, 130, 1_900, 700, 0) - Activity(10, 30, 400, 300, 0)
+    activity = ValidatorActivity(12, 130, 1_900, 700, 0) - ValidatorActivity(10, 30, 400, 300, 0)
     result = BenchReport([LoadReport(5, 1)], 1, 0, [50], 100, activity=activity).to_json()
     names = ("blocks_per_s", "cpu_v_per_block", "messages_per_block", "syncs_per_block")
     assert [result[name] for name in names] == [50, 200, 15, 4]

@@ -7,7 +7,7 @@ import re
 import pytest
 
 from sequencer.protocol.items.leaves import ExecutionEntry
-from sequencer.testing.divergence import Execution, States, find_divergence, format_values
+from sequencer.testing.divergence import BlockExecution, States, find_divergence, format_values
 
 
 @pytest.mark.parametrize(
@@ -19,8 +19,8 @@ from sequencer.testing.divergence import Execution, States, find_divergence, for
     ],
 )
 def test_changed_added_or_missing_key_is_named_before_a_total(actual: States, rule: str, pattern: str) -> None:
-    expected = Execution("val0", {0: {"burned": 1}, 1: {"kv/a": b"\7"}})
-    divergence = find_divergence(4, expected, Execution("val1", actual), None)
+    expected = BlockExecution("val0", {0: {"burned": 1}, 1: {"kv/a": b"\7"}})
+    divergence = find_divergence(4, expected, BlockExecution("val1", actual), None)
     assert divergence is not None
     assert divergence.rule == rule
     assert re.search(pattern, divergence.detail)
@@ -29,8 +29,8 @@ def test_changed_added_or_missing_key_is_named_before_a_total(actual: States, ru
 
 def test_root_and_namespace_are_named_without_the_states() -> None:
     entry = ExecutionEntry(3, 4, bytes(32), bytes(32))
-    actual = Execution("val1", entries=[entry._replace(receipt_root=b"\1" * 32)])
-    divergence = find_divergence(4, Execution("val0", entries=[entry]), actual, None)
+    actual = BlockExecution("val1", entries=[entry._replace(receipt_root=b"\1" * 32)])
+    divergence = find_divergence(4, BlockExecution("val0", entries=[entry]), actual, None)
     assert divergence is not None
     assert "receipt_root of namespace 3" in divergence.detail
 

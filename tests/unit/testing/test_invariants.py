@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from sequencer.protocol.ethereum.state import Account
+from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.testing.invariants import (
-    Chain,
-    Decision,
     Marker,
+    ObservedChain,
+    ObservedDecision,
     Sample,
     check_atomicity,
     check_conservation,
@@ -18,7 +18,10 @@ from sequencer.testing.invariants import (
 )
 
 ALL = ("alpha", "beta", "gamma")
-COMMITTED, ABORTED, COMMITTED_LATER, PAID = "kv/1", "kv/2", "kv/3", "a/04"
+COMMITTED = "kv/1"
+ABORTED = "kv/2"
+COMMITTED_LATER = "kv/3"
+PAID = "a/04"
 MARKERS = [
     Marker("0x01", COMMITTED, ALL),
     Marker("0x02", ABORTED, ALL, must_abort=True),
@@ -26,15 +29,15 @@ MARKERS = [
     Marker("0x04", PAID, ("evm-a", "evm-b")),
 ]
 DECISIONS = {
-    "0x01": Decision(5, True),
-    "0x02": Decision(6, False),
-    "0x03": Decision(9, True),
-    "0x04": Decision(7, True),
+    "0x01": ObservedDecision(5, True),
+    "0x02": ObservedDecision(6, False),
+    "0x03": ObservedDecision(9, True),
+    "0x04": ObservedDecision(7, True),
 }
 
 
 def encode_account(balance: int) -> str:
-    return "0x" + Account(1, balance).to_bytes().hex()
+    return "0x" + EvmAccount(1, balance).to_bytes().hex()
 
 
 def make_sample() -> Sample:
@@ -110,13 +113,13 @@ def test_remaining_rollups_are_checked_while_one_is_unavailable() -> None:
 
 @pytest.mark.parametrize("block", [make_block(1, digest="0x00"), make_block(1, commitment="0x00")])
 def test_different_block_or_commitment_violates_agreement(block: dict[str, Any]) -> None:
-    chain = Chain(0)
+    chain = ObservedChain(0)
     assert chain.add("val0", make_block(1)) == chain.add("val1", make_block(1)) == []
     assert [violation.invariant for violation in chain.add("val2", block)] == ["agreement"]
 
 
 def test_block_after_a_gap_is_not_indexed() -> None:
-    chain = Chain(0)
+    chain = ObservedChain(0)
     for height in (1, 3):
         chain.add("val0", make_block(height))
     assert (chain.height, list(chain.decisions)) == (1, ["0x1"])
@@ -133,9 +136,9 @@ def test_marker_on_an_anvil_rollup_is_checked_only_once_its_bundle_is_decided() 
     sample = Sample(8, {}, {}, external_chains={"a": {"key": "1"}, "b": {}})
     markers = [Marker("0x01", "key", ("a", "b"))]
     assert not list(check_atomicity(sample, markers, {}))
-    assert not list(check_atomicity(sample, markers, {"0x01": Decision(9, True)}))
+    assert not list(check_atomicity(sample, markers, {"0x01": ObservedDecision(9, True)}))
     for is_committed in (True, False):
-        (violation,) = check_atomicity(sample, markers, {"0x01": Decision(8, is_committed)})
+        (violation,) = check_atomicity(sample, markers, {"0x01": ObservedDecision(8, is_committed)})
         assert "took effect on ['a'] of ['a', 'b']" in violation.detail
 
 

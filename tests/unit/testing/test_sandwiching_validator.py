@@ -67,7 +67,8 @@ class Scene:
         return [(item, self._check(item)) for batch in batches for item in decode_payload(batch.payload)]
 
     def leak_share(self, validator: int) -> list[tuple[bytes, SignedBundle]]:
-        entry, label = self.encrypted.legs[0].entries[0], compute_label(self.encrypted, 0)
+        entry = self.encrypted.legs[0].entries[0]
+        label = compute_label(self.encrypted, 0)
         ciphertext = Ciphertext.verify(entry, label, self.harness.recipients)
         assert ciphertext is not None
         shares = ciphertext.create_share(validator, get_decryption_key(validator))

@@ -12,7 +12,8 @@ from sequencer.vm.builtin.context import LegContext, Revert, Value
 from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.core.execution import ALICE, BOB
 
-USD_ALICE, USD_BOB = f"balance/USD/{ALICE.hex()}", f"balance/USD/{BOB.hex()}"
+USD_ALICE = f"balance/USD/{ALICE.hex()}"
+USD_BOB = f"balance/USD/{BOB.hex()}"
 U64 = 2**64 - 1
 
 

@@ -68,7 +68,8 @@ def start(
 
 
 def run(program: Program | bytes, gas: int = 1_000_000) -> Run:
-    (task, journal), slices = start(Program(program) if isinstance(program, bytes) else program, gas), 1
+    task, journal = start(Program(program) if isinstance(program, bytes) else program, gas)
+    slices = 1
     try:
         while True:
             next(task)
@@ -122,7 +123,8 @@ def test_A34_gas_that_a_call_passes_on_does_not_count_towards_the_pause() -> Non
 
 def test_interleaved_transactions_do_not_affect_each_other() -> None:
     program = PROGRAMS["logs_with_topics"]
-    (first, _), (second, _) = start(program, 600_000), start(program, 700_000)
+    first, _ = start(program, 600_000)
+    second, _ = start(program, 700_000)
     for _ in range(3):
         next(first), next(second)
     assert [run_to_end(first), run_to_end(second)] == [run(program, gas).execution for gas in (600_000, 700_000)]
@@ -144,7 +146,8 @@ def test_A34_abandoned_transaction_writes_nothing() -> None:
 def test_A34_expensive_precompile_lets_the_caller_pause_and_gives_the_same_result() -> None:
     rounds = 10_000_000
     program = Program(op("MSTORE", 0, rounds << 224) + op("STATICCALL", GAS, 9, 0, 213, 0, 64) + op("RETURN", 0, 64))
-    blocking, (task, _) = run(program, MAX_ITEM_GAS), start(program, MAX_ITEM_GAS, Engine(wait_seconds=0))
+    blocking = run(program, MAX_ITEM_GAS)
+    task, _ = start(program, MAX_ITEM_GAS, Engine(wait_seconds=0))
     for _ in range(blocking.slices + 3):
         next(task)
     assert run_to_end(task) == blocking.execution
@@ -244,7 +247,8 @@ def test_A34_hostile_program_is_included_and_runs_in_slices(name: str) -> None:
 
 @pytest.mark.parametrize("limit", [MAX_CODE_BYTES, 1 << 20])
 def test_environment_limits_code_and_init_code_at_a_base_fee_of_zero(limit: int) -> None:
-    environment, journal = ENVIRONMENT._replace(max_code_bytes=limit, base_fee=0), Journal(build_tree(()))
+    environment = ENVIRONMENT._replace(max_code_bytes=limit, base_fee=0)
+    journal = Journal(build_tree(()))
 
     def send(data: bytes, to: bytes = b"") -> Execution:
         transaction = Transaction(sender=SENDER, to=to, data=data, gas=10**9)
@@ -260,8 +264,10 @@ def test_environment_limits_code_and_init_code_at_a_base_fee_of_zero(limit: int)
 
 
 def test_p256_precompile_accepts_both_forms_of_a_signature_and_nothing_altered() -> None:
-    curve, digest = ec.SECP256R1(), keccak(b"message")
-    key, order = ec.derive_private_key(3**100, curve), curve.group_order
+    curve = ec.SECP256R1()
+    digest = keccak(b"message")
+    key = ec.derive_private_key(3**100, curve)
+    order = curve.group_order
     r, s = decode_dss_signature(key.sign(digest, ec.ECDSA(Prehashed(SHA256()))))
     point = key.public_key().public_numbers()
 

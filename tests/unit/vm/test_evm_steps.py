@@ -45,21 +45,24 @@ from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.evm import engine
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, run_to_end
-from sequencer.vm.evm.replay import Replay, ReplayedChain
+from sequencer.vm.evm.replay import HeightReplay, ReplayedChain
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.steps import make_witness, replay_step
 from tests.support.core.steps import CheckedEvm
 from tests.support.tools import needs_engine, needs_node
 
 pytestmark = needs_engine
-CONTRACT, OTHER_CONTRACT, PAYEE = TARGET.to_bytes(20), HELPER.to_bytes(20), b"\xcc" * 20
+CONTRACT = TARGET.to_bytes(20)
+OTHER_CONTRACT = HELPER.to_bytes(20)
+PAYEE = b"\xcc" * 20
 GWEI = 10**9
 AMOUNT = MIN_WITHDRAWAL_GWEI * GWEI
 COUNTER = op("SSTORE", 0, op("ADD", op("SLOAD", 0), 1)) + op("SSTORE", 1, op("BLOCKHASH", 0)) + call(HELPER)
 """Reads every kind of key."""
 CONTRACTS = {CONTRACT: COUNTER, OTHER_CONTRACT: op("SSTORE", 0, 0).ljust(3_000, b"\0")}
 CODE_KEY = f"c/{keccak(COUNTER).hex()}/0"
-ACCOUNT_KEY, SLOT_KEY = layout.make_account_key(CONTRACT), layout.make_storage_key(CONTRACT, 0)
+ACCOUNT_KEY = layout.make_account_key(CONTRACT)
+SLOT_KEY = layout.make_storage_key(CONTRACT, 0)
 
 
 def make_wrapper(evm: CheckedEvm, *transactions: Transaction, valid_until: int = 2**40) -> Step:
@@ -105,7 +108,8 @@ def test_W9_reverted_plain_transaction_gets_a_block_and_an_invalid_one_is_void()
 
 
 def test_W9_legs_of_a_wrapper_share_a_block_or_are_void_together(evm: CheckedEvm) -> None:
-    first, second = evm.sign(CONTRACT, gas=200_000), evm.sign(CONTRACT, gas=200_000, nonce=1)
+    first = evm.sign(CONTRACT, gas=200_000)
+    second = evm.sign(CONTRACT, gas=200_000, nonce=1)
     assert evm.get_reason(make_wrapper(evm, first, evm.sign(CONTRACT, gas=22_000, nonce=1))) == "HALT@legs[1]"
     assert evm.get_reason(make_wrapper(evm, first, second, valid_until=1)) == "OUTSIDE_TIMES@legs[0].conditions[0]"
     assert evm.get_reason(make_wrapper(evm, first, second)) is None
@@ -146,10 +150,11 @@ def test_W14_deposit_gets_a_block_at_its_parents_time_that_a_tracer_can_replay(e
     evm.transact(PAYEE)
     before = evm.state
     evm.vm.credit(message := Transfer(0, SECURED, "eth", SIGNER, bytes(12) + PAYEE, 7, SIGNER, 0, 0))
-    parent, (block, state, inputs) = layout.read_head(before), evm.vm.journal.sealed[-1]
+    parent = layout.read_head(before)
+    block, state, inputs = evm.vm.journal.sealed[-1]
     assert (block.header.parent_hash, block.header.timestamp, block.transactions) == (parent.hash, parent.timestamp, ())
     vm = EvmVM(evm.genesis.rollups[0], evm.genesis.parameters, Engine(), before)
-    Replay([ReplayedChain(vm, Environment.from_header(CHAIN_ID, block.header), (), inputs)])
+    HeightReplay([ReplayedChain(vm, Environment.from_header(CHAIN_ID, block.header), (), inputs)])
     assert layout.read_account(state, PAYEE).balance == layout.read_account(vm.state, PAYEE).balance == 7 * GWEI
     assert evm.get_reason(Step(None, message)) is None
     for wrong in (replace(message, asset="USD"), replace(message, source=2), replace(message, to=SIGNER)):
@@ -187,7 +192,8 @@ def test_W9_replay_pauses_between_slices_and_can_be_abandoned() -> None:
 
 
 def test_W9_warm_code_cache_changes_neither_a_witness_nor_a_result(evm: CheckedEvm) -> None:
-    step, false_code = evm.make_call(CONTRACT), {CODE_KEY: op("SSTORE", 0, 99)}
+    step = evm.make_call(CONTRACT)
+    false_code = {CODE_KEY: op("SSTORE", 0, 99)}
 
     def observe(is_warm: bool) -> tuple[Sequence[bytes], StepResult | None]:
         if is_warm:
@@ -214,7 +220,8 @@ def test_W9_false_code_in_a_replay_does_not_reach_later_runs(evm: CheckedEvm) ->
 def test_W9_code_that_many_accounts_share_is_read_once(monkeypatch: pytest.MonkeyPatch) -> None:
     clones = {(HELPER + number).to_bytes(20): bytes(200_000) for number in range(20)}
     evm = CheckedEvm({CONTRACT: b"".join(call(int.from_bytes(address)) for address in clones), **clones})
-    reads, read_code = list[bytes](), layout.read_code
+    reads = list[bytes]()
+    read_code = layout.read_code
 
     def record(state: layout.State, code_hash: bytes) -> bytes:
         reads.append(code_hash)
@@ -259,7 +266,7 @@ def draw_value(random: Random, key: str, value: StateValue | None) -> StateValue
     """Return anything at all, or more often something that passes the check of the key's layout."""
     if random.random() < 0.2:
         return random.choice((None, 1, 2**64 - 1, draw_bytes(random, random.choice((1, 8, 33, 71, 73, 1_024)))))
-    old = value if isinstance(value, bytes) else layout.Account(1).to_bytes()
+    old = value if isinstance(value, bytes) else layout.EvmAccount(1).to_bytes()
     if key == layout.HEAD_KEY:
         fields: list[Any] = list(Header.from_bytes(old))
         fields[random.randrange(len(fields))] = random.choice((0, 2**63 - 1, 2**64, 2**800, b"\xff" * 300, [], [[]]))
@@ -276,7 +283,9 @@ def draw_value(random: Random, key: str, value: StateValue | None) -> StateValue
 
 @pytest.mark.slow
 def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None:
-    evm, random, kinds = CheckedEvm(CONTRACTS), Random(0), Counter[type]()
+    evm = CheckedEvm(CONTRACTS)
+    random = Random(0)
+    kinds = Counter[type]()
     deposit = Step(None, Transfer(0, SECURED, "eth", SIGNER, bytes(12) + SENDER, 2**64 - 1, SIGNER, 0, 0))
     calls = [evm.make_call(to, value=AMOUNT, gas=200_000, max_priority_fee_per_gas=1) for to in (CONTRACT, b"")]
     steps = [deposit, *calls, evm.make_call(WITHDRAWALS_ADDRESS, value=AMOUNT, gas=200_000)]
@@ -295,12 +304,16 @@ def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None
 
 @pytest.mark.slow
 def test_W9_mutated_witness_gives_no_result_or_the_true_one(evm: CheckedEvm) -> None:
-    step, random, refused = evm.make_call(CONTRACT), Random(0), 0
+    step = evm.make_call(CONTRACT)
+    random = Random(0)
+    refused = 0
     witness = make_witness(evm.vm, evm.state, step)
     true_result = evm.replay(step, witness)
     for _ in range(3_000):
-        nodes, index = list(witness), random.randrange(len(witness))
-        node, at = nodes[index], random.randrange(len(nodes[index]))
+        nodes = list(witness)
+        index = random.randrange(len(witness))
+        node = nodes[index]
+        at = random.randrange(len(nodes[index]))
         flipped = node[:at] + bytes([node[at] ^ 1 << random.randrange(8)]) + node[at + 1 :]
         replacements = [flipped], [node[:at]], [node + b"\0"], [random.choice(witness)], [flipped, node], [node, node]
         nodes[index : index + 1] = random.choice(replacements)
@@ -318,7 +331,7 @@ def test_W4_cheapest_step_that_loads_a_whole_witness_takes_its_share_of_the_budg
 
     def get_budgeted_gas(step: Step) -> int:
         assert step.bundle is not None
-        return compute_budgeted_gas(step.bundle, evm.genesis.item_rules.securities)[SECURED]
+        return compute_budgeted_gas(step.bundle, evm.genesis.item_rules.secured_kinds)[SECURED]
 
     assert evm.get_reason(step := evm.make_call(CONTRACT, gas=50_000)) == "WITNESS_LIMIT@legs[0]"
     assert get_budgeted_gas(step) > 160_000

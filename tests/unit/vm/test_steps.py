@@ -32,7 +32,8 @@ from sequencer.vm.registry import make_vm_factories
 from sequencer.vm.steps import StepVM, make_witness
 from tests.support.core.steps import CheckedRollup
 
-BOB, PAYEE = b"\xbb" * 32, b"\xcc" * 20
+BOB = b"\xbb" * 32
+PAYEE = b"\xcc" * 20
 UNIT = MIN_WITHDRAWAL_GWEI
 BALANCE = make_balance_key("eth", SIGNER)
 STATE: dict[str, StateValue] = {BALANCE: 100, **{f"kv/{number}": number for number in range(1, 2_000)}}

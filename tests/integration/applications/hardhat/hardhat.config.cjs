@@ -1,3 +1,4 @@
 require("@nomicfoundation/hardhat-ignition-ethers");
 
-module.exports = { networks: { devnet: { url: process.env.ETH_RPC_URL } }, mocha: { timeout: 120_000 } };
+const accounts = process.env.PRIVATE_KEY ? [process.env.PRIVATE_KEY] : "remote";
+module.exports = { networks: { devnet: { url: process.env.ETH_RPC_URL, accounts } }, mocha: { timeout: 120_000 } };

@@ -18,8 +18,10 @@ from tests.support.core.evm import ALICE, BOB, CAROL, CHAIN_A, CHAIN_B, make_evm
 EVERYTHING = 2**256 - 1
 NO_LATER_LEG = "Mailbox: no later leg can take the message; send it in a bundle"
 NO_MESSAGE = "Mailbox: no such message"
-SEND, TAKE = "send(uint256,address,bytes32,bytes)", "take(uint256,address,bytes32)"
-BRIDGE, CLAIM = "bridge(uint256,address,uint256)", "claim(uint256,address)"
+SEND = "send(uint256,address,bytes32,bytes)"
+TAKE = "take(uint256,address,bytes32)"
+BRIDGE = "bridge(uint256,address,uint256)"
+CLAIM = "claim(uint256,address)"
 SWAP = "swap(address,uint256,uint256,address)"
 DELEGATOR, RECORDER, REPEATER = (number.to_bytes(20) for number in (0x1100, 0x1200, 0x1300))
 CONTRACTS = {

@@ -21,8 +21,10 @@ from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, make_evm_genesi
 from tests.support.repository import ROOT
 from tests.support.tools import needs_node
 
-TRANSFER, RECEIVE = "transferCrossChain(uint256,address,uint256)", "receiveCrossChain(uint256,address,uint256)"
-SEND, DELIVER = "sendMessage(bytes,bytes,bytes[])", "deliver(uint256,address,address,bytes)"
+TRANSFER = "transferCrossChain(uint256,address,uint256)"
+RECEIVE = "receiveCrossChain(uint256,address,uint256)"
+SEND = "sendMessage(bytes,bytes,bytes[])"
+DELIVER = "deliver(uint256,address,address,bytes)"
 RECEIVE_MESSAGE = "receiveMessage(bytes32,bytes,bytes)"
 BRIDGE = "transferCrossChain(address,uint256,address,uint256)"
 RECIPIENT, ACCEPTOR, BORROWER = (number.to_bytes(20) for number in (0x1100, 0x1200, 0x1300))

@@ -24,13 +24,19 @@ from tests.support.core.client_calls import ClientHarness
 from tests.support.core.contracts import COMMITTED
 from tests.support.core.evm import CHAIN_A, CHAIN_B, ROLLUPS, make_evm_genesis
 
-HOME, REMOTE = CHAIN_A, CHAIN_B
+HOME = CHAIN_A
+REMOTE = CHAIN_B
 FOUR_REMOTES = (REMOTE, 903, 904, 905)
 KEYS = [derive_key(index) for index in range(10)]
 LENDER, ORACLE, BORROWER, OTHER = KEYS[:4]
-UNIT, SUPPLY, MIN_DEBT, MAX_AGE = 10**18, 2**120, 100, 60
-UNCOVERED, STALE = "Margin: insufficient collateral", "Margin: stale price"
-WRONG_CALLER, TOO_SMALL = "MultiChain: wrong caller", "Margin: below the minimum loan"
+UNIT = 10**18
+SUPPLY = 2**120
+MIN_DEBT = 100
+MAX_AGE = 60
+UNCOVERED = "Margin: insufficient collateral"
+STALE = "Margin: stale price"
+WRONG_CALLER = "MultiChain: wrong caller"
+TOO_SMALL = "Margin: below the minimum loan"
 OPEN = Position(1000, {REMOTE: 10, HOME: 5})
 """The position of the `loan` fixture, which has 150% cover at a price of 100."""
 GENESIS = make_evm_genesis(evm_gas_per_second=10**9, evm_gas_burst=10**8)
@@ -59,7 +65,8 @@ class Chains(ClientHarness):
 
     def __init__(self, collateral_chains: Sequence[int] = (REMOTE, HOME)) -> None:
         super().__init__(add_chains(GENESIS, collateral_chains))
-        legs, tokens = [], []
+        legs = []
+        tokens = []
         for chain, holder in ((HOME, LENDER), *((chain, BORROWER) for chain in collateral_chains)):
             arguments = encode_call("(string,string,address,uint256)", "", "", get_address(holder), SUPPLY)
             initcode = load_contract("Token").bytecode + arguments
@@ -119,7 +126,8 @@ def test_one_pledge_cannot_back_two_loans_or_be_released_under_one(loan: Chains)
     assert loan.send(market.make_release(REMOTE, 1, key=OTHER)) == "Margin: exceeds the pledge"
     elsewhere = replace(market.make_borrow(1000, key=BORROWER)[0], rollup=REMOTE)
     assert loan.send([elsewhere]) == "Margin: not the home chain"
-    pledge, borrow = market.make_pledge(REMOTE, 15, key=BORROWER), market.make_borrow(1000, key=BORROWER)
+    pledge = market.make_pledge(REMOTE, 15, key=BORROWER)
+    borrow = market.make_borrow(1000, key=BORROWER)
     assert loan.send(pledge + borrow + borrow) == UNCOVERED
     assert loan.send(pledge + borrow + market.make_release(REMOTE, 15, key=BORROWER)) == UNCOVERED
     assert loan.get_position() == OPEN
@@ -151,7 +159,8 @@ def test_price_below_120_percent_cover_liquidates_on_all_chains(loan: Chains) ->
 
 def test_loan_against_four_other_chains_is_liquidated_on_all_of_them() -> None:
     chains = Chains(FOUR_REMOTES)
-    market, amounts = chains.market, dict(zip(FOUR_REMOTES, (5, 4, 3, 3), strict=True))
+    market = chains.market
+    amounts = dict(zip(FOUR_REMOTES, (5, 4, 3, 3), strict=True))
     pledges = [leg for chain, amount in amounts.items() for leg in market.make_pledge(chain, amount, key=BORROWER)]
     assert chains.send(pledges + market.make_borrow(1001, key=BORROWER)) == UNCOVERED
     assert chains.send(pledges + market.make_borrow(1000, key=BORROWER)) == COMMITTED
@@ -190,7 +199,8 @@ def test_lender_bears_a_shortfall_without_taking_from_other_accounts(loan: Chain
 def test_borrower_who_goes_first_can_neither_delay_nor_revert_a_liquidation(loan: Chains, attack: str) -> None:
     market = loan.market
     liquidation = loan.encode(market.make_price_update(75 * UNIT, loan.time, key=ORACLE))
-    pledge, repay = market.make_pledge(HOME, 10, key=BORROWER), market.make_repay(1000, key=BORROWER)
+    pledge = market.make_pledge(HOME, 10, key=BORROWER)
+    repay = market.make_repay(1000, key=BORROWER)
     leave = repay + market.make_release(REMOTE, 10, key=BORROWER)
     reopen = market.make_pledge(REMOTE, 15, key=BORROWER, account=get_address(OTHER))
     legs, seized = {
@@ -228,7 +238,8 @@ def test_rounding_never_favours_the_borrower(chains: Chains, collateral: int, pr
 
 
 def test_worst_eight_accounts_go_first_if_gas_is_low_and_anyone_can_liquidate_the_rest(chains: Chains) -> None:
-    market, generator = chains.market, random.Random(1)
+    market = chains.market
+    generator = random.Random(1)
     for key in KEYS:
         assert chains.open(key, 150, generator.randrange(2000, 9000)) == COMMITTED
     # These move accounts up and down the heap, and remove one from its middle.
@@ -254,7 +265,8 @@ def make_full_heap() -> dict[int, int]:
         while 2 * index + 1 < size:
             touched |= {size, 2 * index, 2 * index + 1}
             _, child = max((get_debt(heap.get(each, each)), each) for each in (2 * index, 2 * index + 1))
-            heap[index], index = heap.get(child, child), child
+            heap[index] = heap.get(child, child)
+            index = child
         heap[index] = size
     storage = {3: 65535 << 176}
     for loan in touched:
@@ -266,7 +278,8 @@ def make_full_heap() -> dict[int, int]:
 
 def copy_market(chains: Chains, storage: dict[int, int]) -> ClientHarness:
     """Return new chains whose genesis has the market's contract, with this storage on the home chain."""
-    address, chain_ids = chains.address, list(chains.market.collateral_tokens)
+    address = chains.address
+    chain_ids = list(chains.market.collateral_tokens)
     code = read_code(chains.engine.get_state(ROLLUPS[HOME]), chains.get_account(HOME, address).code_hash)
     storage = storage | {6: len(chain_ids)} | dict(enumerate(chain_ids, int.from_bytes(keccak((6).to_bytes(32)))))
     entries = {make_storage_key(address, slot): value.to_bytes(32) for slot, value in storage.items()}
@@ -279,7 +292,8 @@ def copy_market(chains: Chains, storage: dict[int, int]) -> ClientHarness:
 
 
 def test_liquidation_with_the_most_loans_and_chains_takes_eight_and_never_runs_out_of_gas() -> None:
-    chains, storage = Chains(FOUR_REMOTES), make_full_heap()
+    chains = Chains(FOUR_REMOTES)
+    storage = make_full_heap()
     # The limits span the cost of one account, so the last one starts with different amounts of gas.
     for gas in range(LIQUIDATION_GAS, LIQUIDATION_GAS + 300_000, 100_000):
         full = copy_market(chains, storage)
@@ -319,7 +333,8 @@ def test_pledge_fails_on_an_unlisted_chain_and_without_a_home_instance(chains: C
 
 
 def test_only_the_oracle_sets_prices_and_only_in_order(chains: Chains) -> None:
-    update, now = chains.market.make_price_update, chains.time
+    update = chains.market.make_price_update
+    now = chains.time
     assert chains.send(update(UNIT, now, key=OTHER)) == "Margin: not the oracle"
     assert chains.send(update(0, now, key=ORACLE)) == "Margin: zero price"
     for time in (now - 5, now + 5):
@@ -327,7 +342,8 @@ def test_only_the_oracle_sets_prices_and_only_in_order(chains: Chains) -> None:
 
 
 def test_stale_price_blocks_borrowing_releasing_and_liquidating_but_not_leaving(loan: Chains) -> None:
-    market, observed = loan.market, loan.time
+    market = loan.market
+    observed = loan.time
     assert loan.send(market.make_pledge(REMOTE, 100, key=BORROWER)) == COMMITTED
     loan.run(step_ms=(MAX_AGE + 1) * 1000)
     assert loan.send(market.make_borrow(1, key=BORROWER)) == STALE

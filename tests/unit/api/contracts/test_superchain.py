@@ -13,7 +13,8 @@ from tests.support.tools import needs_node
 from tests.unit.api.contracts.test_cross_chain import compile_contract
 
 INBOX, MESSENGER, ETHER_BRIDGE, BRIDGE = (b"\x42" + number.to_bytes(19) for number in (0x22, 0x23, 0x24, 0x28))
-SEND, DELIVER = "sendMessage(uint256,address,bytes)", "deliver(uint256,uint256,address,address,bytes)"
+SEND = "sendMessage(uint256,address,bytes)"
+DELIVER = "deliver(uint256,uint256,address,address,bytes)"
 APPLICATION = """
 interface Messenger {
     function sendMessage(uint256, address, bytes calldata) external returns (bytes32);

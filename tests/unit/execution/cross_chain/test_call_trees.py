@@ -18,8 +18,12 @@ from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Tracer, run_to_end
 
-CHAINS, CONTRACT, SIGNER = (901, 902, 903), b"\x77" * 20, b"\x55" * 20
-TREES, FACTOR, MAX_CREATIONS = 2_000, 1_000_003, 3
+CHAINS = (901, 902, 903)
+CONTRACT = b"\x77" * 20
+SIGNER = b"\x55" * 20
+TREES = 2_000
+FACTOR = 1_000_003
+MAX_CREATIONS = 3
 WEIGHTS = {"store": 6, "tstore": 3, "log": 3, "warm": 3, "observe": 4, "revert": 1.5, "halt": 0.5}
 NESTED_WEIGHTS = {"call": 12, "staticcall": 2, "create": 1}
 """`create` runs its body from a constructor, and then fails by returning invalid code."""
@@ -36,7 +40,8 @@ class Step(NamedTuple):
 
 
 def draw_tree(rng: random.Random, depth: int, creations: list[None]) -> tuple[Step, ...]:
-    steps, weights = [], WEIGHTS | (NESTED_WEIGHTS if depth else {})
+    steps = []
+    weights = WEIGHTS | (NESTED_WEIGHTS if depth else {})
     for kind in rng.choices(list(weights), list(weights.values()), k=rng.randint(1, 4)):
         if kind not in NESTED_WEIGHTS:
             steps.append(Step(kind, rng.randrange(4)))
@@ -50,7 +55,8 @@ def run_model(
     steps: tuple[Step, ...], chain: int, caller: bytes, state: State, is_static: bool
 ) -> tuple[int, State] | None:
     """Return the checksum and the new state, or None if the frame fails."""
-    checksum, state = 0, dict(state)
+    checksum = 0
+    state = dict(state)
     for kind, value, body in steps:
         seen: list[int] = []
         if kind in ("revert", "halt") or (is_static and kind in ("store", "tstore", "log", "create")):
@@ -83,7 +89,8 @@ def store_bytes(data: bytes) -> str:
 
 def compile_tree(steps: tuple[Step, ...], chain: int, code: bytearray) -> bytes:
     """Append a frame's code, which keeps its checksum on the stack, and return the calldata that runs it."""
-    mix, text = "90" + push(FACTOR) + "0201", "5b5f"
+    mix = "90" + push(FACTOR) + "0201"
+    text = "5b5f"
     for kind, value, body in steps:
         if kind == "observe":
             text += "".join(opcode + mix for opcode in ("46", "33", "32", "5f54", "5f5c"))
@@ -94,9 +101,13 @@ def compile_tree(steps: tuple[Step, ...], chain: int, code: bytearray) -> bytes:
             initcode = bytes.fromhex(call + "60ef5f53 60015ff3")
             text += store_bytes(initcode) + push(len(initcode)) + "5f5ff050"
         elif kind in ("call", "staticcall"):
-            to, data, result = CONTRACT, compile_tree(body, value, code), 512
+            to = CONTRACT
+            data = compile_tree(body, value, code)
+            result = 512
             if value != chain:
-                to, data, result = CALLS_ADDRESS, encode_call(f"{kind}(uint256,address,bytes)", value, to, data), 576
+                data = encode_call(f"{kind}(uint256,address,bytes)", value, to, data)
+                to = CALLS_ADDRESS
+                result = 576
             text += store_bytes(data) + "5f" + push(result) + "52" + push(96) + push(512) + push(len(data)) + "5f"
             text += ("5f" + push(to) + "5a60031c f1") if kind == "call" else (push(to) + "5a60031c fa")
             text += mix + push(result) + "51" + mix
@@ -109,9 +120,11 @@ def compile_tree(steps: tuple[Step, ...], chain: int, code: bytearray) -> bytes:
 
 
 def test_A45_random_call_trees_agree_with_the_model() -> None:
-    base, changed_both = StateTree().update(make_evm_state(has_public_keys=False)), 0
+    base = StateTree().update(make_evm_state(has_public_keys=False))
+    changed_both = 0
     for seed in range(TREES):
-        steps, code = draw_tree(random.Random(seed), 4, []), bytearray.fromhex("5f3556")
+        steps = draw_tree(random.Random(seed), 4, [])
+        code = bytearray.fromhex("5f3556")
         data = compile_tree(steps, CHAINS[0], code)
         chains = {chain: (Journal(base), Environment(chain, 1, 1, 2**62, base_fee=0)) for chain in CHAINS}
         for journal, _ in chains.values():
@@ -126,7 +139,8 @@ def test_A45_random_call_trees_agree_with_the_model() -> None:
         assert (None if execution.error else int.from_bytes(execution.output)) == checksum, seed
         logs = {CHAINS[0]: execution.logs, **dict(execution.remote_logs)}
         for chain, (journal, _) in chains.items():
-            stored, creations = state.get((chain, "store"), (0,))[-1], len(state.get((chain, "create"), ()))
+            stored = state.get((chain, "store"), (0,))[-1]
+            creations = len(state.get((chain, "create"), ()))
             topics = tuple(int.from_bytes(log.topics[0]) for log in logs.get(chain, ()))
             found = read_storage(journal, CONTRACT, 0), read_account(journal, CONTRACT).nonce - 1, topics
             assert found == (stored, creations, state.get((chain, "log"), ())), seed

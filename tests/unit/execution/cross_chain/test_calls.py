@@ -130,7 +130,8 @@ def test_a_remote_call_to_a_delegated_account_runs_its_delegate(chains: Chains) 
 def test_a_surviving_write_or_log_adds_a_free_system_transaction(chains: Chains, target: bytes) -> None:
     leg = chains.call(encode_remote(target))
     assert chains.send(leg) == COMMITTED
-    (source,), (system,) = chains.included[CHAIN_A], chains.included[CHAIN_B]
+    (source,) = chains.included[CHAIN_A]
+    (system,) = chains.included[CHAIN_B]
     assert SystemTransaction.parse(system.raw) == (CHAIN_B, CHAIN_A, sign(leg).hash)
     assert SystemTransaction.parse(source.raw) is None
     assert (system.sender, system.item_id) == (compute_alias(CHAIN_A, ALICE), source.hash)
@@ -226,7 +227,8 @@ def test_a_remote_write_that_exceeds_the_quota_of_its_chain_aborts() -> None:
 
 
 def test_a_message_that_is_sent_remotely_must_be_taken_and_can_be_taken_remotely(chains: Chains) -> None:
-    alias, topic = compute_alias(CHAIN_A, ALICE), bytes(32)
+    alias = compute_alias(CHAIN_A, ALICE)
+    topic = bytes(32)
     send = encode_remote(
         MAILBOX_ADDRESS, encode_call("send(uint256,address,bytes32,bytes)", CHAIN_C, alias, topic, b"")
     )

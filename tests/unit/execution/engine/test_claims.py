@@ -75,7 +75,8 @@ def test_S10_external_rollup_refuses_a_withdrawal() -> None:
 
 
 def test_S10_wallet_withdraws_from_an_evm_rollup_and_its_gas_goes_to_the_remainder() -> None:
-    chain, funds = ClaimsHarness(), 10**9
+    chain = ClaimsHarness()
+    funds = 10**9
     chain.enter(deposit(EVM, funds, evm.ALICE))
     to_payee, to_zero = (encode_call("withdraw(address)", payee) for payee in (PAYEE, bytes(20)))
     calls = [(3 * WEI_PER_GWEI, b""), (4 * WEI_PER_GWEI, b""), (9 * WEI_PER_GWEI, to_payee)]
@@ -100,7 +101,9 @@ def test_S2_account_that_delegates_to_a_contract_keeps_its_claim() -> None:
 
 
 def test_S6_selfdestruct_tips_dust_and_borrowed_withdrawal_code_create_no_ether() -> None:
-    chain, funds, predeploy = ClaimsHarness(), 10**9, "73" + WITHDRAWALS_ADDRESS.hex()
+    chain = ClaimsHarness()
+    funds = 10**9
+    predeploy = "73" + WITHDRAWALS_ADDRESS.hex()
     chain.enter(deposit(EVM, funds, evm.ALICE), deposit(EVM, 5, WITHDRAWALS_ADDRESS), deposit(EVM, 7, bytes(20)))
     init_codes = [
         "30ff",  # SELFDESTRUCT to itself
@@ -202,13 +205,12 @@ def test_S12_epoch_end_after_state_sync_reads_only_what_has_changed(monkeypatch:
     assert chain.send(make_leg(ALPHA, transfer(BOB, 1))) == "COMMIT"
     data, states = chain.engine.capture_snapshot().split(0)
     verify_snapshot(data, chain.engine.commitment)
-    store, served = (
-        StateStore(database := SimulatedDatabase(), max_inline_bytes=0),
-        {each.root: each for _, each in states},
-    )
+    store = StateStore(database := SimulatedDatabase(), max_inline_bytes=0)
+    served = {each.root: each for _, each in states}
     for namespace, root in iterate_omitted_states(data, chain.genesis, store):
         store.save([(namespace, served[root])])
-    synced, cold = ClaimsHarness(chain.genesis), StateStore(database, max_inline_bytes=0)
+    synced = ClaimsHarness(chain.genesis)
+    cold = StateStore(database, max_inline_bytes=0)
     monkeypatch.setattr(database, "read", read := Mock(wraps=database.read))
     synced.engine = ExecutionEngine.restore(chain.genesis, data, chain.engine.header, storage=cold)
     synced.run_bytes(flags=FLAG_CLOSING)
@@ -218,7 +220,9 @@ def test_S12_epoch_end_after_state_sync_reads_only_what_has_changed(monkeypatch:
 
 
 def test_S4_tree_matches_the_specification_while_it_grows_and_shrinks() -> None:
-    rng, tree = random.Random(1), SumTree(index := Journal(StateTree()), "eth")
+    rng = random.Random(1)
+    index = Journal(StateTree())
+    tree = SumTree(index, "eth")
     payees = (rng.choice([PAYEE, rng.randbytes(20)]) for _ in range(400))
     candidates = [spec.Claim(rng.choice([*spec.ClaimKind]), rng.randbytes(32), payee, 0) for payee in payees]
     held: set[spec.Claim] = set()
@@ -227,7 +231,8 @@ def test_S4_tree_matches_the_specification_while_it_grows_and_shrinks() -> None:
         changes = {(head := each.to_bytes()[:HEAD_BYTES]): head for each in held.difference(wanted)}
         changes |= {each.to_bytes()[:HEAD_BYTES]: each.to_bytes() for each in wanted if each not in held}
         run_to_end(tree.update([(compute_position(each), each) for each in changes.values()]))
-        held, (root, pages) = set(wanted), spec.encode_pages(wanted)
+        held = set(wanted)
+        root, pages = spec.encode_pages(wanted)
         assert dict(index.compute_state().get_entries()) == {
             f"page/eth/{at}": page for at, page in pages.items() if page
         }

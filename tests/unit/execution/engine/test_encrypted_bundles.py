@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from sequencer.execution.atomicity.system import system_state
+from sequencer.execution.atomicity import system_state
 from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.execution.proofs import build_receipt
@@ -82,7 +82,8 @@ def list_results(block: ExecutedBlock) -> list[str]:
 
 
 def test_plaintext_runs_before_a_plain_bundle_that_was_ordered_earlier(harness: DecryptingHarness) -> None:
-    plain, secret = make_payment(harness, BALANCE, nonce_key=1), make_payment(harness, BALANCE)
+    plain = make_payment(harness, BALANCE, nonce_key=1)
+    secret = make_payment(harness, BALANCE)
     encrypted = harness.encrypt(secret)
     block = harness.execute(plain, encrypted)
     assert [result.item_id for result in block.results] == [secret.id, plain.id, encrypted.id]
@@ -109,7 +110,8 @@ def test_every_quorum_of_shares_gives_the_same_commitment() -> None:
     for releasing in ((0, 1, 2), (3, 2, 1), (0, 3, 1), (0, 1, 2, 3)):
         harness = DecryptingHarness(GENESIS)
         harness.releasing = releasing
-        good, bad = harness.encrypt(make_payment(harness)), make_bad_body(harness, make_payment(harness))
+        good = harness.encrypt(make_payment(harness))
+        bad = make_bad_body(harness, make_payment(harness))
         commitments.add(harness.execute(good, bad).commitment)
     assert len(commitments) == 1
 
@@ -181,7 +183,8 @@ def test_malformed_ciphertext_or_plaintext_aborts_and_pays(
     harness: DecryptingHarness, reason: str, make: Callable[[DecryptingHarness, Bundle], Bundle]
 ) -> None:
     encrypted = make(harness, make_payment(harness))
-    block, fee = harness.execute(encrypted), fees.compute_fee(encrypted, GENESIS.parameters)
+    block = harness.execute(encrypted)
+    fee = fees.compute_fee(encrypted, GENESIS.parameters)
     assert (block.results[-1].status, block.results[-1].reason, block.results[-1].fee) == (Status.ABORT, reason, fee)
     assert harness.get(SYSTEM_NAMESPACE, make_fee_balance_key(ALICE)) == FEE_BALANCE - fee
     assert harness.get(SYSTEM_NAMESPACE, make_sequence_key(ALICE, 0)) == 1
@@ -247,7 +250,8 @@ def test_admission_of_many_bundles_is_spread_over_several_steps(
     harness: DecryptingHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Rejected bundles are free, so a Byzantine lane can order thousands. The node must still vote meanwhile."""
-    checks, check_payer = [], system_state.check_payer
+    checks = []
+    check_payer = system_state.check_payer
 
     def count(**arguments: Any) -> Rejection | None:
         checks.append(arguments)
@@ -282,9 +286,11 @@ def test_A54_plaintext_that_frees_a_rollups_state_makes_no_room_in_the_systems_t
 ) -> None:
     initcode = bytes.fromhex("60015f55625f5f555f526003601df3")  # It sets a slot, which each call clears.
     harness.execute(encrypt_evm(harness, 0, to=b"", data=initcode)[0])
-    read, contract = harness.engine.get_system_value, keccak(b"\xd6\x94" + evm.ALICE + b"\x80")[12:]
-    keys = [make_size_key(rollup) for rollup in GENESIS.item_rules.evm_rollups.values()]
-    meter, sizes = read("meter/0/state"), [int(read(key) or 0) for key in keys]
+    read = harness.engine.get_system_value
+    contract = keccak(b"\xd6\x94" + evm.ALICE + b"\x80")[12:]
+    keys = [make_size_key(rollup) for rollup in GENESIS.item_rules.embedded_evm_rollups]
+    meter = read("meter/0/state")
+    sizes = [int(read(key) or 0) for key in keys]
     assert list_results(harness.execute(encrypt_evm(harness, 1, to=contract)[0])) == ["COMMIT", "COMMIT"]
     assert [int(read(key) or 0) for key in keys] < sizes
     assert read("meter/0/state") == meter
@@ -306,7 +312,8 @@ def test_ethereum_bundle_without_the_marker_or_above_its_declared_gas_aborts(har
 
 def test_ethereum_bundle_stays_secret_while_the_gas_budget_is_spent() -> None:
     harness = DecryptingHarness(add_encryption_keys(evm.make_evm_genesis(evm_gas_burst=200_000)))
-    first, second = encrypt_evm(harness, 0)[0], encrypt_evm(harness, 1)[0]
+    first = encrypt_evm(harness, 0)[0]
+    second = encrypt_evm(harness, 1)[0]
     built_in = harness.encrypt(make_payment(harness, nonce_key=1))
     block = harness.execute(first, second, built_in)
     assert list_results(block) == ["COMMIT", "COMMIT", "COMMIT", "GAS_FULL", "COMMIT"]

@@ -53,7 +53,8 @@ def test_genesis_commitment_has_no_parent_and_empty_roots() -> None:
 
 def test_commitment_links_to_its_parent_block_and_committee() -> None:
     harness = EngineHarness()
-    first, second = harness.execute(), harness.execute()
+    first = harness.execute()
+    second = harness.execute()
     assert second.commitment.parent == first.commitment.digest
     assert second.commitment.block_digest == second.header.digest
     assert second.commitment.validators_hash == GENESIS.committee.digest
@@ -89,7 +90,8 @@ def test_step_returns_true_once_all_items_are_applied() -> None:
 
 
 def test_heavy_bundle_uses_up_a_whole_step() -> None:
-    harness, many = EngineHarness(), replace(LEG, operations=LEG.operations * 64)
+    harness = EngineHarness()
+    many = replace(LEG, operations=LEG.operations * 64)
     harness.engine.begin(
         make_child(GENESIS.header), [harness.check(harness.make_bundle(*[many] * 16)) for _ in range(3)]
     )
@@ -217,7 +219,8 @@ def test_flushes_within_a_block_do_not_change_its_result() -> None:
 
 
 def test_outcomes_of_a_large_block_are_hashed_in_several_steps() -> None:
-    harness, count = EngineHarness(), 4 * OUTCOMES_PER_WORK
+    harness = EngineHarness()
+    count = 4 * OUTCOMES_PER_WORK
     engine = harness.engine
     engine.begin(make_child(engine.header), [harness.check(harness.make_bundle(LEG)) for _ in range(count)])
     engine.step(count)
@@ -251,7 +254,8 @@ def test_failures_report_expected_and_actual_values_for_each_rollup() -> None:
 
 def test_dry_run_predicts_the_result_and_changes_nothing() -> None:
     harness = EngineHarness()
-    good, bad = harness.make_bundle(LEG), harness.make_bundle(make_leg(ALPHA, transfer(BOB, 2**63)), sequence=0)
+    good = harness.make_bundle(LEG)
+    bad = harness.make_bundle(make_leg(ALPHA, transfer(BOB, 2**63)), sequence=0)
     gap = harness.make_bundle(LEG, sequence=5)
     before = harness.engine.take_snapshot()
     checks = [harness.engine.dry_run(bundle) for bundle in (good, bad, gap)]

@@ -29,7 +29,8 @@ FORMAT, DIGEST, DECIDED, NAMESPACES, PENDING, BASELINE, EXTERNAL_STATES = range(
 def make_chain(runs: frozenset[int] = frozenset()) -> ExternalHarness:
     """Return a harness with three pending bundles, including one with an early verdict and one with a dep."""
     chain = ExternalHarness(runs=runs)
-    first, second = chain.bundle(write_leg(DELTA, "k"), write_leg(ALPHA, "k")), chain.bundle(write_leg(DELTA, "k"))
+    first = chain.bundle(write_leg(DELTA, "k"), write_leg(ALPHA, "k"))
+    second = chain.bundle(write_leg(DELTA, "k"))
     chain.run(first, second, yes_verdict(second, links=[link(first)]))
     chain.run(chain.bundle(write_leg(ALPHA, "k"), deps=(second.id,)))
     return chain
@@ -89,7 +90,8 @@ def test_R2_forged_root_of_an_external_rollup_is_rejected() -> None:
 
 def test_R1_external_state_is_restored_only_by_a_node_that_executes_the_rollup() -> None:
     chain = make_chain(frozenset({DELTA}))
-    snapshot, header = chain.engine.take_snapshot(), chain.engine.header
+    snapshot = chain.engine.take_snapshot()
+    header = chain.engine.header
     executor = ExecutionEngine.restore(chain.genesis, snapshot, header, frozenset({DELTA}))
     validator = ExecutionEngine.restore(chain.genesis, snapshot, header)
     assert executor.get_state(DELTA).root == chain.engine.get_state(DELTA).root
@@ -147,7 +149,8 @@ def test_R2_repeated_key_is_rejected_before_a_tree_is_built() -> None:
 
 def test_R2_pending_delivery_with_a_forged_amount_is_rejected() -> None:
     pair = NodePair()
-    bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
+    bundle = pair.bundle(DELTA, ALPHA)
+    blocker = make_blocker(pair)
     pair.run(bundle, blocker)
     elements = decode_fields(pair.validator.engine)
     entry = list(elements[PENDING][0][1])
@@ -161,7 +164,8 @@ def test_R2_pending_delivery_with_a_forged_amount_is_rejected() -> None:
 
 def test_R2_snapshot_with_a_pending_delivery_verifies() -> None:
     pair = NodePair()
-    bundle, blocker = pair.bundle(DELTA, ALPHA), make_blocker(pair)
+    bundle = pair.bundle(DELTA, ALPHA)
+    blocker = make_blocker(pair)
     pair.run(bundle, blocker)
     engine = pair.validator.engine
     assert [entry.transfer is None for entry in engine.pending] == [True, False]

@@ -48,7 +48,8 @@ def test_R1_A16_restored_engine_resolves_deps_from_before_the_snapshot() -> None
     first = harness.make_bundle(LEG)
     harness.execute(first)
     other = EngineHarness()
-    other.engine, other.sequences = restore(harness, harness.engine.take_snapshot()), dict(harness.sequences)
+    other.engine = restore(harness, harness.engine.take_snapshot())
+    other.sequences = dict(harness.sequences)
     bundle = harness.make_bundle(LEG, deps=(first.id,))
     expected = harness.execute(bundle)
     assert other.execute(bundle) == expected
@@ -63,7 +64,8 @@ def test_restored_engine_proves_state_at_the_snapshot_height() -> None:
 
 def test_capture_is_unaffected_by_later_blocks() -> None:
     harness = make_harness()
-    capture, expected = harness.engine.capture_snapshot(), harness.engine.take_snapshot()
+    capture = harness.engine.capture_snapshot()
+    expected = harness.engine.take_snapshot()
     harness.execute(harness.make_bundle(LEG))
     assert bytes(capture) == expected != harness.engine.take_snapshot()
 
@@ -105,7 +107,9 @@ def test_R1_snapshot_with_a_missing_height_is_rejected(drop: int) -> None:
     harness = make_harness()
     fields = decode_untyped(harness.engine.take_snapshot(), "snapshot")
     assert isinstance(fields, tuple)
-    head, decided, rest = fields[:2], fields[2], fields[3:]
+    head = fields[:2]
+    decided = fields[2]
+    rest = fields[3:]
     with pytest.raises(StoreError, match="decided:"):
         restore(harness, encode((*head, decided[:drop] + decided[drop + 1 :], *rest)))
 

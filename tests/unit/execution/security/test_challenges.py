@@ -123,7 +123,8 @@ def make_false_challenges() -> tuple[SecuredLog, dict[str, Challenge]]:
     valid = other.make_challenge()
     log, _ = start()
     log.attest(true)
-    correct, step = replace(valid, assertion=true), replace(valid.step, time_ms=1)
+    correct = replace(valid, assertion=true)
+    step = replace(valid.step, time_ms=1)
     return log, {
         "correct step": correct,
         "other assertion": replace(valid, assertion=false),
@@ -138,7 +139,8 @@ def make_false_challenges() -> tuple[SecuredLog, dict[str, Challenge]]:
 @pytest.mark.parametrize("name", make_false_challenges()[1])
 def test_W12_false_challenge_slashes_nobody_and_loses_its_deposit_unless_it_is_stale(name: str) -> None:
     log, challenges = make_false_challenges()
-    before, progress = get_balance(log), log.progress
+    before = get_balance(log)
+    progress = log.progress
     (result,) = log.run(*log.make_upload(challenges[name]))
     is_stale = name.startswith("other")
     assert (result.reason, log.list_slashed(), log.progress) == ("UPLOAD_STALE" * is_stale, [], progress)
@@ -157,7 +159,8 @@ def test_W12_challenge_of_a_later_segment_does_not_protect_an_earlier_lie() -> N
     log, true = start()
     log.attest(falsify(true, "changed transfer"))
     log.run(log.bundle(send(USER, 2)))
-    state, later = log.executor.get_state(GAMMA), log.make_assertion()
+    state = log.executor.get_state(GAMMA)
+    later = log.make_assertion()
     log.attest(false := replace(later, results=(Applied(FALSE_ROOT),)))
     steps = StepLog(replace(log.executor.get_step_log(GAMMA).make_record(), fraud=false))
     vm = log.executor.create_vms()[GAMMA]
@@ -190,7 +193,8 @@ def test_W8_parts_arrive_in_order_and_an_abandoned_upload_expires(monkeypatch: p
     monkeypatch.setattr(uploads, "UPLOAD_HEIGHTS", 3)
     log = SecuredLog()
     parts = [(3_000, 1_024, 1_024), (3_000, 0, 1_024), (3_000, 2_048, 952), (4_000, 1_024, 1_024), (5_000, 0, 2_048)]
-    before, results = get_balance(log), log.run(*[log.bundle(make_part(*each)) for each in parts])
+    before = get_balance(log)
+    results = log.run(*[log.bundle(make_part(*each)) for each in parts])
     assert [each.reason for each in results] == ["UPLOAD_GAP", "", "UPLOAD_GAP", "UPLOAD_GAP", ""]
     assert log.validator.get_system_value("upload_deposits") == DEPOSIT
     for _ in range(3):
@@ -238,8 +242,11 @@ def test_W8_large_challenge_succeeds_although_the_system_state_is_full() -> None
 
 def count_mutations_without_effect(seed: int, count: int) -> int:
     """Upload corrupted challenges of a true assertion, and check that only the sender's funds change."""
-    chance, (log, challenges) = random.Random(seed), make_false_challenges()
-    data, account, replayed = encode(challenges["correct step"]), ACCUSER.public_key, 0
+    chance = random.Random(seed)
+    log, challenges = make_false_challenges()
+    data = encode(challenges["correct step"])
+    account = ACCUSER.public_key
+    replayed = 0
     allowed = (
         BURNED_KEY,
         make_fee_balance_key(account),
@@ -251,7 +258,8 @@ def count_mutations_without_effect(seed: int, count: int) -> int:
     )
     witness_bytes = len(encode(challenges["correct step"].witness))
     for _ in range(count):
-        mutated, before = bytearray(data), log.validator.get_state(SYSTEM_NAMESPACE)
+        mutated = bytearray(data)
+        before = log.validator.get_state(SYSTEM_NAMESPACE)
         for _ in range(chance.choice([1, 1, 3])):
             position = -1 - chance.randrange(chance.choice([witness_bytes, len(data)]))
             mutated[position] ^= 1 << chance.randrange(8)
@@ -318,7 +326,9 @@ def test_W13_watcher_reports_a_lie_that_has_become_final() -> None:
 
 def test_W13_fallback_assertions_cannot_drain_what_the_watcher_needs_for_a_challenge() -> None:
     """Anybody can make a watcher pay for an assertion, by sending an escape while the executors are silent."""
-    log, watcher, account = SecuredLog(), Watcher(GAMMA, SEATS[2]), SEATS[2].public_key
+    log = SecuredLog()
+    watcher = Watcher(GAMMA, SEATS[2])
+    account = SEATS[2].public_key
     log.run(log.bundle(leg(SEATS[2], "pay", USER.public_key, 1, rollup=SYSTEM_NAMESPACE)))
     payment = log.bundle(leg(SEATS[2], "pay", USER.public_key, 10**8, rollup=SYSTEM_NAMESPACE))
     fee = log.run(payment)[0].fee

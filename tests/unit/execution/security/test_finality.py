@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from sequencer.execution.atomicity.system.stake_operations import pay_out_unbonded
 from sequencer.execution.security import finality, segments
 from sequencer.execution.staking.ledger import read_stake
+from sequencer.execution.staking.operations import pay_out_unbonded
 from sequencer.execution.staking.unbonding import get_staking_rules
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.attestation import (
@@ -153,7 +153,8 @@ def test_W3_user_leaves_despite_false_noes_and_silence() -> None:
 
 
 def test_W2_delivery_and_input_from_another_rollup_are_steps() -> None:
-    log, amount = SecuredLog(), OutputReference(0, "amount")
+    log = SecuredLog()
+    amount = OutputReference(0, "amount")
     access = ((make_balance_key("gold", USER.public_key), AccessMode.WRITE),)
     burn = replace(leg(USER, "burn", "gold", 5, rollup=ALPHA), access=access)
     mint = leg(USER, "mint", "gold", THIEF.public_key, 5)
@@ -217,7 +218,8 @@ def test_W5_unbonded_seat_does_not_count_and_its_stake_waits_for_finality() -> N
 
     def release() -> int:
         """Return the stake that is still held after its unbonding period, 100,000 blocks from now."""
-        system, account = Journal(log.validator.get_state(SYSTEM_NAMESPACE)), SEATS[0].public_key
+        system = Journal(log.validator.get_state(SYSTEM_NAMESPACE))
+        account = SEATS[0].public_key
         system.set("epoch", 100)
         for time_ms in (1, 10):
             block = BlockContext(log.validator.height + 100_000, log.validator.time_ms + time_ms)

@@ -191,7 +191,9 @@ def draw_legs(rng: random.Random) -> tuple[Leg, ...]:
 @pytest.mark.parametrize("seed", range(4))
 def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: SimulatedCircuits, seed: int) -> None:
     """Lying executors certify everything, so every failure of the VM must be a void payment."""
-    rng, log, kinds = random.Random(seed), ValidityLog(), set()
+    rng = random.Random(seed)
+    log = ValidityLog()
+    kinds = set()
     for _ in range(40):
         legs = draw_legs(rng)
         log.run(bundle := log.bundle(*legs, within=10 * (len(legs) > 1)), step_ms=300)
@@ -200,7 +202,8 @@ def test_Z3_executors_vm_agrees_with_the_circuit_on_every_step(circuits: Simulat
             assert isinstance(balance, int)
             log.run(yes_verdict(bundle, inputs=[(0, "balance", balance)] * bundle.has_references))
     log.escape()
-    ledger, backlog = log.make_ledger(), log.get_backlog()
+    ledger = log.make_ledger()
+    backlog = log.get_backlog()
     logged = [each for steps in log.executor.engine.get_step_log(DELTA).segments.values() for each in steps]
     assert len(logged) == 40
     for payment, step in zip(backlog.payments, logged, strict=True):
@@ -230,7 +233,8 @@ def test_Z3_payment_of_an_impossible_asset_is_void(circuits: SimulatedCircuits, 
 def test_Z3_deposit_is_a_credit_and_a_withdrawal_reaches_the_l1_once_it_is_proven(
     circuits: SimulatedCircuits,
 ) -> None:
-    log, payee = ValidityLog(add_l1(VALIDITY_GENESIS)), b"\7" * 20
+    log = ValidityLog(add_l1(VALIDITY_GENESIS))
+    payee = b"\7" * 20
     deposits = (Deposit(L1_SENDER, DELTA, ALICE, gwei) for gwei in (3 * MIN_WITHDRAWAL_GWEI, AMOUNT_LIMIT))
     item = certify_range(log.genesis, make_next_range(log.validator.engine, *deposits))
     for node in (log.validator, log.executor):
@@ -244,7 +248,9 @@ def test_Z3_deposit_is_a_credit_and_a_withdrawal_reaches_the_l1_once_it_is_prove
 
 
 def test_Z9_new_prover_gets_the_order_of_emptied_and_refilled_leaves(circuits: SimulatedCircuits) -> None:
-    log, first, second = ValidityLog(), b"\2" * 32, b"\1" * 32
+    log = ValidityLog()
+    first = b"\2" * 32
+    second = b"\1" * 32
     log.escape(
         pay("transfer", "USD", first, BALANCE),
         pay("transfer", "USD", second, BALANCE, signer=first),
@@ -268,7 +274,8 @@ def test_Z9_executor_that_lacks_unproven_steps_serves_no_balances() -> None:
 
 
 def test_Z9_prover_continues_after_its_last_saved_batch(circuits: SimulatedCircuits) -> None:
-    log, saved = ValidityLog(), list[SavedFold]()
+    log = ValidityLog()
+    saved = list[SavedFold]()
     log.escape(pay("transfer", "USD", BOB, BALANCE + 1), *[TRANSFER] * 39)
     log.escape(*[TRANSFER] * 40)
     rollup = log.genesis.get_rollup(DELTA)
@@ -287,7 +294,8 @@ def test_Z6_fold_may_start_from_the_genesis_or_a_proven_state_only(circuits: Sim
     first = log.fold(circuits)
     assert log.upload(first) == "accepted"
     log.escape(TRANSFER)
-    from_genesis, from_proven = log.fold(circuits, previous=first.saved), log.fold(circuits)
+    from_genesis = log.fold(circuits, previous=first.saved)
+    from_proven = log.fold(circuits)
     assert (from_genesis.segments.first_segment, from_proven.segments.first_segment) == (0, 1)
     assert log.upload(from_proven) == "accepted"
     log.escape(TRANSFER)
@@ -303,7 +311,8 @@ def test_Z6_fold_may_start_from_the_genesis_or_a_proven_state_only(circuits: Sim
 
 
 def test_Z6_short_proofs_that_come_first_do_not_make_a_longer_one_stale(circuits: SimulatedCircuits) -> None:
-    log, overdraft = ValidityLog(), pay("send", ALPHA, "USD", BOB, BALANCE + 1)
+    log = ValidityLog()
+    overdraft = pay("send", ALPHA, "USD", BOB, BALANCE + 1)
     log.escape(TRANSFER)
     assert log.upload(log.fold(circuits)) == "accepted"
     log.escape(overdraft, pay("send", ALPHA, "USD", BOB, 5))
@@ -334,7 +343,8 @@ def test_Z6_proof_from_a_forgotten_state_keeps_its_deposit(
 def test_Z6_proof_for_another_rollup_is_refused(circuits: SimulatedCircuits) -> None:
     log = ValidityLog()
     log.escape(TRANSFER, replace(TRANSFER, rollup=EPSILON))
-    delta, epsilon = log.fold(circuits), log.fold(circuits, EPSILON)
+    delta = log.fold(circuits)
+    epsilon = log.fold(circuits, EPSILON)
     assert replace(delta.segments, rollup=EPSILON) == epsilon.segments
     assert log.upload(delta._replace(segments=epsilon.segments)) == "refused"
 
@@ -342,7 +352,8 @@ def test_Z6_proof_for_another_rollup_is_refused(circuits: SimulatedCircuits) -> 
 def test_Z6_proof_that_another_overtakes_in_the_queue_keeps_its_deposit(circuits: SimulatedCircuits) -> None:
     log = ValidityLog()
     log.escape(pay("send", ALPHA, "USD", BOB, 5))
-    folded, balance = log.fold(circuits), log.validator.engine.get_fee_balance(BOB)
+    folded = log.fold(circuits)
+    balance = log.validator.engine.get_fee_balance(BOB)
     assert log.run(*log.make_upload(folded), *log.make_upload(folded, BOB)) == ["COMMIT", "COMMIT"]
     assert (log.deliver(), log.deliver()) == ([5], [])
     assert balance - log.validator.engine.get_fee_balance(BOB) < log.genesis.parameters.upload_deposit
@@ -359,13 +370,16 @@ def test_Z6_proof_with_a_repeated_rollup_or_void_step_or_an_unreduced_root_is_ma
 def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
     circuits: SimulatedCircuits, count: int
 ) -> None:
-    rng, log = random.Random(count), ValidityLog(replace(VALIDITY_GENESIS, fee_balances=RICH))
+    rng = random.Random(count)
+    log = ValidityLog(replace(VALIDITY_GENESIS, fee_balances=RICH))
     log.escape(pay("send", ALPHA, "USD", BOB, BALANCE + 1), TRANSFER, replace(TRANSFER, rollup=EPSILON))
     folds = log.fold(circuits), log.fold(circuits, EPSILON)
     proof = ValidityProof(
         tuple(each.segments for each in folds), circuits.aggregate([each.saved.fold for each in folds])
     )
-    data, harness, sender = encode(proof), log.validator, ACCOUNTS[4]
+    data = encode(proof)
+    harness = log.validator
+    sender = ACCOUNTS[4]
 
     def read_other_keys() -> dict[str, object]:
         entries = harness.engine.get_state(0).get_entries()
@@ -403,7 +417,8 @@ def test_Z8_rollup_with_too_many_unproven_steps_admits_only_escapes(
     send = pay("send", DELTA, "USD", BOB, 5, rollup=ALPHA)
     log.escape(*[send] * 4)
     log.escape(TRANSFER, TRANSFER)
-    ordinary, escape = log.bundle(TRANSFER, within=10, payer=BOB), log.bundle(TRANSFER, payer=ACCOUNTS[3])
+    ordinary = log.bundle(TRANSFER, within=10, payer=BOB)
+    escape = log.bundle(TRANSFER, payer=ACCOUNTS[3])
     assert log.run(ordinary, log.bundle(TRANSFER), escape) == ["PENDING_FULL", "COMMIT", "PENDING_FULL"]
     assert log.run(log.bundle(send)) == ["PENDING_FULL"]
     log.escape()

@@ -10,7 +10,8 @@ from sequencer.ordering.mempool.tables import DroppedTx, DropReason
 from sequencer.protocol.items.outcome import ItemResult, Reason, Status
 from tests.support.rpc_backend import make_genesis, make_transfer
 
-ID, OTHER = bytes(32), bytes(31) + b"\x01"
+ID = bytes(32)
+OTHER = bytes(31) + b"\x01"
 BUNDLE = make_transfer(make_genesis(), 0).bundle
 
 

@@ -68,7 +68,8 @@ async def follow_blocks(
 async def test_submitter_never_waits_while_subscribers_exhaust_the_budget(
     client: str, nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
-    budget, delays = CpuBudget(0.25, Mock()), list[float]()
+    budget = CpuBudget(0.25, Mock())
+    delays = list[float]()
     for address in range(100):
         nursery.start_soon(follow_blocks, autojump_clock, budget, str(address), 0.001, delays)
     await trio.sleep(2)
@@ -84,7 +85,8 @@ async def test_submitter_never_waits_while_subscribers_exhaust_the_budget(
 async def test_subscribers_slightly_over_budget_all_wait_only_briefly(
     nursery: trio.Nursery, autojump_clock: MockClock
 ) -> None:
-    budget, delays = CpuBudget(0.25, Mock()), list[float]()
+    budget = CpuBudget(0.25, Mock())
+    delays = list[float]()
     for address in range(100):
         nursery.start_soon(follow_blocks, autojump_clock, budget, str(address), 0.0003, delays)
     await trio.sleep(5)
@@ -92,7 +94,8 @@ async def test_subscribers_slightly_over_budget_all_wait_only_briefly(
 
 
 async def test_calls_and_subscriptions_together_get_the_share(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
-    budget, delays = CpuBudget(0.25, metrics := Mock()), list[float]()
+    budget = CpuBudget(0.25, metrics := Mock())
+    delays = list[float]()
     nursery.start_soon(flood, budget, "caller")
     for address in range(5):
         nursery.start_soon(follow_blocks, autojump_clock, budget, str(address), COST, delays)

@@ -8,7 +8,9 @@ from sequencer.api.encoding import to_hex
 from sequencer.node.rpc.eth.tracing.crossings import read_nested, select_chain, write_nested
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
 
-CALLS, USER, ALIAS = to_hex(CALLS_ADDRESS), "0x" + "11" * 20, "0x" + "22" * 20
+CALLS = to_hex(CALLS_ADDRESS)
+USER = "0x" + "11" * 20
+ALIAS = "0x" + "22" * 20
 
 
 def make_request(chain_id: int) -> dict[str, object]:

@@ -23,7 +23,9 @@ from sequencer.vm.evm.execution import Environment, Execution, Sliced
 
 
 async def test_one_address_cannot_take_all_slots_and_all_addresses_share_a_limit(nursery: trio.Nursery) -> None:
-    slots, budget, running = ExecutionSlots(), CpuBudget(1, RpcMetrics(CollectorRegistry())), Counter[str]()
+    slots = ExecutionSlots()
+    budget = CpuBudget(1, RpcMetrics(CollectorRegistry()))
+    running = Counter[str]()
 
     async def run(client: str) -> None:
         CURRENT_METER.set(Meter(budget, client))
@@ -45,10 +47,13 @@ def start(transaction: Transaction) -> Sliced[Execution]:
 
 
 async def test_abandoned_call_outlasts_its_precompile_and_pays_for_it_while_other_tasks_run() -> None:
-    registry, rounds, turns = CollectorRegistry(), 5_000_000, 0
+    registry = CollectorRegistry()
+    rounds = 5_000_000
+    turns = 0
     CURRENT_METER.set(Meter(CpuBudget(1, RpcMetrics(registry)), "client"))
     blake2 = Transaction(to=(9).to_bytes(20), gas=2 * rounds, data=rounds.to_bytes(4) + bytes(209))
-    has_started, others = trio.Event(), time.process_time() - time.thread_time()
+    has_started = trio.Event()
+    others = time.process_time() - time.thread_time()
     threads = psutil.Process().num_threads()
 
     def compute() -> Sliced[Execution]:

@@ -12,12 +12,11 @@ from sequencer.api.results.submissions import BundleStatus
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.eth.gateway import transactions
 from sequencer.node.rpc.eth.gateway.transactions import MAX_ATTEMPTS, SKIP_SECONDS, TransactionPool
-from sequencer.node.rpc.eth.sources.geth import GethSource
-from sequencer.node.rpc.shared_results import SharedResults
-from sequencer.protocol.ethereum.state import Account
+from sequencer.node.rpc.eth.sources.geth.source import GethSource
+from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 
-RICH = Account(0, 10**18)
+RICH = EvmAccount(0, 10**18)
 
 
 def add(pool: TransactionPool, nonce: int, fee: int = 10, gas: int = 21_000) -> Transaction:
@@ -41,7 +40,8 @@ def test_A39_transactions_of_a_dropped_wrapper_are_wrapped_again_in_order() -> N
 
 def test_W3_single_wrappers_take_one_transaction_each_and_senders_take_turns() -> None:
     pool = TransactionPool()
-    first, second = add(pool, 0), add(pool, 1)
+    first = add(pool, 0)
+    second = add(pool, 1)
     pool.add(other := sign_transaction(first, bytes([2]) * 32), RICH, 1, 0)
     wrappers = [[each.transaction for each in pool.take(1, is_single=True)] for _ in range(4)]
     assert wrappers == [[first], [other], [second], []]
@@ -80,5 +80,8 @@ async def test_A39_call_on_an_execution_client_cannot_raise_its_gas_limit() -> N
 
     node = Mock()
     node.get_executed_state().is_frozen.return_value = False
-    source = GethSource(node, Mock(), Mock(call=echo), Mock(), RpcLimits(max_call_gas=16), SharedResults())
-    assert await source.read("eth_call", [{"gas": "0xff", "Gas": "0xff"}, "pending"]) == [{"gas": "0x10"}, "latest"]
+    adapter = Mock(geth=Mock(call=echo))
+    limits = RpcLimits(max_call_gas=0x10000)
+    source = GethSource(node=node, backend=Mock(), rollup=Mock(), adapter=adapter, pool=Mock(), limits=limits)
+    call, *_ = await source.read("eth_call", [{"gas": "0xffffff", "Gas": "0xffffff"}, "latest"])
+    assert (call["gas"], call.get("Gas")) == ("0x10000", None)

@@ -14,7 +14,7 @@ from sequencer.api.ethereum import LogCriteria
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.filters import BlockCursor, LogCursor
-from sequencer.node.rpc.eth.sources.geth import GethSource
+from sequencer.node.rpc.eth.sources.geth.source import GethSource
 from sequencer.node.rpc.shared_results import SharedResults
 
 
@@ -60,7 +60,9 @@ async def test_geth_is_asked_once_for_all_readers_and_a_frozen_rollup_serves_not
 
     node = Mock()
     node.get_executed_state().is_frozen.return_value = False
-    source = GethSource(node, Mock(), Mock(call=geth), Mock(), RpcLimits(), SharedResults())
+    backend = Mock(shared=SharedResults())
+    adapter = Mock(geth=Mock(call=geth))
+    source = GethSource(node=node, backend=backend, rollup=Mock(), adapter=adapter, pool=Mock(), limits=RpcLimits())
     async with trio.open_nursery() as readers:
         for _ in range(10):
             readers.start_soon(BlockCursor(source, 0, dict).poll)

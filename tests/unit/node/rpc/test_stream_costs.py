@@ -40,7 +40,8 @@ class RecordingThrottle(Throttle):
 
 def make_sockets() -> tuple[WebSocket, WebSocket]:
     """Return a connected client and server. A write blocks until the other end reads."""
-    client, server = WSConnection(ConnectionType.CLIENT), WSConnection(ConnectionType.SERVER)
+    client = WSConnection(ConnectionType.CLIENT)
+    server = WSConnection(ConnectionType.SERVER)
     server.receive_data(client.send(events.Request("localhost", "/")))
     next(server.events())
     client.receive_data(server.send(events.AcceptConnection()))
@@ -79,7 +80,8 @@ async def test_discarded_item_is_charged_by_size_if_it_was_checked_and_new(
             item_id = b"i" * 32 if is_checked else ZERO_DIGEST
             return (SubmissionResult(SubmissionStatus.REJECTED, item_id, Rejection(reason, "item")),)
 
-    (client, server), throttle = make_sockets(), RecordingThrottle()
+    client, server = make_sockets()
+    throttle = RecordingThrottle()
     nursery.start_soon(BulkSubmission(RejectingNode(), RpcLimits()).serve, server, throttle)
     await client.send(encode(SubmitRequest(1, (bytes(60_000),))))
     await client.receive()
@@ -87,7 +89,8 @@ async def test_discarded_item_is_charged_by_size_if_it_was_checked_and_new(
 
 
 async def test_reconnecting_does_not_evade_the_debt(nursery: trio.Nursery) -> None:
-    node, throttle = InMemoryBackend(), RecordingThrottle()
+    node = InMemoryBackend()
+    throttle = RecordingThrottle()
     node.advance()
     throttle.charge(2 * BURST)
     nursery.start_soon(BlockFeed(node).serve, make_sockets()[1], throttle, 1, 0)
@@ -96,18 +99,21 @@ async def test_reconnecting_does_not_evade_the_debt(nursery: trio.Nursery) -> No
 
 
 async def test_small_data_proof_is_charged_for_the_whole_block_that_it_reads(nursery: trio.Nursery) -> None:
-    node, chain = InMemoryBackend(GENESIS), DataHarness(GENESIS)
+    node = InMemoryBackend(GENESIS)
+    chain = DataHarness(GENESIS)
     legs = data_leg(b"small"), data_leg(bytes(50 << 10), rollup=NEWS)
     node.pending = [chain.make_item(chain.bundle(leg)) for leg in legs]
     node.advance()
-    (client, server), throttle = make_sockets(), RecordingThrottle()
+    client, server = make_sockets()
+    throttle = RecordingThrottle()
     nursery.start_soon(BlockFeed(node).serve, server, throttle, 1, FEED)
     assert len(await client.receive()) < 4 << 10
     assert throttle.units >= MESSAGE_UNITS + 50
 
 
 async def test_event_stream_is_charged_and_waits_for_the_debt(autojump_clock: MockClock) -> None:
-    node, throttle = InMemoryBackend(), RecordingThrottle()
+    node = InMemoryBackend()
+    throttle = RecordingThrottle()
     node.advance()
     throttle.charge(BURST + 7)
     async with aclosing(generate_events(node, throttle, 1)) as stream:

@@ -37,7 +37,9 @@ KEYS = [f"kv/{number}" for number in range(300)]
 
 def make_history(count: int) -> list[ExecutedStates]:
     """Return the states from height 0, in which one rollup grows and shrinks at random and lags at odd heights."""
-    random, state, history = Random(1), StateTree(), []
+    random = Random(1)
+    state = StateTree()
+    history = []
     first = make_executed(ChainBuilder().grow()[0]).commitment
     for height in range(count):
         values = (None, 2**64 - 1, height + 1, random.randbytes(5)) if height % 10 < 7 else (None,)

@@ -11,7 +11,13 @@ from sequencer.node.store.encoding import decode_executed_block, encode_executed
 from sequencer.node.store.interface import StoreEffect
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.host.effects import PersistBlock, StoreCommitmentCertificate, StoreExecution
-from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, Stream, SyncRequest, decode_message, encode_message
+from sequencer.protocol.host.peer_messages import (
+    MAX_SYNC_BLOCKS,
+    StreamKind,
+    SyncRequest,
+    decode_message,
+    encode_message,
+)
 from sequencer.protocol.items.attestation import Verdict
 from sequencer.protocol.items.outcome import ItemResult, Status
 from sequencer.protocol.results.executed import Decision, RollupVerdict, VerdictSource
@@ -47,7 +53,8 @@ GAP = ItemResult(3, ID, Status.INADMISSIBLE, "SEQUENCE_GAP", 0)
 def test_duplicated_transaction_reports_its_first_admitted_copy(
     tmp_path: Path, occurrences: list[ItemResult], expected: tuple[int, ItemResult]
 ) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     effects: list[StoreEffect] = []
     for block, result in zip(chain.grow(len(occurrences)), occurrences, strict=True):
         effects += [PersistBlock(block), StoreExecution(make_executed(block, result))]
@@ -58,7 +65,8 @@ def test_duplicated_transaction_reports_its_first_admitted_copy(
 
 @pytest.mark.parametrize("is_backwards", [False, True])
 def test_later_decision_replaces_pending_result_in_either_indexing_order(tmp_path: Path, is_backwards: bool) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     first, second = chain.grow(2)
     decision = Decision(ID, 1, 4, Status.ABORT, "TIMEOUT:gamma", 5, ())
     ordered = make_executed(first, replace(PENDING, index=4), USED)
@@ -70,7 +78,8 @@ def test_later_decision_replaces_pending_result_in_either_indexing_order(tmp_pat
 
 
 def test_pending_result_hides_inadmissible_copies_and_has_no_decided_height(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     first, second = chain.grow(2)
     executions = [StoreExecution(make_executed(first, GAP)), StoreExecution(make_executed(second, PENDING, USED))]
     store.perform([PersistBlock(first), PersistBlock(second), *executions])
@@ -78,7 +87,8 @@ def test_pending_result_hides_inadmissible_copies_and_has_no_decided_height(tmp_
 
 
 def test_decision_in_the_same_block_replaces_pending_result(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     (first,) = chain.grow(1)
     decided = make_executed(first, replace(PENDING, index=0))
     decision = Decision(ID, 1, 0, Status.COMMIT, "", 9, ())
@@ -87,7 +97,8 @@ def test_decision_in_the_same_block_replaces_pending_result(tmp_path: Path) -> N
 
 
 def test_queries_return_stored_values_and_none_for_missing_ones(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     first, second = chain.grow(2)
     certificates = [make_commitment_certificate(height) for height in (3, 6)]
     store.perform([PersistBlock(first), PersistBlock(second), StoreExecution(make_executed(first, COMMIT))])
@@ -110,7 +121,8 @@ def test_queries_return_stored_values_and_none_for_missing_ones(tmp_path: Path) 
 
 
 def test_R2_block_range_exceeds_the_size_limit_to_reach_a_finalization(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     chain.grow(3, is_finalized=False)
     chain.grow(2)
     store.perform([PersistBlock(block) for block in chain.blocks])
@@ -118,14 +130,15 @@ def test_R2_block_range_exceeds_the_size_limit_to_reach_a_finalization(tmp_path:
 
 
 def test_R2_long_run_without_finalization_is_served_as_headers_up_to_the_next_one(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     chain.grow(3 * MAX_SYNC_BLOCKS, is_finalized=False)
     chain.grow(2)
     store.perform([PersistBlock(block) for block in chain.blocks])
     response = make_blocks_response(store.load_blocks(SyncRequest(2, MAX_SYNC_BLOCKS)))
     proven = chain.blocks[1 : 3 * MAX_SYNC_BLOCKS + 1]
     assert response.blocks == tuple(replace(block, batches=()) for block in proven)
-    assert decode_message(encode_message(response), Stream.DATA) == response
+    assert decode_message(encode_message(response), StreamKind.DATA) == response
 
 
 def test_executed_block_round_trips_and_rejects_trailing_bytes() -> None:

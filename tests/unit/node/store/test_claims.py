@@ -30,7 +30,8 @@ def persist(epoch: int, payable: range = range(0), index_bytes: int = 1) -> Pers
 
 
 def is_stored(reader: ClaimReader, effect: PersistClaims) -> bool:
-    found, expected = reader.get(effect.claims.epoch), effect.claims
+    found = reader.get(effect.claims.epoch)
+    expected = effect.claims
     if found is None or found.index.get_entries() != expected.index.get_entries():
         return False
     return replace(found, index=expected.index) == expected
@@ -60,7 +61,8 @@ def test_S9_oldest_payable_epochs_are_preferred_beyond_a_limit(
 
 @pytest.mark.parametrize("index_bytes", [1, 1 << 30])
 def test_S9_claims_of_a_frozen_contract_survive_pruning_and_restarts(tmp_path: Path, index_bytes: int) -> None:
-    home, engine = make_home(tmp_path), ExecutionEngine(GENESIS)
+    home = make_home(tmp_path)
+    engine = ExecutionEngine(GENESIS)
     effects = [persist(epoch, range(1, 2), index_bytes) for epoch in range(8)]
     for group in effects[:3], effects[3:]:
         with closing(open_store(home)) as store:

@@ -207,7 +207,7 @@ def test_U4_predecessor_answers_as_at_the_halt_after_a_mistaken_continuation_and
     check_continued(home, UPGRADE)
     with open_store(home) as store:
         add_block(store, ChainBuilder(CHAIN.header).grow(is_closing=True)[0], UPGRADE.hash)
-        assert ask(store.predecessor) == expected
+        assert ask(*store.earlier_chains.values()) == expected
         assert store.chain.get_stored_heights() == (7, 7)
 
 

@@ -52,7 +52,8 @@ def grow_with_snapshots(store: NodeStore, chain: ChainBuilder, count: int) -> No
 
 def test_L4_corrupt_unordered_batch_can_be_stored_again(tmp_path: Path) -> None:
     """Otherwise the validator would acknowledge a batch that it cannot serve."""
-    home, batch = make_home(tmp_path), make_batch(1, 1, text=b"fragile")
+    home = make_home(tmp_path)
+    batch = make_batch(1, 1, text=b"fragile")
     store = open_store(home)
     store.perform([PersistBatch(batch)])
     store.close()
@@ -67,7 +68,8 @@ def test_L4_corrupt_unordered_batch_can_be_stored_again(tmp_path: Path) -> None:
 
 
 def test_recovery_stops_before_a_block_with_a_bad_sector(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     store = open_store(home)
     store.perform([PersistBlock(block) for block in chain.grow(5)])
     store.close()
@@ -103,7 +105,8 @@ def test_D1_outdated_vote_log_stays_unusable_across_restarts(tmp_path: Path) -> 
 def test_unreadable_snapshot_is_skipped_for_recovery_and_for_peers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     grow_with_snapshots(store, chain, 4)
     store.perform([StoreCommitmentCertificate(make_commitment_certificate(4))])
     read = Path.read_bytes
@@ -114,13 +117,15 @@ def test_unreadable_snapshot_is_skipped_for_recovery_and_for_peers(
         return read(path)
 
     monkeypatch.setattr(Path, "read_bytes", fail)
-    recovery, manifest = store.load(), store.load_snapshot(GetSnapshot(0)).manifest
+    recovery = store.load()
+    manifest = store.load_snapshot(GetSnapshot(0)).manifest
     assert (recovery.snapshot_header, manifest and manifest.header) == (chain.blocks[1].header,) * 2
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc/self/mem, a file that fails with EIO")
 def test_unreadable_snapshot_metadata_stops_neither_serving_nor_startup(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     store = open_store(home)
     grow_with_snapshots(store, chain, 4)
     store.perform([StoreCommitmentCertificate(make_commitment_certificate(4))])
@@ -170,7 +175,8 @@ def test_unreadable_index_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyP
 
 def test_corrupt_block_at_the_snapshot_height_does_not_discard_history(tmp_path: Path) -> None:
     """The snapshot must not be mistaken for one from peers, which replaces the blocks below it."""
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     store = open_store(home)
     grow_with_snapshots(store, chain, 6)
     store.close()
@@ -181,7 +187,8 @@ def test_corrupt_block_at_the_snapshot_height_does_not_discard_history(tmp_path:
 
 
 def test_corrupt_commitment_certificate_can_be_stored_again(tmp_path: Path) -> None:
-    home, certificate = make_home(tmp_path), make_commitment_certificate(3)
+    home = make_home(tmp_path)
+    certificate = make_commitment_certificate(3)
     store = open_store(home)
     store.perform([StoreCommitmentCertificate(certificate)])
     store.close()
@@ -256,7 +263,8 @@ def test_unreadable_file_that_nothing_can_replace_prevents_the_start(tmp_path: P
 
 
 def test_index_rebuild_recovers_the_blocks_before_a_bad_sector(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     store = open_store(home)
     for block in chain.grow(6):
         store.perform([PersistBatch(make_batch(3, block.header.height, text=b"x" * 5_000)), PersistBlock(block)])

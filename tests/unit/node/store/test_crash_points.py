@@ -61,7 +61,8 @@ class CrashInjector:
     """Counts steps before and after disk operations. At `crash_step`, it copies the home and raises `Killed`."""
 
     def __init__(self, home: Path, copy: Path, *, is_power_lost: bool) -> None:
-        self.home, self.copy = home, copy
+        self.home = home
+        self.copy = copy
         self.crash_step = 0
         self.steps = 0
         self._is_power_lost = is_power_lost
@@ -183,11 +184,13 @@ def find_lost(
 def test_D1_R1_crash_loses_no_completed_write_and_leaves_the_vote_log_usable(injector: CrashInjector) -> None:
     chain = ChainBuilder()
     chain.grow(HEIGHTS)
-    crashes, is_killed = 0, True
+    crashes = 0
+    is_killed = True
     while is_killed:
         shutil.rmtree(injector.home)
         make_home(injector.home.parent)
-        injector.steps, injector.crash_step = 0, 1 + crashes * CRASH_STRIDE
+        injector.steps = 0
+        injector.crash_step = 1 + crashes * CRASH_STRIDE
         performed, is_killed = perform_until_killed(injector, chain)
         injector.crash_step = 0
         if not is_killed:
@@ -226,8 +229,10 @@ def test_E5_crash_at_any_step_of_an_epoch_change_leaves_either_the_old_votes_or_
     injector: CrashInjector,
 ) -> None:
     (block,) = ChainBuilder().grow(is_closing=True)
-    change, unordered = make_epoch_change(block), make_batch(1, 1)
-    old, new = make_vote(RecordKind.COMMITMENT, 1), VoteRecord(RecordKind.NOTARIZE, 1, 1, bytes(32))
+    change = make_epoch_change(block)
+    unordered = make_batch(1, 1)
+    old = make_vote(RecordKind.COMMITMENT, 1)
+    new = VoteRecord(RecordKind.NOTARIZE, 1, 1, bytes(32))
     group: list[StoreEffect] = [PersistBlock(block), PersistEpochChange(change), PersistEpoch(1), PersistVote(new)]
     seen: set[tuple[VoteRecord, ...]] = set()
     for delay in count(1):

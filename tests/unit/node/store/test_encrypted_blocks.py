@@ -23,7 +23,8 @@ from tests.support.store import ChainBuilder, make_executed, make_home, open_sto
 
 
 def test_H10_shares_and_plaintexts_survive_a_restart_and_items_match_their_results(tmp_path: Path) -> None:
-    home, (plain,) = make_home(tmp_path), ChainBuilder().grow(payload=b"encrypted")
+    home = make_home(tmp_path)
+    (plain,) = ChainBuilder().grow(payload=b"encrypted")
     block = structs.replace(plain, shares=(ValidatorShares(2, b"shares"),))
     results = (ItemResult(index, bytes([index]) * 32, Status.COMMIT, "", 1) for index in range(2))
     executed = replace(make_executed(block, *results), plaintexts=(b"plaintext",))

@@ -45,8 +45,10 @@ def make_chain(first: int = 5, second: int = 2, *, is_finalized: bool = True) ->
 
 
 def test_E5_new_log_keeps_only_rollbacks_and_rejects_records_of_other_epochs(tmp_path: Path) -> None:
-    home, rollback = make_home(tmp_path), make_vote(RecordKind.ROLLBACK, 0)
-    old, new = make_vote(RecordKind.NOTARIZE, 1), VoteRecord(RecordKind.NOTARIZE, 1, 1, make_digest(2))
+    home = make_home(tmp_path)
+    rollback = make_vote(RecordKind.ROLLBACK, 0)
+    old = make_vote(RecordKind.NOTARIZE, 1)
+    new = VoteRecord(RecordKind.NOTARIZE, 1, 1, make_digest(2))
     with closing(open_store(home)) as store:
         store.perform([PersistVote(old), PersistVote(rollback), PersistEpoch(1), PersistVote(new)])
         store.perform([PersistEpoch(1), PersistEpoch(0)])
@@ -58,7 +60,8 @@ def test_E5_new_log_keeps_only_rollbacks_and_rejects_records_of_other_epochs(tmp
 
 
 def test_E5_finalization_of_a_higher_view_in_an_earlier_epoch_hides_nothing(tmp_path: Path) -> None:
-    blocks, vote = make_chain(), VoteRecord(RecordKind.NOTARIZE, 1, 3, make_digest(1))
+    blocks = make_chain()
+    vote = VoteRecord(RecordKind.NOTARIZE, 1, 3, make_digest(1))
     with closing(open_store(make_home(tmp_path))) as store:
         store.perform([*map(PersistBlock, blocks[:5]), PersistEpoch(1), PersistVote(vote)])
         assert (store.load().finalized_header, store.load().votes) == (blocks[4].header, (vote,))
@@ -67,7 +70,9 @@ def test_E5_finalization_of_a_higher_view_in_an_earlier_epoch_hides_nothing(tmp_
 
 
 def test_E5_unordered_batch_outlives_its_epoch_until_retention_prunes_it(tmp_path: Path) -> None:
-    home, blocks, batch = make_home(tmp_path), make_chain(second=60), make_batch(0, 6)
+    home = make_home(tmp_path)
+    blocks = make_chain(second=60)
+    batch = make_batch(0, 6)
     with closing(open_store(home, retain_heights=20, max_file_bytes=1_000)) as store:
         store.perform([PersistBatch(batch), *map(PersistBlock, blocks[:20])])
         assert store.load().batches == (batch,)  # The new epoch's lane has passed its position.
@@ -79,7 +84,8 @@ def test_E5_unordered_batch_outlives_its_epoch_until_retention_prunes_it(tmp_pat
 
 
 def test_E5_unordered_batch_survives_a_snapshot_from_a_later_epoch(tmp_path: Path) -> None:
-    batch, block = make_batch(0, 1), make_chain()[-1]
+    batch = make_batch(0, 1)
+    block = make_chain()[-1]
     with closing(open_store(make_home(tmp_path))) as store:
         store.perform([PersistBatch(batch), PersistBatch(block.batches[0])])
         store.save_snapshot(make_snapshot(block))
@@ -114,7 +120,8 @@ def test_E5_certificate_of_the_next_epoch_covers_no_earlier_block_or_snapshot(tm
 
 
 def test_E5_corrupt_proof_is_counted_and_not_served(tmp_path: Path) -> None:
-    home, first = make_home(tmp_path), make_epoch_change(make_chain()[4])
+    home = make_home(tmp_path)
+    first = make_epoch_change(make_chain()[4])
     changes = tuple(replace(first, commitment=replace(first.commitment, epoch=epoch)) for epoch in range(3))
     with closing(open_store(home)) as store:
         store.perform(list(map(PersistEpochChange, changes)))

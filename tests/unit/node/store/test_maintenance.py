@@ -56,7 +56,8 @@ def count_rows(store: NodeStore, table: str) -> int:
 
 
 def test_writes_complete_while_the_index_is_locked_and_reads_then_see_them(tmp_path: Path) -> None:
-    store, result = open_store(make_home(tmp_path)), make_result(1)
+    store = open_store(make_home(tmp_path))
+    result = make_result(1)
     with ThreadPoolExecutor() as pool, store._blocks.lock_index():
         pool.submit(add_block, store, ChainBuilder(), result).result(60)
     assert count_rows(store, "blocks") == 0
@@ -64,7 +65,8 @@ def test_writes_complete_while_the_index_is_locked_and_reads_then_see_them(tmp_p
 
 
 def test_R1_crash_before_indexing_loses_no_transaction(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path), max_file_bytes=2_000), ChainBuilder()
+    store = open_store(make_home(tmp_path), max_file_bytes=2_000)
+    chain = ChainBuilder()
     for height in range(1, 9):
         add_block(store, chain, make_result(height))
         if height == 2:
@@ -85,7 +87,8 @@ def test_writer_indexes_a_full_backlog(tmp_path: Path, monkeypatch: pytest.Monke
 
 def test_lookup_spans_runs_and_pruning_deletes_old_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transaction_index, "RUN_ROWS", 2)
-    store, chain = open_store(make_home(tmp_path), retain_heights=1), ChainBuilder()
+    store = open_store(make_home(tmp_path), retain_heights=1)
+    chain = ChainBuilder()
     for number, status in enumerate((Status.INADMISSIBLE, Status.ABORT, Status.INADMISSIBLE), 1):
         add_block(store, chain, make_result(0, status), make_result(number, index=1))
     assert store.reader.get_transaction(bytes(32)) == (2, make_result(0, Status.ABORT), 2)
@@ -95,7 +98,8 @@ def test_lookup_spans_runs_and_pruning_deletes_old_runs(tmp_path: Path, monkeypa
 
 
 def test_R1_admitted_items_are_reported_only_for_the_executed_block(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     add_block(store, chain, make_result(1, Status.INADMISSIBLE), make_result(2, index=1))
     get_admitted_items = store.load().get_admitted_items
     assert get_admitted_items(chain.header) == {1}
@@ -104,7 +108,8 @@ def test_R1_admitted_items_are_reported_only_for_the_executed_block(tmp_path: Pa
 
 
 def test_L7_files_stay_within_retain_bytes_and_hold_each_payload_once(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path), retain_bytes=400_000), ChainBuilder()
+    store = open_store(make_home(tmp_path), retain_bytes=400_000)
+    chain = ChainBuilder()
     for height in range(1, 61):
         add_block(store, chain, payload=b"x" * 20_000)
         if height % 4 == 0:
@@ -118,7 +123,8 @@ def test_L7_files_stay_within_retain_bytes_and_hold_each_payload_once(tmp_path: 
 
 
 def test_L7_concurrent_pruning_loses_no_recent_block_or_unordered_batch(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path), retain_bytes=16_000), ChainBuilder()
+    store = open_store(make_home(tmp_path), retain_bytes=16_000)
+    chain = ChainBuilder()
     store.perform([PersistBatch(make_batch(1, 1))])
     done = threading.Event()
 
@@ -145,7 +151,8 @@ def test_L7_concurrent_pruning_loses_no_recent_block_or_unordered_batch(tmp_path
 
 
 def test_unordered_batches_are_not_copied_repeatedly_while_the_chain_is_stalled(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path), retain_heights=1, max_file_bytes=1_000), ChainBuilder()
+    store = open_store(make_home(tmp_path), retain_heights=1, max_file_bytes=1_000)
+    chain = ChainBuilder()
     for _ in range(4):
         add_block(store, chain)
         add_certified_snapshot(store, chain)

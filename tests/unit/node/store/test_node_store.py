@@ -60,7 +60,8 @@ def test_new_store_is_empty_and_allows_signing(tmp_path: Path) -> None:
 
 
 def test_R1_restart_recovers_blocks_votes_batches_and_certificates(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(3)
     store = open_store(home)
     perform_chain(store, chain)
@@ -85,7 +86,8 @@ def test_R1_restart_recovers_blocks_votes_batches_and_certificates(tmp_path: Pat
 
 
 def test_O2_finalized_block_discards_a_conflicting_batch(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     store = open_store(home)
     store.perform([PersistBatch(make_batch(0, 1, text=b"fork"))])
     chain.grow()
@@ -97,7 +99,8 @@ def test_I5_block_is_not_stored_if_the_votes_in_its_group_fail_to_sync(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The block's finalization may depend on the lost vote, which no peer has received."""
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     (block,) = chain.grow(is_finalized=False)
     store = open_store(home)
 
@@ -135,7 +138,8 @@ def test_failed_opening_releases_the_home(tmp_path: Path, name: str) -> None:
 
 
 def test_D1_deleted_vote_log_makes_the_validator_an_observer(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(2)
     store = open_store(home)
     perform_chain(store, chain)
@@ -154,7 +158,8 @@ def test_D1_deleted_vote_log_makes_the_validator_an_observer(tmp_path: Path) -> 
 
 
 def test_D1_vote_log_from_a_backup_makes_the_validator_an_observer(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(3)
     old = (home / "votes" / "00000001.log").read_bytes()
     store = open_store(home)
@@ -206,7 +211,8 @@ def test_execution_results_and_certificates_are_not_synced(tmp_path: Path) -> No
 
 
 def test_D2_os_durability_never_syncs(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(2)
     store = NodeStore(home, Disk(Durability.OS))
     perform_chain(store, chain)
@@ -216,7 +222,8 @@ def test_D2_os_durability_never_syncs(tmp_path: Path) -> None:
 
 
 def test_only_blocks_above_the_snapshot_are_replayed(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(5)
     store = open_store(home)
     perform_chain(store, chain)
@@ -230,7 +237,8 @@ def test_only_blocks_above_the_snapshot_are_replayed(tmp_path: Path) -> None:
 
 
 def test_corrupt_snapshot_falls_back_to_the_older_one(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(4)
     store = open_store(home)
     perform_chain(store, chain)
@@ -250,7 +258,8 @@ def test_corrupt_snapshot_falls_back_to_the_older_one(tmp_path: Path) -> None:
 
 
 def test_deleted_index_is_rebuilt_from_the_files(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(3)
     result = ItemResult(0, make_digest(77), Status.COMMIT, "", 5)
     store = open_store(home)
@@ -271,7 +280,8 @@ def test_deleted_index_is_rebuilt_from_the_files(tmp_path: Path) -> None:
 @pytest.mark.parametrize("intact_bytes", [0, 3 * 4_096], ids=["everywhere", "after three pages"])
 def test_corrupt_index_is_rebuilt_from_the_files(tmp_path: Path, intact_bytes: int) -> None:
     """SQLite opens a file whose first pages are intact, so only an integrity check detects the second case."""
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(2)
     store = open_store(home)
     perform_chain(store, chain)
@@ -286,7 +296,8 @@ def test_corrupt_index_is_rebuilt_from_the_files(tmp_path: Path, intact_bytes: i
 
 
 def test_torn_file_retains_earlier_blocks_and_accepts_new_ones(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(3)
     store = open_store(home)
     perform_chain(store, chain)
@@ -306,7 +317,8 @@ def test_torn_file_retains_earlier_blocks_and_accepts_new_ones(tmp_path: Path) -
 
 def make_corrupt_home(directory: Path, count: int, height: int) -> tuple[Path, ChainBuilder]:
     """Return a home with `count` blocks, of which the one at `height` is corrupt."""
-    home, chain = make_home(directory), ChainBuilder()
+    home = make_home(directory)
+    chain = ChainBuilder()
     chain.grow(count)
     store = open_store(home)
     perform_chain(store, chain)
@@ -332,7 +344,8 @@ def test_L1_batches_above_a_corrupt_block_are_recovered(tmp_path: Path) -> None:
 
 
 def test_recovered_blocks_are_read_lazily(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(2)
     store = open_store(home)
     perform_chain(store, chain)
@@ -344,7 +357,8 @@ def test_recovered_blocks_are_read_lazily(tmp_path: Path) -> None:
 
 
 def test_pruning_deletes_old_files_but_retains_unordered_batches(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     store = open_store(home, retain_heights=40, max_file_bytes=20_000)
     unordered = make_batch(1, 1)
     store.perform([PersistBatch(unordered)])
@@ -370,7 +384,8 @@ def test_pruning_deletes_old_files_but_retains_unordered_batches(tmp_path: Path)
 
 
 def test_index_that_references_a_deleted_file_is_rebuilt(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     store = open_store(home, max_file_bytes=2_000)
     chain.grow(20)
     perform_chain(store, chain)
@@ -385,7 +400,8 @@ def test_index_that_references_a_deleted_file_is_rebuilt(tmp_path: Path) -> None
 
 
 def test_file_orphaned_by_a_crash_is_deleted_at_startup(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     store = open_store(home, max_file_bytes=2_000)
     chain.grow(20)
     perform_chain(store, chain)
@@ -400,7 +416,8 @@ def test_file_orphaned_by_a_crash_is_deleted_at_startup(tmp_path: Path) -> None:
 
 
 def test_storing_a_block_again_repairs_its_corrupt_batch(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(3, payload=b"fragile")
     store = open_store(home)
     perform_chain(store, chain)
@@ -420,7 +437,8 @@ def test_storing_a_block_again_repairs_its_corrupt_batch(tmp_path: Path) -> None
 
 
 def test_pruning_without_a_snapshot_deletes_results_but_retains_blocks(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(100)
     store = open_store(home, retain_heights=10)
     perform_chain(store, chain)
@@ -431,7 +449,8 @@ def test_pruning_without_a_snapshot_deletes_results_but_retains_blocks(tmp_path:
 
 
 def test_R2_loaded_blocks_come_with_the_newest_certificate_in_their_range(tmp_path: Path) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     chain.grow(5)
     store = open_store(home)
     perform_chain(store, chain)
@@ -504,7 +523,8 @@ def test_batch_that_fails_to_sync_is_not_indexed_and_its_vote_is_not_written(tmp
 
 @pytest.mark.parametrize("fault", ["version", "length"])
 def test_index_of_another_version_or_beyond_the_files_is_rebuilt(tmp_path: Path, fault: str) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     with closing(open_store(home)) as store:
         store.perform([PersistBlock(chain.grow()[0])])
     file = get_file_path(home / "blocks", 1)
@@ -525,7 +545,8 @@ def test_index_of_another_version_or_beyond_the_files_is_rebuilt(tmp_path: Path,
 def test_R1_padding_left_by_a_crash_is_not_corruption_and_hides_no_lost_block(
     tmp_path: Path, is_last_block_lost: bool
 ) -> None:
-    home, chain = make_home(tmp_path), ChainBuilder()
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
     file = home / "blocks" / "00000001.seg"
     with closing(NodeStore(home, Disk())) as store:
         store.perform([VOTE, PersistBlock(chain.grow()[0])])
@@ -549,7 +570,8 @@ def test_R1_padding_left_by_a_crash_is_not_corruption_and_hides_no_lost_block(
 
 def test_R1_last_frame_that_ends_with_many_zeros_is_not_taken_for_padding(tmp_path: Path) -> None:
     """A lane's owner can choose a batch whose checksum is zero."""
-    home, frame = make_home(tmp_path), encode_frame(FrameKind.EVIDENCE, bytes.fromhex("15aa2c16") + bytes(8))
+    home = make_home(tmp_path)
+    frame = encode_frame(FrameKind.EVIDENCE, bytes.fromhex("15aa2c16") + bytes(8))
     assert frame.endswith(bytes(12))
     with closing(NodeStore(home, Disk())) as store:
         store.perform([PersistBatch(make_batch(1, 1))])

@@ -60,7 +60,8 @@ def test_R2_certificate_of_an_installed_snapshot_survives_power_loss(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     model = DiskModel(monkeypatch)
-    home, chain = make_home(tmp_path, Disk(sync_file=model.sync)), ChainBuilder()
+    home = make_home(tmp_path, Disk(sync_file=model.sync))
+    chain = ChainBuilder()
     chain.grow(3)
     store = NodeStore(home, Disk(sync_file=model.sync))
     manifest = make_peer_manifest(chain.header, make_commitment_certificate(4))

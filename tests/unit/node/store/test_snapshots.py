@@ -70,7 +70,8 @@ def load_chunk(store: NodeStore, height: int, index: int) -> bytes:
 
 def make_served_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
     """Return a store of seven blocks with the snapshot of the fourth, certified by the sixth."""
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     add_blocks(store, chain, 7)
     store.save_snapshot(make_snapshot(chain.blocks[3], STATE))
     certify(store, 6)
@@ -189,7 +190,8 @@ def make_peer_manifest(header: BlockHeader, certificate: CommitmentCertificate) 
 
 def make_synced_store(tmp_path: Path) -> tuple[NodeStore, ChainBuilder]:
     """Return a store of two blocks, votes and batches on which a snapshot of height 30 was installed."""
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     add_blocks(store, chain, 2)
     store.perform([PersistBatch(make_batch(0, 20)), PersistBatch(make_batch(1, 5))])
     store.perform([PersistVote(make_vote(kind, number)) for kind, number in VOTES])
@@ -249,7 +251,8 @@ def test_R2_installed_snapshot_is_served_once_execution_reaches_its_certificate(
 def test_R2_crash_during_snapshot_installation_preserves_the_old_state(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store, chain = open_store(make_home(tmp_path)), ChainBuilder()
+    store = open_store(make_home(tmp_path))
+    chain = ChainBuilder()
     add_blocks(store, chain, 2)
     blocks = tuple(chain.blocks)
     chain.grow(28)
@@ -344,7 +347,8 @@ def test_R2_snapshot_too_large_for_a_manifest_is_loaded_but_not_offered(
 
 def test_L7_newest_block_with_a_finalization_is_not_pruned(tmp_path: Path) -> None:
     """A leader needs a finalization certificate to propose after a restart."""
-    store, chain = open_store(make_home(tmp_path), retain_heights=40), ChainBuilder()
+    store = open_store(make_home(tmp_path), retain_heights=40)
+    chain = ChainBuilder()
     add_blocks(store, chain, 20)
     proven = chain.header
     for _ in range(20):
@@ -361,7 +365,8 @@ def test_L7_newest_block_with_a_finalization_is_not_pruned(tmp_path: Path) -> No
 
 
 def test_L7_blocks_and_results_above_the_snapshots_outlast_the_retention_limit(tmp_path: Path) -> None:
-    store, chain = open_store(make_home(tmp_path), retain_heights=10), ChainBuilder()
+    store = open_store(make_home(tmp_path), retain_heights=10)
+    chain = ChainBuilder()
     for _ in range(2):
         add_blocks(store, chain, 100)
         store.save_snapshot(make_snapshot(chain.blocks[-1]))

@@ -46,7 +46,8 @@ def count_nodes(*trees: StateTree) -> int:
 
 def download(target: StateStore, source: StateStore, root: bytes, max_requests: int = 1_000) -> int:
     """Return the number of nodes that were transferred."""
-    missing, count = MissingNodes(target, (1, root)), 0
+    missing = MissingNodes(target, (1, root))
+    count = 0
     for _ in range(max_requests):
         missing.search()
         nodes = missing.take()
@@ -57,7 +58,9 @@ def download(target: StateStore, source: StateStore, root: bytes, max_requests: 
 
 @pytest.mark.parametrize("keys", [12, 150, 600])
 def test_random_updates_match_a_tree_in_memory_and_leave_no_garbage(keys: int) -> None:
-    rng, store = random.Random(keys), StateStore(database := SimulatedDatabase(), 0)
+    rng = random.Random(keys)
+    database = SimulatedDatabase()
+    store = StateStore(database, 0)
     history = [(StateTree(), StateTree())]
     for _ in range(100):
         values = rng.choice([(None,), (None, 1), (1, 2)])  # With so few values, deleted nodes reappear.
@@ -123,7 +126,8 @@ def test_crash_at_any_write_of_saving_or_pruning_loses_and_leaks_nothing(kept: i
             store.set_newest(1, roots := store.save([(1, newer)]))
             durable = newer
             store.prune(roots)
-        is_finished, database.writes_left = database.writes_left > 0, -1
+        is_finished = database.writes_left > 0
+        database.writes_left = -1
         database.crash(kept)
         (store := StateStore(database)).prune([(1, durable.root)])
         assert len(database.records) - 1 == count_nodes(StateStore(database).open(1, durable.root))

@@ -27,7 +27,9 @@ from sequencer.protocol.signing import encode_signers
 from tests.support.store import GENESIS, ChainBuilder, FlakySync, make_digest, make_vote
 
 VOTE_FRAME_BYTES = FRAME_OVERHEAD_BYTES + _VOTE.size
-NOTARIZE, NULLIFY, FINALIZE = RecordKind.NOTARIZE, RecordKind.NULLIFY, RecordKind.FINALIZE
+NOTARIZE = RecordKind.NOTARIZE
+NULLIFY = RecordKind.NULLIFY
+FINALIZE = RecordKind.FINALIZE
 
 
 def make_log(tmp_path: Path, views: int = 0) -> VoteLog:
@@ -254,7 +256,8 @@ def test_failed_sync_raises_store_error_that_names_the_file(tmp_path: Path) -> N
 def test_reader_that_a_running_node_overtakes_does_not_report_corruption(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    log, read_bytes = make_log(tmp_path, views=1), Path.read_bytes
+    log = make_log(tmp_path, views=1)
+    read_bytes = Path.read_bytes
 
     def read_during_two_writes(path: Path) -> bytes:
         monkeypatch.undo()

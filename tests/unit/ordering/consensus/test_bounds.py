@@ -225,7 +225,8 @@ HOURS = itertools.count(3_600_000, 3_600_000)
 
 def make_stalled_node(views: int) -> ConsensusHarness:
     """Return a validator with `views` notarized views and no finalized one."""
-    node, parent = ConsensusHarness(0), ROOT
+    node = ConsensusHarness(0)
+    parent = ROOT
     for view in range(1, views + 1):
         parent = make_header(view, parent)
         node.core.add_headers((parent,), at(1))

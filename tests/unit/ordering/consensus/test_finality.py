@@ -118,11 +118,10 @@ def prove(header: BlockHeader) -> FinalizedHeader:
 
 def test_R2_sync_response_does_not_evict_its_own_headers_from_a_full_tree() -> None:
     """The first half of the response is already in the tree, as its oldest entries."""
-    finality, chain = (
-        FinalityTracker(Anchor(ROOT, ROOT, None)),
-        make_chain(MAX_UNFINALIZED_HEADERS + MAX_SYNC_BLOCKS // 2),
-    )
-    response, later = chain[:MAX_SYNC_BLOCKS], chain[MAX_SYNC_BLOCKS:]
+    finality = FinalityTracker(Anchor(ROOT, ROOT, None))
+    chain = make_chain(MAX_UNFINALIZED_HEADERS + MAX_SYNC_BLOCKS // 2)
+    response = chain[:MAX_SYNC_BLOCKS]
+    later = chain[MAX_SYNC_BLOCKS:]
     for header in (*response[: MAX_SYNC_BLOCKS // 2], *later, *response):
         finality.tree.add(header)
     finality.extend_chain_to(prove(response[-1]))
@@ -130,7 +129,8 @@ def test_R2_sync_response_does_not_evict_its_own_headers_from_a_full_tree() -> N
 
 
 def test_R2_proven_block_waits_for_an_evicted_ancestor() -> None:
-    finality, chain = FinalityTracker(Anchor(ROOT, ROOT, None)), make_chain(3)
+    finality = FinalityTracker(Anchor(ROOT, ROOT, None))
+    chain = make_chain(3)
     proof = prove(chain[2])
     finality.tree.add(chain[0])
     finality.tree.add(chain[2])
@@ -152,7 +152,8 @@ def test_C4_header_lookups_per_event_do_not_grow_while_an_ancestor_is_missing(mo
     monkeypatch.setattr(BlockTree, "get", count)
     costs = []
     for length in (10, 1_000):
-        node, chain = make_non_leader(), make_chain(length)
+        node = make_non_leader()
+        chain = make_chain(length)
         node.core.on_certificate(certify(FINALIZE, length, chain[-1].digest), at(1))
         node.core.add_headers(tuple(chain[1:]), at(1))
         looked_up.clear()
@@ -165,7 +166,8 @@ def test_C4_header_lookups_per_event_do_not_grow_while_an_ancestor_is_missing(mo
 
 
 def test_C4_ancestor_from_block_sync_closes_the_gap_even_if_pruned_immediately() -> None:
-    finality, chain = FinalityTracker(Anchor(ROOT, ROOT, None), retain_heights=1), make_chain(6)
+    finality = FinalityTracker(Anchor(ROOT, ROOT, None), retain_heights=1)
+    chain = make_chain(6)
     finality.advance(certify(FINALIZE, 6, chain[5].digest))
     finality.tree.add(chain[5])
     finality.tree.add(chain[4])
@@ -178,7 +180,8 @@ def test_C4_ancestor_from_block_sync_closes_the_gap_even_if_pruned_immediately()
 
 
 def test_I11_pending_finalizations_are_bounded_and_the_newest_is_retained() -> None:
-    finality, chain = FinalityTracker(Anchor(ROOT, ROOT, None)), make_chain(5)
+    finality = FinalityTracker(Anchor(ROOT, ROOT, None))
+    chain = make_chain(5)
     for view in range(1, MAX_UNFINALIZED_HEADERS + 3):
         digest = chain[4].digest if view == MAX_UNFINALIZED_HEADERS + 2 else name_digest(str(view))
         finality.advance(Certificate(FINALIZE, 0, view, digest, encode_signers(()), ()))

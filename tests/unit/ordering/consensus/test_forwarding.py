@@ -103,7 +103,8 @@ def test_C2_votes_beyond_the_view_window_trigger_one_request_per_retry_interval(
 
 
 def test_F3_nullify_vote_carries_an_entry_certificate_that_advances_the_receiver() -> None:
-    sender, receiver = make_non_leader(1, 2, 3), make_non_leader(1, 2)
+    sender = make_non_leader(1, 2, 3)
+    receiver = make_non_leader(1, 2)
     sender.core.on_certificate(certify(NULLIFY, 1), at(0))
     sender.drain()
     sender.core.on_timer(at(PROPOSAL_TIMEOUT_MS))

@@ -84,7 +84,8 @@ def test_V8_rule_is_suspended_even_if_peers_nullify_the_view_first() -> None:
 
 @pytest.mark.parametrize(("rounds", "omitted"), [(SUSPENSION_ROUNDS - 1, None), (SUSPENSION_ROUNDS, 0)])
 def test_V8_rule_applies_again_when_the_suspension_ends(rounds: int, omitted: int | None) -> None:
-    rule, supported = InclusionRule(4, COMMITTEE.size), {0: SupportedPosition(3, ALL_VALIDATORS)}
+    rule = InclusionRule(4, COMMITTEE.size)
+    supported = {0: SupportedPosition(3, ALL_VALIDATORS)}
     rule.on_view_entered(1, supported)
     rule.suspend(9)
     assert rule.find_omitted_lane(9 + rounds * COMMITTEE.size, 2, ROOT.cut, ROOT.cut, supported) == omitted

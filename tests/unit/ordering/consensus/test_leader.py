@@ -101,7 +101,8 @@ def test_L9_leader_advances_lanes_by_one_batch_while_views_fail() -> None:
 
 
 def test_P4_leader_with_slow_execution_waits_longer_than_the_pace() -> None:
-    node, slow_ms = ConsensusHarness(leader_of(1)), PARAMETERS.pace_ms + 20
+    node = ConsensusHarness(leader_of(1))
+    slow_ms = PARAMETERS.pace_ms + 20
     node.core.set_pace_range(slow_ms, PARAMETERS.pace_ms)
     node.lanes.proposable_cut = (TIP, *ROOT.cut[1:])
     node.core.recheck(at(slow_ms - 1))

@@ -84,7 +84,9 @@ def test_T6_backoff_rises_no_further_than_block_latency_requires(latency_ms: int
 
 
 def test_T6_failed_views_before_a_fast_block_do_not_raise_the_backoff() -> None:
-    node, parent, ms = make_non_leader(3, 6, 9), ROOT, 0
+    node = make_non_leader(3, 6, 9)
+    parent = ROOT
+    ms = 0
     for view in range(3, 12, 3):
         for failed in (view - 2, view - 1):
             ms += 60_000
@@ -97,7 +99,9 @@ def test_T6_failed_views_before_a_fast_block_do_not_raise_the_backoff() -> None:
 
 
 def test_T6_abandoned_view_that_is_finalized_counts_only_once() -> None:
-    node, parent, ms = make_non_leader(1, 2, 3), ROOT, 0
+    node = make_non_leader(1, 2, 3)
+    parent = ROOT
+    ms = 0
     for view in range(1, 4):
         ms += 60_000
         node.core.on_timer(at(ms))

@@ -172,7 +172,8 @@ def random_inputs(rng: random.Random, node: ConsensusHarness) -> Iterator[None]:
     now = 0
     while True:
         now += rng.choice((0, 1, 7, 50, 300))
-        view, peer = rng.randrange(1, 6), rng.choice(node.others)
+        view = rng.randrange(1, 6)
+        peer = rng.choice(node.others)
         digest = headers[view].digest
         kind = rng.choice(list(VoteKind))
         try:

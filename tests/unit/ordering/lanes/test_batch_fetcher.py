@@ -140,7 +140,8 @@ def test_L6_delivery_prefers_the_peers_that_responded_last() -> None:
 
 def test_L6_invented_tips_do_not_starve_a_fetch_for_delivery() -> None:
     """A Byzantine leader proposes nonexistent tips of lanes 1 and 2 every 650 ms."""
-    fetcher, requested = BatchFetcher(FETCH_MS), 0
+    fetcher = BatchFetcher(FETCH_MS)
+    requested = 0
     for now_ms in range(0, 15_000, 5):
         if now_ms % 650 == 0:
             for lane in (1, 2):
@@ -323,7 +324,8 @@ def test_R2_batches_of_a_full_sync_response_are_not_evicted() -> None:
 
 
 def test_L6_fetch_for_delivery_tries_every_peer_of_the_largest_committee() -> None:
-    fetcher, requested = BatchFetcher(250), set[int]()
+    fetcher = BatchFetcher(250)
+    requested = set[int]()
     fetcher.request(1, tip(FIVE[4]), 0, range(1, MAX_COMMITTEE_SIZE), 0, is_delivery=True)
     for attempt in range(MAX_DELIVERY_ATTEMPTS):
         requested |= {send.peer for send in fetcher.poll(lambda lane, missing, floor: missing, 250 * attempt)}

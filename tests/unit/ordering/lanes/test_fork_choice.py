@@ -12,7 +12,8 @@ from sequencer.protocol.primitives import Tip
 from tests.support.core.committee import tip
 from tests.support.core.lanes import ROOT_CUT, SIGNERS, LanesHarness, have_entry
 
-CHOSEN, FORK = SIGNERS.chain(1, 3, "chosen"), SIGNERS.chain(1, 3, "fork")
+CHOSEN = SIGNERS.chain(1, 3, "chosen")
+FORK = SIGNERS.chain(1, 3, "fork")
 
 
 class RestartableNode:

@@ -170,7 +170,8 @@ def make_weighted_committee(powers: list[int]) -> Committee:
 
 @with_seeds(20, default=4)
 def test_L5_tracker_agrees_with_a_recount_and_reports_every_change(seed: int) -> None:
-    rng, lane = Random(seed), Lane(ROOT_CUT[1])
+    rng = Random(seed)
+    lane = Lane(ROOT_CUT[1])
     committee = make_weighted_committee([rng.randint(1, 4) for _ in range(7)])
     tracker = HaveTracker(committee, lane, own_index=0)
     announced: dict[int, list[Tip]] = {peer: [] for peer in range(1, 7)}
@@ -188,7 +189,8 @@ def test_L5_tracker_agrees_with_a_recount_and_reports_every_change(seed: int) ->
         return max(supported, default=lane.floor.position), held, available
 
     while lane.floor.position < 9:
-        before, floor = recount(), lane.floor.position
+        before = recount()
+        floor = lane.floor.position
         if rng.random() < 0.02:
             lane.advance_floor(tip(CHAIN[floor]))
             tracker.prune(floor + 1)
@@ -198,7 +200,8 @@ def test_L5_tracker_agrees_with_a_recount_and_reports_every_change(seed: int) ->
             lane.store(CHAIN[lane.top.position])
             lane.extend()
         else:
-            peer, new = rng.randint(1, 6), rng.choice([each for each in tips if floor < each.position < floor + 7])
+            peer = rng.randint(1, 6)
+            new = rng.choice([each for each in tips if floor < each.position < floor + 7])
             if new not in announced[peer]:
                 announced[peer] = [*announced[peer], new][-MAX_HAVES_PER_PEER:]
             if not tracker.record(peer, new):

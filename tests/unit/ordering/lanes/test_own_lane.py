@@ -18,7 +18,8 @@ from sequencer.protocol.primitives import Tip
 from tests.support.core.committee import PARAMETERS, VERIFY, at, make_signer, name_digest, set_tip, tip
 from tests.support.core.lanes import BATCH_MS, ROOT_CUT, SIGNERS, LanesHarness, have_entry
 
-WINDOW, ADVANCE = PARAMETERS.lane_window, PARAMETERS.max_lane_advance
+WINDOW = PARAMETERS.lane_window
+ADVANCE = PARAMETERS.max_lane_advance
 
 
 def get_batches(node: LanesHarness) -> list[Batch]:
@@ -53,7 +54,9 @@ def test_L1_batch_holds_items_in_arrival_order() -> None:
 
 
 def test_L1_first_batch_has_position_1_and_the_owners_signature() -> None:
-    header, signature = (batch := get_batches(LanesHarness().build())[0]).header, batch.signature
+    batch = get_batches(LanesHarness().build())[0]
+    header = batch.header
+    signature = batch.signature
     assert (header.lane, header.position, header.parent, header.item_count) == (0, 1, bytes(32), 1)
     assert VERIFY(make_signer(0).public_key, header.compute_signing_bytes(SIGNERS.network_id), signature)
 
@@ -72,7 +75,8 @@ def test_L1_batches_stay_within_the_size_limit() -> None:
 
 
 def test_A14_certificates_bypass_a_full_queue_for_up_to_half_a_batch() -> None:
-    node, number = LanesHarness(), 0
+    node = LanesHarness()
+    number = 0
     while node.lanes.add_item(number.to_bytes(32, "big"), bytes(60_000), at(0)):
         number += 1
     certificates = [bytes([first]) * 30_000 for first in range(1, 6)]
@@ -274,7 +278,8 @@ def test_L1_lengthened_interval_postpones_the_next_batch() -> None:
 
 
 def test_L2_owner_pauses_before_its_batches_exceed_the_memory_budget_of_peers() -> None:
-    owner, peer = LanesHarness(0), LanesHarness(1)
+    owner = LanesHarness(0)
+    peer = LanesHarness(1)
     for _ in range(400):
         owner.lanes.add_item(bytes(32), bytes(62_000), at(0))
         for effect in owner.step().effects:

@@ -9,7 +9,9 @@ import pytest
 from sequencer.ordering.lanes.spam import WINDOW_BLOCKS, ItemClass, SpamWindow
 from sequencer.protocol.primitives import LaneLimits
 
-LAG, ADVANCE, LANES = 8, 4, 4
+LAG = 8
+ADVANCE = 4
+LANES = 4
 FAST = (ADVANCE,) * LANES
 SLOW = (1,) * LANES
 Items = list[tuple[int, ItemClass]]
@@ -76,7 +78,8 @@ def test_L9_all_nodes_that_know_the_window_compute_the_same_limits(seed: int) ->
     ]
     parent = rng.randrange(WINDOW_BLOCKS + LAG, len(blocks))
     base = rng.randrange(parent - LAG - WINDOW_BLOCKS + 1)
-    early, late = make_window(blocks[:parent]), make_window(blocks[base:parent], base)
+    early = make_window(blocks[:parent])
+    late = make_window(blocks[base:parent], base)
     behind = make_window(blocks[: parent - LAG])
     limits = {window.get_limits(parent) for window in (early, late, behind)}
     assert len(limits) == 1

@@ -101,7 +101,8 @@ def pass_blocks(reputation: LaneReputation, blocks: int) -> int:
 
 
 def test_L8_repeated_offences_double_the_penalty_up_to_a_cap() -> None:
-    reputation, lengths = LaneReputation(SIGNERS.committee), []
+    reputation = LaneReputation(SIGNERS.committee)
+    lengths = []
     for _ in range(8):
         reputation.on_late(1)
         length = 0

@@ -19,7 +19,9 @@ from sequencer.protocol.primitives import Address
 from tests.support.core.committee import PARAMETERS, make_payer
 from tests.support.core.mempool import ALICE, BOB, FEE, MempoolHarness, make_bundle
 
-ACCEPTED, HELD, REJECTED = SubmissionStatus.ACCEPTED, SubmissionStatus.HELD, SubmissionStatus.REJECTED
+ACCEPTED = SubmissionStatus.ACCEPTED
+HELD = SubmissionStatus.HELD
+REJECTED = SubmissionStatus.REJECTED
 
 
 def get_reason(pool: MempoolHarness, **fields: int | Address) -> Reason | None:
@@ -29,13 +31,15 @@ def get_reason(pool: MempoolHarness, **fields: int | Address) -> Reason | None:
 
 
 def test_admitted_transaction_enters_the_lane_immediately() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.submit(bundle)
     assert pool.in_lane == [bundle.id]
 
 
 def test_O5_accepted_is_reported_only_after_batching() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     before = pool.submit(bundle)
     after = pool.batch(bundle)
     assert (before, [s.status for s in after[0].submissions]) == ([], [ACCEPTED])
@@ -52,7 +56,8 @@ def test_request_with_several_items_gets_one_response_in_item_order() -> None:
 
 
 def test_O5_transaction_resubmitted_after_batching_is_accepted_without_a_second_copy() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.submit(bundle)
     pool.batch(bundle)
     assert ([s.status for s in pool.submit(bundle)], pool.in_lane) == ([ACCEPTED], [bundle.id])
@@ -66,7 +71,8 @@ def test_request_that_times_out_reports_held() -> None:
 
 
 def test_timed_out_request_gets_no_second_response() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.submit(bundle)
     pool.advance_to(MAX_WAIT_MS)
     pool.responses()
@@ -74,7 +80,8 @@ def test_timed_out_request_gets_no_second_response() -> None:
 
 
 def test_duplicate_submissions_share_one_lane_slot_and_both_get_responses() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.submit(bundle)
     pool.submit(bundle)
     assert (len(pool.batch(bundle)), pool.in_lane) == (2, [bundle.id])
@@ -120,7 +127,8 @@ def test_A3_bundle_inadmissible_in_the_next_block_is_rejected_with_its_reason(
     fields: dict[str, int], reason: Reason | None
 ) -> None:
     pool = MempoolHarness()
-    pool.accounts.height, pool.accounts.sequences[ALICE, 0] = 7, 5
+    pool.accounts.height = 7
+    pool.accounts.sequences[ALICE, 0] = 5
     assert get_reason(pool, **fields) is reason
 
 
@@ -138,7 +146,8 @@ def test_A17_fee_balance_must_cover_pending_transactions_in_other_nonce_keys() -
 
 @pytest.mark.parametrize("missing", [0, 1])
 def test_A17_fee_balance_must_cover_the_fees_of_pending_transactions(missing: int) -> None:
-    pool, within = MempoolHarness(), 10
+    pool = MempoolHarness()
+    within = 10
     pool.accounts.fee_balances[ALICE] = FEE + FEE - missing
     pool.submit(make_bundle(0, decide_within=within))
     assert get_reason(pool, sequence=1) == (Reason.UNFUNDED if missing else None)
@@ -146,7 +155,8 @@ def test_A17_fee_balance_must_cover_the_fees_of_pending_transactions(missing: in
 
 def test_A18_replacement_drops_a_transaction_that_is_not_yet_in_the_lane() -> None:
     pool = MempoolHarness()
-    older, newer = make_bundle(1, label=1), make_bundle(1, label=2)
+    older = make_bundle(1, label=1)
+    newer = make_bundle(1, label=2)
     pool.submit(older)
     pool.submit(newer)
     assert (pool.mempool.contains(older.id), pool.mempool.contains(newer.id)) == (False, True)
@@ -154,7 +164,9 @@ def test_A18_replacement_drops_a_transaction_that_is_not_yet_in_the_lane() -> No
 
 def test_A18_replacement_retains_the_later_transactions_of_its_payer() -> None:
     pool = MempoolHarness()
-    first, replacement, later = make_bundle(0), make_bundle(1, label=2), make_bundle(2)
+    first = make_bundle(0)
+    replacement = make_bundle(1, label=2)
+    later = make_bundle(2)
     pool.submit(make_bundle(1, label=1), later)
     pool.submit(replacement)
     pool.submit(first)
@@ -170,7 +182,8 @@ def test_A18_replacement_does_not_reserve_a_second_fee() -> None:
 
 def test_A18_consuming_a_sequence_drops_both_the_original_and_its_replacement() -> None:
     pool = MempoolHarness()
-    older, newer = make_bundle(0, label=1), make_bundle(0, label=2)
+    older = make_bundle(0, label=1)
+    newer = make_bundle(0, label=2)
     pool.submit(older)
     pool.submit(newer)
     pool.execute(older, own=(older,))
@@ -201,7 +214,8 @@ def test_mempool_at_the_byte_limit_rejects(monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_full_mempool_evicts_transactions_behind_a_gap_for_executable_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queues, "MAX_ENTRIES", 3)
-    pool, gapped = MempoolHarness(), [make_bundle(sequence) for sequence in (1, 2, 4)]
+    pool = MempoolHarness()
+    gapped = [make_bundle(sequence) for sequence in (1, 2, 4)]
     pool.submit(*gapped)
     reasons = [get_reason(pool, payer=BOB, sequence=sequence) for sequence in (1, 0, 1)]
     assert reasons == [Reason.QUEUE_FULL, None, None]
@@ -213,7 +227,8 @@ def test_full_mempool_evicts_transactions_behind_a_gap_for_executable_ones(monke
 
 
 def test_large_transaction_evicts_several_small_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    small, large = [make_bundle(1), make_bundle(2)], make_bundle(0, BOB, label=2**40)
+    small = [make_bundle(1), make_bundle(2)]
+    large = make_bundle(0, BOB, label=2**40)
     monkeypatch.setattr(queues, "MAX_BYTES", sum(bundle.decoded_bytes for bundle in small))
     pool = MempoolHarness()
     pool.submit(*small)
@@ -223,7 +238,9 @@ def test_large_transaction_evicts_several_small_ones(monkeypatch: pytest.MonkeyP
 
 def test_transaction_that_fills_a_gap_evicts_from_other_nonce_keys_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
-    pool, successor, other = MempoolHarness(), make_bundle(1), make_bundle(1, BOB)
+    pool = MempoolHarness()
+    successor = make_bundle(1)
+    other = make_bundle(1, BOB)
     pool.submit(successor, other)
     first = make_bundle(0)
     pool.submit(first)
@@ -232,7 +249,8 @@ def test_transaction_that_fills_a_gap_evicts_from_other_nonce_keys_first(monkeyp
 
 def test_successors_of_expired_or_unfunded_transactions_become_evictable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queues, "MAX_ENTRIES", 2)
-    pool, unfunded = MempoolHarness(), make_bundle(0, BOB)
+    pool = MempoolHarness()
+    unfunded = make_bundle(0, BOB)
     pool.submit(unfunded)
     pool.has_capacity = False
     pool.submit(make_bundle(1, BOB))
@@ -257,7 +275,8 @@ def test_waiting_requests_are_bounded() -> None:
 
 
 def test_full_lane_is_retried_after_the_retry_interval() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.has_capacity = False
     status = [s.status for s in pool.submit(bundle)]
     pool.has_capacity = True
@@ -286,7 +305,8 @@ def test_gap_of_one_payer_does_not_block_another() -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_A17_incremental_fee_reservations_match_a_full_recount(seed: int) -> None:
-    rng, reservations = random.Random(seed), FeeReservations(PARAMETERS)
+    rng = random.Random(seed)
+    reservations = FeeReservations(PARAMETERS)
     held: dict[tuple[int, int], Bundle] = {}
     for _ in range(300):
         bundle = make_bundle(rng.randrange(6), nonce_key=rng.randrange(3), decide_within=rng.randrange(1, 9)).bundle

@@ -41,7 +41,8 @@ class Node(DecryptingHarness):
         access_list = ((PAYER_MARKER_ADDRESS, (compute_payer_marker(header),)),)
         item = evm.encode_plain(self.make(value=1, access_list=access_list))
         bundle = make_encrypted_bundle(item, header, [self.recipients], SEED, gas)
-        outer, inner = self.check(bundle)[1], check_plaintext(item, bundle, self.genesis.item_rules, verify_token)
+        outer = self.check(bundle)[1]
+        inner = check_plaintext(item, bundle, self.genesis.item_rules, verify_token)
         assert isinstance(outer, ClientItem)
         assert isinstance(inner, ClientItem)
         return outer, inner
@@ -62,7 +63,8 @@ class Node(DecryptingHarness):
 
     def execute_lane(self) -> list[Digest]:
         """Execute the items in the lane as one block, and return their ids."""
-        ids, self.lane = self.lane, []
+        ids = self.lane
+        self.lane = []
         items = [item for item in map(self.mempool.get, ids) if item is not None]
         consumers = map_consumed_sequences(items, self.execute_items([(item.item_bytes, item) for item in items]))
         self.mempool.on_executed([key for key, _ in consumers], ids, self.engine.height, at(0), consumers)
@@ -112,7 +114,9 @@ def test_O11_plain_transactions_do_not_hold_up_encrypted_ones() -> None:
 
 def test_O11_block_does_not_revisit_every_waiting_nonce_key(monkeypatch: pytest.MonkeyPatch) -> None:
     """Bundles that wait for both gas and a place in the backlog must not change lists after every block."""
-    node, visits, unpark = Node(), [], TransactionQueues.unpark
+    node = Node()
+    visits = []
+    unpark = TransactionQueues.unpark
     node.add(*(node.encrypt_junk(nonce_key, 4_000_000) for nonce_key in range(32)))
     node.add(*(node.encrypt_junk(nonce_key, 0) for nonce_key in range(32, 47)))
 

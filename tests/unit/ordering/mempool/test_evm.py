@@ -65,9 +65,13 @@ class Node(EvmHarness):
 
     def order(self, *foreign: bytes, step_ms: int = 100) -> ExecutedBlock:
         """Execute a block with another lane's items, followed by this lane's."""
-        own, self.lane, self.now_ms = self.lane, [], self.now_ms + step_ms
-        block, items = self.run(*foreign, *own, step_ms=step_ms), [self.decode(item) for item in (*foreign, *own)]
-        touched, now = [key for item in items for key, _ in item.nonces], at(self.now_ms)
+        own = self.lane
+        self.lane = []
+        self.now_ms += step_ms
+        block = self.run(*foreign, *own, step_ms=step_ms)
+        items = [self.decode(item) for item in (*foreign, *own)]
+        touched = [key for item in items for key, _ in item.nonces]
+        now = at(self.now_ms)
         touched += [key for item in items for key in item.authorities]
         own_ids = [item.id for item in items[len(foreign) :]]
         consumers = map_consumed_sequences(items, block)
@@ -110,7 +114,8 @@ def test_O10_nonce_too_far_ahead_or_already_used_is_rejected() -> None:
 
 
 def test_O10_balance_must_cover_the_senders_earlier_transactions_on_the_same_chain() -> None:
-    node, value = Node(), ACCOUNT_BALANCE * 2 // 3
+    node = Node()
+    value = ACCOUNT_BALANCE * 2 // 3
     items = [encode_plain(node.make(chain_id, value=value)) for chain_id in (CHAIN_A, CHAIN_B, CHAIN_A)]
     assert [node.submit(item) for item in items] == [None, None, Reason.UNFUNDED]
 
@@ -190,10 +195,12 @@ def test_O10_transaction_that_found_no_gas_is_retried_only_after_the_budget_has_
 
 @with_seeds(20, default=5)
 def test_O10_random_conflicts_gaps_and_foreign_blocks_leave_nothing_behind(seed: int) -> None:
-    rng, node = random.Random(seed), Node(evm_gas_burst=random.Random(seed).choice([100_000, 8_000_000]))
+    rng = random.Random(seed)
+    node = Node(evm_gas_burst=random.Random(seed).choice([100_000, 8_000_000]))
 
     def make_item() -> bytes:
-        legs, fee = [], MIN_BASE_FEE * rng.randint(1, 4)
+        legs = []
+        fee = MIN_BASE_FEE * rng.randint(1, 4)
         accounts = [(chain_id, sender) for chain_id in ROLLUPS for sender in (ALICE, CAROL)]
         for chain_id, sender in rng.sample(accounts, rng.randint(1, 3)):
             first = node.get_account(chain_id, sender).nonce + rng.choice([0, 0, 0, 1, 1, 2, 3])

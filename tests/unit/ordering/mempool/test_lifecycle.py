@@ -27,14 +27,16 @@ def find_ranked(rank: int, payer: bytes = ALICE) -> SignedBundle:
 
 
 def test_executed_transaction_is_removed() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.submit(bundle)
     pool.execute(bundle, own=(bundle,))
     assert (pool.mempool.contains(bundle.id), pool.mempool.size) == (False, 0)
 
 
 def test_transaction_is_removed_when_another_consumes_its_sequence() -> None:
-    pool, bundle = MempoolHarness(), make_bundle(0, label=1)
+    pool = MempoolHarness()
+    bundle = make_bundle(0, label=1)
     pool.submit(bundle)
     pool.execute(make_bundle(0, label=2))
     assert pool.mempool.size == 0
@@ -42,7 +44,8 @@ def test_transaction_is_removed_when_another_consumes_its_sequence() -> None:
 
 def test_A6_transaction_ordered_before_its_predecessor_is_requeued() -> None:
     pool = MempoolHarness()
-    first, second = make_bundle(0), make_bundle(1)
+    first = make_bundle(0)
+    second = make_bundle(1)
     pool.submit(first, second)
     pool.execute(own=(second,))
     assert (pool.in_lane, pool.mempool.counters.requeued) == ([first.id, second.id, second.id], 1)
@@ -50,7 +53,8 @@ def test_A6_transaction_ordered_before_its_predecessor_is_requeued() -> None:
 
 def test_A6_requeued_transaction_waits_for_its_predecessor() -> None:
     pool = MempoolHarness()
-    first, second = make_bundle(0), make_bundle(1)
+    first = make_bundle(0)
+    second = make_bundle(1)
     pool.submit(first, second)
     pool.execute(own=(first, second), rejected=(first,))
     assert (pool.in_lane, pool.mempool.client_window.backlog) == ([first.id, second.id], 0)
@@ -59,7 +63,8 @@ def test_A6_requeued_transaction_waits_for_its_predecessor() -> None:
 
 
 def test_A17_ordered_but_unfunded_transaction_is_not_requeued() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.submit(bundle)
     pool.accounts.fee_balances[ALICE] = FEE - 1
     pool.execute(own=(bundle,))
@@ -67,7 +72,8 @@ def test_A17_ordered_but_unfunded_transaction_is_not_requeued() -> None:
 
 
 def test_A3_transaction_rejected_by_a_pending_limit_is_not_requeued() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.submit(bundle)
     pool.execute(own=(bundle,), rejected=(bundle,))
     assert (pool.in_lane, pool.mempool.size) == ([bundle.id], 0)
@@ -92,10 +98,12 @@ def test_successor_of_an_expired_transaction_is_retained() -> None:
 
 def test_A18_replaced_transaction_is_recorded_with_its_replacement() -> None:
     pool = MempoolHarness()
-    held, replacement = make_bundle(1, label=1), make_bundle(1, label=2)
+    held = make_bundle(1, label=1)
+    replacement = make_bundle(1, label=2)
     pool.submit(held)
     pool.submit(replacement)
-    first, conflicting = make_bundle(0, label=3), make_bundle(0, label=4)
+    first = make_bundle(0, label=3)
+    conflicting = make_bundle(0, label=4)
     pool.submit(first)
     pool.execute(conflicting, own=(first,))
     dropped = {name: pool.mempool.dropped.get(one.id) for name, one in (("held", held), ("first", first))}
@@ -108,7 +116,8 @@ def test_A18_replaced_transaction_is_recorded_with_its_replacement() -> None:
 
 
 def test_expired_transaction_is_recorded_as_dropped() -> None:
-    pool, bundle = MempoolHarness(), make_bundle(1, valid_until=1)
+    pool = MempoolHarness()
+    bundle = make_bundle(1, valid_until=1)
     pool.submit(bundle)
     pool.execute()
     assert pool.mempool.dropped.get(bundle.id) == DroppedTx(DropReason.EXPIRED, 1, None)
@@ -146,7 +155,8 @@ def test_O7_transaction_that_blocks_leave_out_is_gossiped_at_doubling_intervals(
 
 
 def test_O7_transaction_in_an_advancing_lane_is_not_gossiped() -> None:
-    pool, bundles = MempoolHarness(), [make_bundle(sequence) for sequence in range(5)]
+    pool = MempoolHarness()
+    bundles = [make_bundle(sequence) for sequence in range(5)]
     pool.submit(*bundles)
     for bundle in bundles:
         assert run_empty_blocks(pool, pool.now_ms + GOSSIP_MS) == []
@@ -163,7 +173,8 @@ def test_O7_nothing_is_gossiped_during_a_stall_or_while_catching_up_after_it() -
 
 
 def test_full_node_gossips_immediately() -> None:
-    pool, bundle = MempoolHarness(index=None, has_lane=False), make_bundle()
+    pool = MempoolHarness(index=None, has_lane=False)
+    bundle = make_bundle()
     pool.submit(bundle)
     pool.advance_to(0)
     assert pool.published() == [bundle.item_bytes]
@@ -181,7 +192,9 @@ def test_full_node_keeps_gossiping_at_doubling_intervals() -> None:
 
 
 def test_resubmission_makes_a_full_node_gossip_once_per_gossip_delay() -> None:
-    pool, sent, gossiped = MempoolHarness(index=None, has_lane=False), make_bundle(), make_bundle(payer=BOB)
+    pool = MempoolHarness(index=None, has_lane=False)
+    sent = make_bundle()
+    gossiped = make_bundle(payer=BOB)
     pool.submit(sent)
     pool.gossip(gossiped)
     pool.advance_to(40 * GOSSIP_MS)
@@ -216,7 +229,8 @@ def test_full_node_evicts_the_successors_of_a_dropped_transaction(monkeypatch: p
 
 
 def test_executed_transaction_is_not_gossiped() -> None:
-    pool, bundle = MempoolHarness(), make_bundle()
+    pool = MempoolHarness()
+    bundle = make_bundle()
     pool.submit(bundle)
     pool.execute(bundle, own=(bundle,))
     pool.advance_to(GOSSIP_MS)
@@ -269,7 +283,8 @@ def test_transaction_received_by_gossip_is_not_gossiped_again() -> None:
 
 @pytest.mark.parametrize("rank", [0, 1, 2, 3])
 def test_gossiped_transaction_is_included_after_its_rank_delay(rank: int) -> None:
-    pool, bundle = MempoolHarness(), find_ranked(rank)
+    pool = MempoolHarness()
+    bundle = find_ranked(rank)
     pool.gossip(bundle)
     if rank:
         pool.advance_to(rank * RANK_MS - 1)
@@ -279,7 +294,8 @@ def test_gossiped_transaction_is_included_after_its_rank_delay(rank: int) -> Non
 
 
 def test_gossiped_transaction_executed_during_its_rank_delay_is_not_included() -> None:
-    pool, bundle = MempoolHarness(), find_ranked(2)
+    pool = MempoolHarness()
+    bundle = find_ranked(2)
     pool.gossip(bundle)
     pool.execute(bundle)
     pool.advance_to(2 * RANK_MS)
@@ -299,7 +315,8 @@ def test_O7_transaction_in_another_lane_postpones_the_turn_once() -> None:
 
 
 def test_client_submission_cancels_the_rank_delay() -> None:
-    pool, bundle = MempoolHarness(), find_ranked(3)
+    pool = MempoolHarness()
+    bundle = find_ranked(3)
     pool.gossip(bundle)
     pool.submit(bundle)
     assert pool.in_lane == [bundle.id]
@@ -366,7 +383,9 @@ def count_references(pool: MempoolHarness) -> int:
 
 
 def test_E5_validator_that_leaves_while_cut_off_keeps_an_accepted_transaction() -> None:
-    pool, accepted, held = MempoolHarness(), make_bundle(0), make_bundle(1)
+    pool = MempoolHarness()
+    accepted = make_bundle(0)
+    held = make_bundle(1)
     pool.submit(accepted, held)
     pool.batch(accepted)
     assert pool.mempool.list_waiting() == [held.item_bytes]

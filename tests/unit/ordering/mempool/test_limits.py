@@ -73,7 +73,9 @@ def test_O8_payer_at_its_limit_leaves_room_for_others(monkeypatch: pytest.Monkey
 
 @pytest.mark.parametrize("has_lane", [True, False])
 def test_O8_old_transaction_is_evicted_unless_it_is_in_the_lane_and_can_be_resubmitted(has_lane: bool) -> None:
-    pool, ready, parked = MempoolHarness(has_lane=has_lane), make_bundle(0), make_bundle(2)
+    pool = MempoolHarness(has_lane=has_lane)
+    ready = make_bundle(0)
+    parked = make_bundle(2)
     pool.submit(ready, parked)
     for now_ms in range(0, queues.MAX_AGE_MS + 1, 1_000):
         assert pool.mempool.size == 2

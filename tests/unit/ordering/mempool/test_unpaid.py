@@ -76,7 +76,8 @@ def test_O8_gap_that_opens_later_does_not_exceed_the_quota(monkeypatch: pytest.M
 
 @pytest.mark.parametrize("seed", range(8))
 def test_O8_transaction_is_gapped_exactly_if_no_order_of_the_others_leads_to_it(seed: int) -> None:
-    node, random = Node(), Random(seed)
+    node = Node()
+    random = Random(seed)
     node.mempool.rebind(4, None, node.engine, None)
 
     def draw(sender: bytes, step: int, spread: int = 4) -> Transaction:

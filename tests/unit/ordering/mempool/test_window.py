@@ -35,7 +35,8 @@ class OverloadModel:
 
     def run(self, per_second: int, delay_ms: int, seconds: int = 90) -> tuple[float, float]:
         """Return the utilization and the median queueing delay in ms during the last ten seconds."""
-        delays, end_ms = [], self._now_ms + seconds * 1000
+        delays = []
+        end_ms = self._now_ms + seconds * 1000
         while self._now_ms < end_ms:
             count = fill(self._window, ALICE, 3 * per_second * BLOCK_MS // 1000)
             self._queue.extend([self._now_ms] * count)
@@ -85,20 +86,23 @@ def test_O6_unused_window_does_not_grow() -> None:
 
 def test_O6_prefix_counts_bytes_and_ends_at_the_first_unknown_item_that_does_not_fit() -> None:
     large = bytes(60_000)
-    screen, window = ItemScreen(NETWORK_ID, {b"known"}, lambda *_: None), AdmissionWindow(20)
+    screen = ItemScreen(NETWORK_ID, {b"known"}, lambda *_: None)
+    window = AdmissionWindow(20)
     screened = screen.reserve([large, large, b"known", b"small", b"known"], window)
     assert (len(screened.items), screened.excess, window.used) == (3, 2, 30)
 
 
 def test_O6_contiguous_sequences_are_not_limited_per_nonce_key() -> None:
-    pool, bundles = MempoolHarness(), [make_bundle(sequence) for sequence in range(500)]
+    pool = MempoolHarness()
+    bundles = [make_bundle(sequence) for sequence in range(500)]
     pool.submit(*bundles)
     assert pool.in_lane == [bundle.id for bundle in bundles]
 
 
 def test_O6_transactions_count_only_while_no_gap_precedes_them() -> None:
     pool = MempoolHarness()
-    pool.has_capacity, window = False, pool.mempool.client_window
+    pool.has_capacity = False
+    window = pool.mempool.client_window
     pool.submit(make_bundle(1), make_bundle(2))
     assert window.backlog == 0
     pool.submit(make_bundle(0, valid_until=1))
@@ -109,7 +113,9 @@ def test_O6_transactions_count_only_while_no_gap_precedes_them() -> None:
 
 @pytest.mark.parametrize("seed", range(10))
 def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int) -> None:
-    rng, pool, bundles = random.Random(seed), MempoolHarness(), {}
+    rng = random.Random(seed)
+    pool = MempoolHarness()
+    bundles = {}
     for step in range(300):
         pool.has_capacity = step >= 250 or rng.random() < 0.7
         pool.advance_to(step * 200)
@@ -119,8 +125,10 @@ def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int
             bundle = make_bundle(sequence, payer, valid_until=step + rng.choice((1, 3, 1_000)))
             bundles[bundle.id] = bundle
             (pool.submit if rng.random() < 0.7 else pool.gossip)(bundle)
-        own, pool.in_lane = tuple(bundles[item_id] for item_id in pool.in_lane[:3]), pool.in_lane[3:]
-        expected, consumed = {payer: pool.accounts.get_sequence(payer, 0) for payer in (ALICE, BOB)}, []
+        own = tuple(bundles[item_id] for item_id in pool.in_lane[:3])
+        pool.in_lane = pool.in_lane[3:]
+        expected = {payer: pool.accounts.get_sequence(payer, 0) for payer in (ALICE, BOB)}
+        consumed = []
         for signed in own:
             if signed.bundle.sequence == expected[signed.bundle.payer] and step < signed.bundle.valid_until:
                 expected[signed.bundle.payer] += 1
@@ -132,7 +140,9 @@ def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int
 
 @pytest.mark.parametrize(("check_ms", "certificate_ms"), [(0, 0), (2_000, 0), (0, 2_000)])
 def test_O6_slow_checks_or_late_certificates_shrink_the_window(check_ms: int, certificate_ms: int) -> None:
-    pool, first, second = MempoolHarness(), make_bundle(0), make_bundle(1)
+    pool = MempoolHarness()
+    first = make_bundle(0)
+    second = make_bundle(1)
     window = pool.mempool.client_window
     pool.submit(first)
     pool.execute(first)
@@ -149,7 +159,8 @@ def test_O6_slow_checks_or_late_certificates_shrink_the_window(check_ms: int, ce
 def test_O6_transaction_that_validators_ignore_leaves_a_full_nodes_backlog(
     is_chain_advancing: bool, backlog: int
 ) -> None:
-    harness, bundle = MempoolHarness(index=None, has_lane=False), make_bundle()
+    harness = MempoolHarness(index=None, has_lane=False)
+    bundle = make_bundle()
     harness.submit(bundle)
     for step in range(40):
         harness.advance_to(step * PARAMETERS.gossip_delay_ms)
@@ -175,7 +186,8 @@ def test_O6_dropping_a_predecessor_parks_a_limited_number_of_successors(cause: s
 
 
 def test_O5_accepted_successors_are_requeued_if_the_same_block_fills_their_gap() -> None:
-    harness, successors = MempoolHarness(), tuple(map(make_bundle, range(1, 40)))
+    harness = MempoolHarness()
+    successors = tuple(map(make_bundle, range(1, 40)))
     harness.submit(make_bundle(0, valid_until=1), *successors)
     harness.batch(*successors)
     harness.execute()
@@ -197,7 +209,8 @@ def test_O6_many_payers_overdraw_the_window_by_at_most_half() -> None:
 
 
 def test_O6_filling_a_gap_releases_successors_only_as_the_window_allows() -> None:
-    pool, bundles = MempoolHarness(), [make_bundle(sequence) for sequence in range(17)]
+    pool = MempoolHarness()
+    bundles = [make_bundle(sequence) for sequence in range(17)]
     pool.mempool.client_window.limit = 4
     pool.submit(*reversed(bundles))
     assert len(pool.in_lane) == pool.mempool.client_window.used == 4

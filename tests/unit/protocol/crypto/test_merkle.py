@@ -26,14 +26,16 @@ def test_path_of_every_element_leads_to_the_root(count: int) -> None:
 @pytest.mark.parametrize("count", [1, 2, 3, 5, 8])
 def test_path_does_not_verify_with_another_count(count: int) -> None:
     elements = make_elements(count)
-    path, root = compute_path(elements, 0), compute_root(elements)
+    path = compute_path(elements, 0)
+    root = compute_root(elements)
     wrong = [compute_root_from_path(elements[0], 0, other, path) for other in range(20) if other != count]
     assert root not in wrong
 
 
 def test_path_does_not_verify_at_another_index() -> None:
     elements = make_elements(6)
-    path, root = compute_path(elements, 2), compute_root(elements)
+    path = compute_path(elements, 2)
+    root = compute_root(elements)
     assert root not in [compute_root_from_path(elements[2], other, 6, path) for other in (-1, 0, 1, 3, 4, 5, 6)]
 
 

@@ -49,7 +49,8 @@ def sign(key: bytes, secret: int, commitment: bytes, nonce: int, message: bytes)
 
 def sign_with_all_torsions(secret: int, nonce: int) -> Iterator[SignedMessage]:
     for key_torsion, nonce_torsion in product(range(8), repeat=2):
-        key, commitment = make_point(secret, key_torsion), make_point(nonce, nonce_torsion)
+        key = make_point(secret, key_torsion)
+        commitment = make_point(nonce, nonce_torsion)
         yield from (sign(key, secret, commitment, nonce, bytes([number])) for number in range(8))
 
 
@@ -74,7 +75,8 @@ def test_G3_small_order_points_are_rejected_although_the_equation_may_hold() -> 
 def test_G3_non_canonical_encodings_are_rejected() -> None:
     unreduced = [to_bytes(y + (sign_bit << 255)) for y in range(P, 2**255) for sign_bit in (0, 1)]
     negative_zeros = [to_bytes(y + 2**255) for y in (1, P - 1)]
-    ordinary, cases = make_point(5, 0), []
+    ordinary = make_point(5, 0)
+    cases = []
     for point, number in product(unreduced + negative_zeros, range(8)):
         cases += [sign(point, 0, ordinary, 5, bytes([number])), sign(ordinary, 5, point, 0, bytes([number]))]
     assert not any(compare(cases))
@@ -88,10 +90,13 @@ def test_G3_unreduced_scalar_is_rejected() -> None:
 
 
 def test_G3_corrupt_signatures_do_not_affect_the_valid_ones_in_their_batch() -> None:
-    random, cases = Random(1), []
+    random = Random(1)
+    cases = []
     for bit in range(96 * 8):
-        signer, message = Ed25519Signer(random.randbytes(32)), random.randbytes(bit % 300)
-        key, signature = signer.public_key, signer.sign(message)
+        signer = Ed25519Signer(random.randbytes(32))
+        message = random.randbytes(bit % 300)
+        key = signer.public_key
+        signature = signer.sign(message)
         corrupt = (int.from_bytes(key + signature) ^ 1 << bit).to_bytes(96)
         cases += [(key, message, signature), (corrupt[:32], message, corrupt[32:])]
     assert compare(cases) == [True, False] * (96 * 8)
@@ -106,7 +111,8 @@ def test_G3_wrong_lengths_are_rejected() -> None:
 
 
 def test_A29_recovered_addresses_are_the_same() -> None:
-    random, order = Random(1), SECP256K1_ORDER
+    random = Random(1)
+    order = SECP256K1_ORDER
     digests = [bytes(32), order.to_bytes(32), b"\xff" * 32, random.randbytes(32)]
     scalars = [0, 1, 2, 5, order // 2, order // 2 + 1, order - 1, order, 2**256 - 1, random.randrange(order // 2)]
     cases = [

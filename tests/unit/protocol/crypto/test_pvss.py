@@ -13,7 +13,8 @@ from tests.support.core.encryption import SEED, get_decryption_key
 
 KEYS = [get_decryption_key(index) for index in range(7)]
 RECIPIENTS = Recipients(tuple(map(pvss.derive_public_key, KEYS)), 5)
-LABEL, OTHER_LABEL = b"a" * 32, b"b" * 32
+LABEL = b"a" * 32
+OTHER_LABEL = b"b" * 32
 MESSAGE = b"sell 100 ETH"
 DATA = pvss.encrypt(MESSAGE, LABEL, RECIPIENTS, SEED)
 BODY_START = len(DATA) - len(MESSAGE) - 16
@@ -89,7 +90,8 @@ def test_body_under_another_key_fails_for_every_threshold(secret: int) -> None:
 
 
 def test_forged_share_is_invalid() -> None:
-    ciphertext, other = verify(), verify(pvss.encrypt(b"other", LABEL, RECIPIENTS, SEED))
+    ciphertext = verify()
+    other = verify(pvss.encrypt(b"other", LABEL, RECIPIENTS, SEED))
     share = ciphertext.create_share(0, KEYS[0])
     forgeries = [
         ciphertext.create_share(0, KEYS[1]),

@@ -18,11 +18,13 @@ from sequencer.protocol.ethereum.revert import MAX_REASON_BYTES, decode_revert_r
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.trie import compute_list_root, compute_trie_root
 
-ADDRESSES, HASHES = st.binary(min_size=20, max_size=20), st.binary(min_size=32, max_size=32)
+ADDRESSES = st.binary(min_size=20, max_size=20)
+HASHES = st.binary(min_size=32, max_size=32)
 U64 = st.integers(0, 2**64 - 1)
 STRINGS = st.binary(max_size=3) | st.sampled_from([54, 55, 56, 255, 256, 65_536]).map(bytes)
 VALUES = STRINGS | st.lists(STRINGS | st.lists(STRINGS | st.lists(STRINGS, max_size=3), max_size=3), max_size=4)
-ERROR, PANIC = bytes.fromhex("08c379a0"), bytes.fromhex("4e487b71")
+ERROR = bytes.fromhex("08c379a0")
+PANIC = bytes.fromhex("4e487b71")
 
 
 @given(VALUES, st.integers(0, 2**256))
@@ -61,7 +63,8 @@ def test_deeply_nested_rlp_is_rejected_without_recursing() -> None:
 @pytest.mark.parametrize("count", [0, 1, 2, 16, 17, 128, 129, 300])
 @pytest.mark.parametrize("size", [1, 40])
 def test_list_root_agrees_with_py_trie(count: int, size: int) -> None:
-    values, trie = [bytes((index % 256,)) * size for index in range(count)], HexaryTrie({})
+    values = [bytes((index % 256,)) * size for index in range(count)]
+    trie = HexaryTrie({})
     for index, value in enumerate(values):
         trie[reference_rlp.encode(index)] = value
     assert compute_list_root(values) == trie.root_hash

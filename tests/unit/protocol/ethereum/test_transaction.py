@@ -48,14 +48,16 @@ from tests.support.core.evm import (
 )
 
 CURVE_ORDER = 2**256 - 0x14551231950B75FC4402DA1732FC9BEBF
-ADDRESSES, WORDS = st.binary(min_size=20, max_size=20), st.integers(0, 2**256 - 1)
+ADDRESSES = st.binary(min_size=20, max_size=20)
+WORDS = st.integers(0, 2**256 - 1)
 KEY_LISTS = st.lists(st.binary(min_size=32, max_size=32), max_size=2).map(tuple)
 VALID = Transaction(chain_id=CHAIN_A, sender=ALICE, gas=900_000, max_fee_per_gas=10**9, to=ALICE)
 
 
 @st.composite
 def transactions(draw: st.DrawFn) -> Transaction:
-    kind, max_fee = draw(st.sampled_from([LEGACY, ACCESS_LIST, DYNAMIC_FEE, SET_CODE])), draw(st.integers(0, 2**96 - 1))
+    kind = draw(st.sampled_from([LEGACY, ACCESS_LIST, DYNAMIC_FEE, SET_CODE]))
+    max_fee = draw(st.integers(0, 2**96 - 1))
     unsigned = st.builds(Authorization, WORDS, ADDRESSES, st.integers(0, 2**64 - 1), authority=st.none())
     authorizations = st.lists(unsigned.map(lambda each: each.sign(KEYS[BOB])), min_size=1, max_size=2).map(tuple)
     chain_ids = st.integers(1, 2**64)
@@ -98,7 +100,8 @@ def sign_with_eth_account(transaction: Transaction) -> Any:
 
 @given(transactions())
 def test_A29_signing_and_decoding_agree_with_eth_account(transaction: Transaction) -> None:
-    expected, signed = sign_with_eth_account(transaction), sign(transaction)
+    expected = sign_with_eth_account(transaction)
+    signed = sign(transaction)
     assert (signed.raw, signed.hash) == (expected.raw_transaction, expected.hash)
     assert f"0x{signed.sender.hex()}" == Account.recover_transaction(signed.raw).lower()
     assert decode_transaction(bytes(expected.raw_transaction)) == signed
@@ -161,10 +164,12 @@ def test_A29_changed_transaction_is_invalid_or_has_another_sender(transaction: T
 
 
 def test_A29_mutated_items_are_checked_without_an_exception() -> None:
-    harness, rng = EvmHarness(), Random(0)
+    harness = EvmHarness()
+    rng = Random(0)
     conditions = [EvmCondition(CHAIN_A, EvmConditionKind.STORAGE, bytes(32))]
     legs = harness.bind(harness.make(CHAIN_A), harness.make(CHAIN_B, to=b""), valid_until=9, conditions=conditions)
-    bundle, legacy = encode_evm_item(legs, 9, conditions), harness.make(type=LEGACY)
+    bundle = encode_evm_item(legs, 9, conditions)
+    legacy = harness.make(type=LEGACY)
     assert isinstance(harness.check_item(bundle), EvmBundle)
     reasons = set()
     for _ in range(1_000):

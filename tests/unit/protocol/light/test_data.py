@@ -18,7 +18,9 @@ from tests.support.core.external_rollups import DELTA, write_leg
 CHAIN = DataHarness()
 CHAIN.run()
 EARLIER_PROOF = CHAIN.prove()
-AB, FOREIGN, C = data_leg(b"a", b"b"), data_leg(b"x", rollup=NEWS), data_leg(b"c")
+AB = data_leg(b"a", b"b")
+FOREIGN = data_leg(b"x", rollup=NEWS)
+C = data_leg(b"c")
 BUNDLES = (
     CHAIN.bundle(AB, FOREIGN, C),
     CHAIN.bundle(data_leg(b"aborted"), make_leg(ALPHA, transfer(BOB, BALANCE + 1))),

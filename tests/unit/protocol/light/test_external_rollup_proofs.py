@@ -121,7 +121,8 @@ def test_receipt_of_a_late_commit_shows_the_ordered_and_decided_heights(runs: fr
 
 def test_receipts_distinguish_a_no_verdict_from_a_timeout() -> None:
     chain = ExternalHarness()
-    failing, timed_out = chain.bundle(write_leg(DELTA, "a")), chain.bundle(write_leg(DELTA, "b"))
+    failing = chain.bundle(write_leg(DELTA, "a"))
+    timed_out = chain.bundle(write_leg(DELTA, "b"))
     chain.run(failing, timed_out)
     chain.run(no_verdict(failing))
     chain.run_until(12)

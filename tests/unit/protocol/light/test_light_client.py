@@ -45,7 +45,8 @@ def make_client() -> LightClient:
 
 
 def test_E9_expired_client_asks_for_a_starting_point_and_continues_from_it() -> None:
-    light, now_ms = LightClient(GENESIS, verify_ed25519), START_MS + EPOCH_MS + PERIOD_MS
+    light = LightClient(GENESIS, verify_ed25519)
+    now_ms = START_MS + EPOCH_MS + PERIOD_MS
     with pytest.raises(TrustExpiredError):
         light.apply(CHANGES[0], now_ms)
     light = LightClient(GENESIS, verify_ed25519, TrustedEpoch(2, CHANGES[2].commitment.digest), light.archive)
@@ -86,7 +87,8 @@ class Verify:
     """Runs `sequencer proof verify` with a directory of untrusted epoch changes."""
 
     def __init__(self, directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
-        self._directory, self._capsys = directory, capsys
+        self._directory = directory
+        self._capsys = capsys
         (directory / "genesis").write_bytes(GENESIS.to_bytes())
         for change in CHANGES:
             open_archive(directory / "epochs").save(change)
@@ -104,7 +106,8 @@ def test_E9_verify_accepts_unbonded_signers_only_on_request(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sequencer.cli.verification.get_time_ms", lambda: START_MS + 3 * EPOCH_MS + PERIOD_MS)
-    verify, files = Verify(tmp_path, capsys), [make_receipt(1, 15), make_receipt(3, 35)]
+    verify = Verify(tmp_path, capsys)
+    files = [make_receipt(1, 15), make_receipt(3, 35)]
     trust = str(TrustedEpoch(2, CHANGES[2].commitment.digest))
     assert [each["valid"] for each in verify(files)] == [False, False]
     assert [each["valid"] for each in verify(files, "--trust", trust)] == [False, True]

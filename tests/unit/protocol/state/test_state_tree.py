@@ -44,7 +44,8 @@ def test_empty_update_returns_the_same_tree() -> None:
 
 def test_entry_order_is_independent_of_insertion_order() -> None:
     entries = make_entries(100)
-    forward, backward = build_tree(entries), build_tree(reversed(entries))
+    forward = build_tree(entries)
+    backward = build_tree(reversed(entries))
     assert list(forward.get_entries()) == list(backward.get_entries())
     assert sorted(forward.get_entries()) == sorted(entries)
 

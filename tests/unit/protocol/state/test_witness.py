@@ -21,12 +21,14 @@ from sequencer.protocol.state.witness import (
     measure_witness,
 )
 
-BRANCH, BUCKET = bytes(Tag.STATE_NODE), bytes(Tag.STATE_BUCKET)
+BRANCH = bytes(Tag.STATE_NODE)
+BUCKET = bytes(Tag.STATE_BUCKET)
 
 
 def repeat_subtree(depth: int) -> tuple[bytes, list[bytes]]:
     """Return the root and the nodes of a tree without entries, in which all children of a branch are the same."""
-    digest, nodes = ZERO_DIGEST, []
+    digest = ZERO_DIGEST
+    nodes = []
     for _ in range(depth):
         nodes.append(BRANCH + 16 * digest)
         digest = sha256(nodes[-1]).digest()
@@ -35,13 +37,16 @@ def repeat_subtree(depth: int) -> tuple[bytes, list[bytes]]:
 
 @pytest.mark.slow
 def test_W9_random_updates_give_the_root_of_the_full_tree() -> None:
-    random, tree, collapses = Random(0), StateTree(), 0
+    random = Random(0)
+    tree = StateTree()
+    collapses = 0
     # With this many keys, the root or its children are often about to split or to collapse.
     for key_count in (18, 260):
         for _ in range(5_000):
             keys = [f"key/{random.randrange(key_count)}" for _ in range(random.randint(1, 4))]
             writes = {key: random.choice((None, None, 7, b"value")) for key in keys}
-            recorder, after = PartialTree.from_tree(tree), tree.update(writes)
+            recorder = PartialTree.from_tree(tree)
+            after = tree.update(writes)
             assert recorder.update(writes).root == after.root
             replayed = PartialTree.from_witness(tree.root, recorder.nodes.witness).update(writes)
             assert (replayed.root, replayed.nodes.size) == (after.root, recorder.nodes.size)

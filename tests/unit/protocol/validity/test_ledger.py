@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from sequencer.protocol.items.payments import AMOUNT_LIMIT
-from sequencer.protocol.validity.ledger import BATCH_STEPS, Ledger
+from sequencer.protocol.validity.ledger import BATCH_STEPS, ValidityLedger
 from sequencer.protocol.validity.poseidon import FIELD_ORDER, hash_elements, is_canonical, pack
 from sequencer.protocol.validity.step import END, NOBODY, NUMBER_LIMIT, Payment
 from sequencer.protocol.validity.tree import BalanceTree
@@ -47,7 +47,9 @@ def test_Z3_step_outside_the_range_of_the_circuit_cannot_exist(fields: tuple[int
 
 @given(st.lists(st.tuples(KEYS, KEYS, st.integers(1, 20)).filter(lambda each: any(each[:2])), max_size=20))
 def test_Z4_ledger_agrees_with_a_table_of_balances_and_a_rebuilt_tree(payments: list[tuple[int, int, int]]) -> None:
-    ledger, balances, void_steps = Ledger(DOMAIN, {3: 25}), Counter({3: 25}), []
+    ledger = ValidityLedger(DOMAIN, {3: 25})
+    balances = Counter({3: 25})
+    void_steps = []
     for number, (payer, recipient, amount) in enumerate(payments):
         ledger.run(Payment(number, payer, recipient, amount))
         if payer and balances[payer] < amount:
@@ -60,7 +62,7 @@ def test_Z4_ledger_agrees_with_a_table_of_balances_and_a_rebuilt_tree(payments: 
 
 
 def test_Z4_batch_of_too_many_steps_changes_nothing() -> None:
-    ledger = Ledger(DOMAIN, {})
+    ledger = ValidityLedger(DOMAIN, {})
     with pytest.raises(ValueError, match="steps"):
         ledger.run_batch([Payment(0, NOBODY, 2, 1)] * (BATCH_STEPS + 1))
-    assert ledger.state == Ledger(DOMAIN, {}).state
+    assert ledger.state == ValidityLedger(DOMAIN, {}).state

@@ -28,7 +28,8 @@ from tests.support.validity import (
     make_transition,
 )
 
-FOLD, AGGREGATE = FOLD_PATH.read_bytes(), AGGREGATE_PATH.read_bytes()
+FOLD = FOLD_PATH.read_bytes()
+AGGREGATE = AGGREGATE_PATH.read_bytes()
 TRANSFER, SEND, UNFUNDED_SEND = FIRST_STEPS
 
 
@@ -70,7 +71,8 @@ def test_Z3_fold_is_refused_if_the_log_has_other_steps(steps: Sequence[Payment])
 
 @pytest.mark.parametrize("void_steps", [[], [1], [1, 2], [2, 2]])
 def test_Z4_fold_is_refused_with_a_hidden_or_invented_void(void_steps: list[int]) -> None:
-    ledger, chain = make_ledger(DELTA, FIRST_STEPS), ZERO_DIGEST
+    ledger = make_ledger(DELTA, FIRST_STEPS)
+    chain = ZERO_DIGEST
     assert ledger.void_steps == [2]
     for number in void_steps:
         chain = extend_void_chain(chain, number)

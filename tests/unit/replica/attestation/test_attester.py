@@ -274,6 +274,7 @@ def test_A12_executor_stops_signing_after_a_false_verdict_is_certified(gamma: At
     (correct,) = list_verdicts([vote.attestation])
     gamma.on_block(gamma.chain.certify(BundleVerdict(GAMMA, failing.id, Verdict.YES, "", (), correct.assumption)))
     assert gamma.attester.get_status().is_frozen
+    assert gamma.attester.sizes == (0, 0)
     assert gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "y")))) == []
 
 

@@ -3,56 +3,82 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import replace
+from typing import NamedTuple
 
 import pytest
 
+from sequencer.node.executor.geth.contents import GethAccount, GethReceipt
 from sequencer.protocol.ethereum.hashing import keccak
-from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction, sign_transaction
+from sequencer.protocol.ethereum.transaction import Transaction, sign_transaction
 from sequencer.protocol.host import execution_api as api
 from sequencer.protocol.items.attestation import RootAttestation, VerdictList
 from sequencer.protocol.items.bundle import TRANSACT, Leg, Operation
 from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY
-from sequencer.replica.attestation.execution_session import MAX_HELD_BLOCKS
+from sequencer.protocol.primitives import Digest
+from sequencer.replica.attestation.execution_session import MAX_HELD_FULL_BLOCKS
 from sequencer.testing.byzantine.faulty_executor import falsify
+from sequencer.testing.ethereum_client import EthereumClient
 from tests.support.core.committee import make_payer
 from tests.support.core.evm import ALICE, BOB, CAROL, sign
 from tests.support.core.executors import GAMMA
-from tests.support.core.geth_rollup import Executor, Network, make
+from tests.support.core.geth_rollup import GAS_LIMIT, GENESIS, Executor, Network, make
 
 REVERT = b"\xfd"
 
 
-class NonceClient:
+class Block(NamedTuple):
+    timestamp: int
+    extra_data: bytes
+    transactions: tuple[bytes, ...]
+
+
+class NonceClient(EthereumClient):
     """A transaction with the data `REVERT` reverts. Every account has one ether at the start of each block."""
 
     def __init__(self, salt: bytes = b"") -> None:
-        self.blocks: list[api.SealBlock] = []
+        super().__init__(GAMMA, bytes(32))
+        self.blocks: list[Block] = []
         self.nonces: Counter[bytes] = Counter()
-        self.head, self.salt, self.is_down = api.GethHead(0, (bytes(32),), 10**9, ()), salt, False
+        self.salt = salt
+        self.is_down = False
 
     async def __call__(self, call: api.ExecutionCall) -> api.ExecutionCallResult:
-        match call:
-            case _ if self.is_down or isinstance(call, api.FetchBlocks):
-                return api.ExecutionCallError("down")
-            case api.ReadAccounts(_, addresses):
-                return api.GethAccounts({a: api.GethAccount(self.nonces[a], 10**18, a == CAROL) for a in addresses})
-            case api.SimulateBlock(_, _, transactions):
-                return api.SimulatedBlock(self._run(list(transactions), self.nonces.copy()))
-            case api.SealBlock():
-                self.blocks.append(call)
-                receipts = self._run(list(map(decode_transaction, call.transactions)), self.nonces)
-                hashes = (*self.head.hashes, keccak(self.salt + repr(call).encode()))
-                self.head = api.GethHead(len(self.blocks), hashes, 10**9, receipts)
-            case _:
-                pass
-        return self.head
+        if self.is_down or isinstance(call, api.FetchBlocks):
+            return api.ExecutionCallError("down")
+        return self.head if isinstance(call, api.OpenClient) else self.run(call, GENESIS.item_rules)
 
-    def _run(self, transactions: list[Transaction], nonces: Counter[bytes]) -> tuple[api.GethReceipt, ...]:
-        for each in transactions:
-            assert each.nonce == nonces[each.sender]
-            nonces[each.sender] += 1
-        return tuple(api.GethReceipt(each.hash, each.data != REVERT, (), b"") for each in transactions)
+    def get_base_fee(self) -> int:
+        return 10**9
+
+    def read_account(self, address: bytes) -> GethAccount:
+        return GethAccount(self.nonces[address], 10**18, has_code=address == CAROL)
+
+    def execute(
+        self, block: api.ClientBlock, transactions: Sequence[Transaction], *, is_final: bool
+    ) -> tuple[Digest, Sequence[GethReceipt]]:
+        nonces = self.nonces if is_final else self.nonces.copy()
+        receipts = []
+        for transaction in transactions:
+            assert transaction.nonce == nonces[transaction.sender]
+            nonces[transaction.sender] += 1
+            receipts.append(GethReceipt(transaction.hash, transaction.data != REVERT, (), b""))
+        built = Block(block.timestamp, block.position, tuple(transaction.raw for transaction in transactions))
+        if is_final:
+            self.blocks.append(built)
+        return keccak(self.salt + block.parent + repr(built).encode()), receipts
+
+
+async def test_A38_failures_neither_repeat_the_later_bundles_nor_revise_the_verdicts() -> None:
+    network = Network(gamma := Executor(NonceClient()))
+    failing = [network.bundle(make(ALICE, data=REVERT, value=index)) for index in range(20)]
+    heavy = network.bundle(make(BOB, gas=5_000_000))
+    network.tick(*failing, heavy)
+    (vote,) = [signed for signed in await gamma.run() if isinstance(signed, VerdictList)]
+    assert len(vote.verdicts) == 21
+    trials = [call for call in gamma.calls if isinstance(call, api.TryBlock)]
+    assert sum(heavy.bundle in trial.block.bundles for trial in trials) == 2
 
 
 async def test_A38_one_second_is_one_block_and_each_revert_costs_one_simulation() -> None:
@@ -70,14 +96,15 @@ async def test_A38_one_second_is_one_block_and_each_revert_costs_one_simulation(
     codes = [reason.removeprefix("NO:gamma:").removesuffix("@legs[0]") for reason in reasons]
     assert codes == ["", "REVERT@legs[1]", "", "NONCE", "NOT_EOA", "UNDERPRICED", "INSUFFICIENT", ""]
     assert (len(client.blocks), client.nonces) == (1, {ALICE: 3, BOB: 2})
-    assert sum(isinstance(each, api.SimulateBlock) for each in gamma.calls) == 2
+    assert sum(isinstance(each, api.TryBlock) for each in gamma.calls) == 2
     assert (gamma.cursor.certified, gamma.cursor.certified_hash) == (1, client.head.hash)
     assert (gamma.engine.disputes, gamma.session.cached_results) == ((), 0)
 
 
 async def test_A38_items_that_do_not_fit_wait_and_get_no_vote_before_their_parent_is_sealed() -> None:
     network = Network(gamma := Executor(client := NonceClient()))
-    first, plain = network.bundle(make(BOB, gas=5_000_000)), network.plain(make(ALICE, gas=4_000_000))
+    first = network.bundle(make(BOB, gas=5_000_000))
+    plain = network.plain(make(ALICE, gas=4_000_000))
     network.tick(first)
     network.add(plain.item_bytes, step_ms=900)
     network.tick()
@@ -99,7 +126,7 @@ async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_ot
     for nonce in range(3):
         await network.settle(network.bundle(make(ALICE, nonce)))
     network.tick(network.bundle(make(ALICE, 3)))
-    assert (await slow.run(), slow.attester.get_status().geth_error) == ([], "down")
+    assert (await slow.run(), slow.attester.get_status().client_error) == ([], "down")
     client.is_down = False
     assert any(isinstance(each, VerdictList) for each in await slow.run())
     assert (client.head, slow.session.error) == (good.head, None)
@@ -107,27 +134,30 @@ async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_ot
 
 async def test_A37_client_is_reported_as_unavailable_at_the_start_and_while_it_lacks_blocks() -> None:
     network = Network(Executor(NonceClient()), late := Executor(NonceClient()))
-    assert late.attester.get_status().geth_error is not None
+    assert late.attester.get_status().client_error is not None
     await late.run()
-    assert late.attester.get_status().geth_error is None
+    assert late.attester.get_status().client_error is None
     for nonce in range(3):
         network.tick(network.plain(make(ALICE, nonce)))
         for _ in range(12):
             network.tick()
     assert late.cursor.sealed >= 2
-    assert late.attester.get_status().geth_error is not None
+    assert late.attester.get_status().client_error is not None
     await late.run()
-    assert late.attester.get_status().geth_error is None
+    assert late.attester.get_status().client_error is None
 
 
-async def test_A37_executor_that_lacks_certified_blocks_asks_for_them() -> None:
+@pytest.mark.parametrize("gas", [21_000, GAS_LIMIT])
+async def test_A37_executor_downloads_certified_blocks_only_if_they_are_too_large_to_hold(gas: int) -> None:
     network = Network(Executor(good := NonceClient()), slow := Executor(client := NonceClient()))
     client.is_down = True
-    for nonce in range(MAX_HELD_BLOCKS + 1):
-        await network.settle(network.plain(make(ALICE, nonce)))
+    for nonce in range(MAX_HELD_FULL_BLOCKS + 1):
+        network.add(step_ms=5_000)  # The gas budget refills.
+        await network.settle(network.plain(make(ALICE, nonce, gas=gas)))
     client.is_down = False
     await slow.run(2)
-    assert slow.calls[-1] == api.FetchBlocks(MAX_HELD_BLOCKS + 1, good.head.hash)
+    downloads = slow.calls[-1] == api.FetchBlocks(MAX_HELD_FULL_BLOCKS + 1, good.head.hash)
+    assert downloads == (gas == GAS_LIMIT)
 
 
 async def test_A38_false_yes_freezes_the_rollup_when_its_block_is_sealed_and_again_after_a_restart() -> None:
@@ -151,7 +181,8 @@ async def test_A38_client_that_diverges_from_a_certified_hash_freezes_its_execut
 
 @pytest.mark.slow
 async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
-    network, sizes = Network(gamma := Executor(client := NonceClient())), []
+    network = Network(gamma := Executor(client := NonceClient()))
+    sizes = []
     for start in range(0, 10_000, 250):
         network.tick()  # The gas budget refills.
         await network.settle(network.plain(*[make(ALICE, start + each, gas=21_000) for each in range(250)]))

@@ -58,7 +58,8 @@ def harness() -> SpeculationHarness:
 
 
 def test_A14_dependent_bundles_are_predicted_together_and_commit_in_one_block(harness: SpeculationHarness) -> None:
-    first, second = harness.chain.sign(put(GAMMA, "x")), harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
+    first = harness.chain.sign(put(GAMMA, "x"))
+    second = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(first, second)
     predicted = harness.predict()
     assert [predicted[bundle.id].verdict for bundle in (first, second)] == [Verdict.YES, Verdict.YES]
@@ -67,7 +68,8 @@ def test_A14_dependent_bundles_are_predicted_together_and_commit_in_one_block(ha
 
 
 def test_A14_writes_of_a_locally_failing_bundle_are_hidden_from_dependents(harness: SpeculationHarness) -> None:
-    first, second = harness.chain.sign(put(GAMMA, "x", NEVER)), harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
+    first = harness.chain.sign(put(GAMMA, "x", NEVER))
+    second = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/x", 1)))
     harness.chain.order(first, second)
     predicted = harness.predict()
     assert predicted[second.id].reason == "TOO_LOW@legs[0].conditions[0]"
@@ -115,7 +117,8 @@ def test_A8_failure_on_an_embedded_rollup_is_predicted_locally(harness: Speculat
 def test_A15_verdicts_wait_for_a_referenced_output_of_another_rollup(harness: SpeculationHarness) -> None:
     add = make_leg(DELTA, Operation("add", ("kv/n", 7)))
     use = make_leg(GAMMA, Operation("set", ("kv/got", OutputReference(0, "value"))))
-    first, second = harness.chain.sign(add, use), harness.chain.sign(put(GAMMA, "y", AtLeast("kv/got", 7)))
+    first = harness.chain.sign(add, use)
+    second = harness.chain.sign(put(GAMMA, "y", AtLeast("kv/got", 7)))
     harness.chain.order(first, second)
     assert harness.predict() == {}
     harness.certified.attestations += harness.predict_other()

@@ -283,7 +283,8 @@ def test_E2_vote_flood_from_one_validator_does_not_prevent_certification(flooded
 
 
 def test_E2_every_span_of_heights_is_certified_after_a_long_stall() -> None:
-    harness, heights = CertifierHarness(), range(1, 5 * SPAN_HEIGHTS, 16)
+    harness = CertifierHarness()
+    heights = range(1, 5 * SPAN_HEIGHTS, 16)
     for height in heights:
         harness.execute(height).vote(1, height)
     certified = [harness.vote(2, height).core.certified_height for height in heights]
@@ -292,7 +293,8 @@ def test_E2_every_span_of_heights_is_certified_after_a_long_stall() -> None:
 
 
 def test_E2_latest_vote_survives_eviction_after_a_very_long_stall() -> None:
-    harness, height = CertifierHarness(), 1
+    harness = CertifierHarness()
+    height = 1
     for height in range(1, 70 * SPAN_HEIGHTS, 64):
         harness.execute(height).vote(1, height)
     harness.execute(height + 64).vote(1, height + 64)

@@ -32,7 +32,8 @@ FULL_NODE = 4
 
 
 def encrypt(sequence: int, payer: int = 0, genesis: Genesis = GENESIS) -> SignedBundle:
-    inner, allocation = make_bundle(genesis, sequence, payer), allocate_shares(genesis.committee)
+    inner = make_bundle(genesis, sequence, payer)
+    allocation = allocate_shares(genesis.committee)
     assert allocation is not None
     outer = make_encrypted_bundle(inner.item_bytes, inner.bundle, [allocation.recipients], SEED)
     return SignedBundle(outer, (TOKEN_SCHEME.make_signer(f"payer {payer}").sign(outer.signing_bytes),))
@@ -50,7 +51,8 @@ def run_until(cluster: ReplicaCluster, is_done: Callable[[], bool], limit_ms: in
 
 
 def run_to_sequence(cluster: ReplicaCluster, sequence: int, payer: int = 0, indices: Iterable[int] = ()) -> None:
-    key, chosen = make_bundle(GENESIS, 0, payer).bundle.payer, list(indices or cluster.replicas)
+    key = make_bundle(GENESIS, 0, payer).bundle.payer
+    chosen = list(indices or cluster.replicas)
     run_until(cluster, lambda: all(cluster.replicas[i].engine.get_sequence(key, 0) >= sequence for i in chosen), 60_000)
 
 
@@ -88,7 +90,9 @@ def corrupt(shares: bytes) -> bytes:
 
 
 def test_H10_every_validator_executes_the_plaintext_and_replays_it_without_keys() -> None:
-    cluster, inner, outer = ReplicaCluster(GENESIS), make_bundle(GENESIS, 0), encrypt(0)
+    cluster = ReplicaCluster(GENESIS)
+    inner = make_bundle(GENESIS, 0)
+    outer = encrypt(0)
     cluster.submit(0, outer)
     run_to_sequence(cluster, 1)
     for index in range(4):
@@ -114,7 +118,8 @@ def test_H7_no_share_is_released_before_finality_or_for_plain_blocks() -> None:
 
 
 def test_H7_own_vote_that_completes_the_finalization_is_logged_before_the_shares_are_sent() -> None:
-    cluster, held = ReplicaCluster(GENESIS), dict[tuple[VoteKind, int], Vote]()
+    cluster = ReplicaCluster(GENESIS)
+    held = dict[tuple[VoteKind, int], Vote]()
 
     def hold_votes(source: int, target: int, message: PeerMessage) -> bool:
         if target == 0 and isinstance(message, Vote):
@@ -199,7 +204,8 @@ def test_H7_invalid_shares_ban_their_sender_and_are_verified_once(
     (valid,) = list_released(cluster, 3)
     if is_early:
         cluster.restart(0)
-    checks, verify = [], Ciphertext.is_valid_share
+    checks = []
+    verify = Ciphertext.is_valid_share
 
     def count(*arguments: Any) -> bool:
         checks.append(arguments)
@@ -292,7 +298,8 @@ def test_H10_full_node_leaves_a_peer_that_serves_bad_shares(fault: str) -> None:
 def test_H10_valid_but_insufficient_shares_do_not_displace_buffered_ones(copies: int) -> None:
     """Their sender is not banned, so it could otherwise limit a node that catches up to one block per request."""
     cluster = start_stalled_round()
-    engine, exchange = cluster.replicas[0].engine, ShareExchange(GENESIS.committee, None, None, 0)
+    engine = cluster.replicas[0].engine
+    exchange = ShareExchange(GENESIS.committee, None, None, 0)
     shares = tuple(ValidatorShares(index, list_released(cluster, index)[0].shares) for index in (1, 2, 3))
     for peer, served in ((1, shares), (2, shares[:1] * copies)):
         exchange.on_sync_response(peer, SyncResponse((), None, first_shares=BlockShares(1, served)), at(0))

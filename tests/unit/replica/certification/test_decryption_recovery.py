@@ -81,9 +81,11 @@ def test_H10_validator_installs_a_snapshot_during_a_round_and_takes_part_in_the_
     cluster.is_dropped = lambda _, target, message: target == 3 and isinstance(message, DecryptionShares | SyncResponse)
     cluster.submit(3, encrypt(0))
     run_until(cluster, lambda: is_waiting(cluster, 3))
-    engine, late = cluster.replicas[0].engine, cluster.replicas[3]
+    engine = cluster.replicas[0].engine
+    late = cluster.replicas[3]
     run_until(cluster, lambda: engine.height == late.engine.height + 1 + skipped)
-    data, certificate = engine.take_snapshot(), SigningCommittee(GENESIS).commitment_certificate
+    data = engine.take_snapshot()
+    certificate = SigningCommittee(GENESIS).commitment_certificate
     chain = CertifiedChain((engine.commitment,), certificate(engine.height, engine.commitment.digest))
     manifest = SnapshotManifest(engine.header, len(data), compute_chunk_digests(data), chain)
     late._services.state_sync.output.fetched.append(FetchedSnapshot(manifest, data, (0,)))
@@ -171,7 +173,8 @@ def test_H8_block_with_plaintexts_inbox_entries_and_forged_items_replays_from_th
         cluster.start(index, keys=(PrivateKeys(make_signer(index), L1_KEYS[index], get_decryption_key(index)),))
     cluster.is_dropped = lambda _, __, message: isinstance(message, Proposal)  # Everything goes into one block.
     # Every lane starts with a forged item, so one has position 0, which the results give to an admitted plaintext.
-    forged, plain = [forge(make_bundle(genesis, 0, 1, nonce_key)) for nonce_key in range(4)], make_bundle(genesis, 0, 2)
+    forged = [forge(make_bundle(genesis, 0, 1, nonce_key)) for nonce_key in range(4)]
+    plain = make_bundle(genesis, 0, 2)
     for lane, bundle in enumerate(forged):
         cluster.replicas[lane].add_to_lane(bundle, at(0))
     cluster.submit(0, encrypt(0, genesis=genesis), encrypt(1, genesis=genesis), plain)

@@ -89,7 +89,8 @@ def test_E5_certified_result_that_differs_from_the_own_raises_the_alarm_instead_
 
 
 def test_E6_invalid_epoch_change_bans_its_sender_after_the_valid_ones_are_stored() -> None:
-    ahead, late = ReplicaCluster(GENESIS), ReplicaCluster(GENESIS, (3,))
+    ahead = ReplicaCluster(GENESIS)
+    late = ReplicaCluster(GENESIS, (3,))
     run_to_epoch(ahead, 2)
     first, second = ahead.disks[0].epoch_changes
     forged = replace(second, certificate=replace(second.certificate, signatures=(INVALID_SIGNATURE,) * 3))
@@ -99,7 +100,8 @@ def test_E6_invalid_epoch_change_bans_its_sender_after_the_valid_ones_are_stored
 
 
 def test_E6_change_that_has_left_the_memory_is_verified_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    ahead, late = ReplicaCluster(GENESIS), ReplicaCluster(GENESIS, (3,))
+    ahead = ReplicaCluster(GENESIS)
+    late = ReplicaCluster(GENESIS, (3,))
     run_to_epoch(ahead, 2)
     first, second = ahead.disks[0].epoch_changes
     forged = replace(first, certificate=replace(first.certificate, signatures=(INVALID_SIGNATURE,) * 3))
@@ -137,7 +139,8 @@ def test_R2_validator_does_not_start_state_sync_because_its_epoch_ends() -> None
 
 @pytest.mark.usefixtures("rotating_committee")
 def test_E6_batches_of_a_committee_that_has_left_are_fetched_from_other_peers(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster, bundle = ReplicaCluster(GENESIS, range(8)), make_bundle(GENESIS, 0)
+    cluster = ReplicaCluster(GENESIS, range(8))
+    bundle = make_bundle(GENESIS, 0)
     cluster.submit(0, bundle)
     run_to_epoch(cluster, 5)
     for index in range(4):
@@ -150,14 +153,17 @@ def test_E6_batches_of_a_committee_that_has_left_are_fetched_from_other_peers(mo
 
 @pytest.mark.parametrize(("lane", "reason"), [(3, ROLLBACK_REASON), (0, None)], ids=["own lane", "other lane"])
 def test_D3_snapshot_of_a_later_epoch_with_an_unlogged_batch_ends_signing(lane: int, reason: str | None) -> None:
-    ahead, late = ReplicaCluster(GENESIS), ReplicaCluster(GENESIS, ())
+    ahead = ReplicaCluster(GENESIS)
+    late = ReplicaCluster(GENESIS, ())
     run_to_epoch(ahead, 1)
-    engine, committee = ahead.replicas[0].engine, ahead.replicas[0].committee
+    engine = ahead.replicas[0].engine
+    committee = ahead.replicas[0].committee
     ahead.submit(lane, bundle := make_bundle(GENESIS, 0))
     # A block that validator 3 proposed would also prove the rollback.
     ahead.run(2 * EPOCH_MS, lambda: is_executed(ahead, bundle.id) and committee.get_leader(engine.header.view) != 3)
     assert (engine.header.epoch, engine.header.cut[lane].position > 0) == (1, True)
-    data, subject = engine.take_snapshot(), (engine.height, engine.commitment.digest)
+    data = engine.take_snapshot()
+    subject = (engine.height, engine.commitment.digest)
     signatures = tuple(SigningCommittee(GENESIS).sign(i, SignatureKind.COMMITMENT, *subject, 1) for i in range(3))
     certificate = CommitmentCertificate(1, *subject, b"\x07", signatures)
     chain = CertifiedChain((engine.commitment,), certificate)

@@ -30,7 +30,9 @@ from tests.support.core.committee import INVALID_SIGNATURE, VERIFY, name_digest,
 from tests.unit.replica.test_byzantine import BYZANTINE, GROUP, HONEST, ByzantineCluster
 
 A, B = sorted(name_digest(name) for name in "ab")
-NOTARIZE, NULLIFY, FINALIZE = VoteKind.NOTARIZE, VoteKind.NULLIFY, VoteKind.FINALIZE
+NOTARIZE = VoteKind.NOTARIZE
+NULLIFY = VoteKind.NULLIFY
+FINALIZE = VoteKind.FINALIZE
 
 
 def get_rules(cluster: ByzantineCluster, index: int) -> list[str]:

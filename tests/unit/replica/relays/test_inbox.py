@@ -71,7 +71,8 @@ def deposit(gwei: int) -> Deposit:
 
 
 def test_B4_block_of_several_ranges_is_credited_once_although_one_validator_cannot_read_the_l1() -> None:
-    cluster, block = BridgeCluster(), make_block(*[deposit(1)] * 150)
+    cluster = BridgeCluster()
+    block = make_block(*[deposit(1)] * 150)
     cluster.finalize(block, (0, 1, 2))
     cluster.run_to_balance(150)
     cluster.finalize(block)
@@ -84,7 +85,8 @@ def test_B4_block_of_several_ranges_is_credited_once_although_one_validator_cann
 
 
 def test_B4_votes_are_resent_after_a_reconnection_a_restart_and_an_epoch_change() -> None:
-    cluster, first = BridgeCluster(), make_block(deposit(1))
+    cluster = BridgeCluster()
+    first = make_block(deposit(1))
     cluster.is_dropped = lambda _source, _target, message: isinstance(message, RangeVote) and message.epoch == 0
     cluster.finalize(first)
     cluster.run(1_500)
@@ -112,7 +114,8 @@ def test_B4_minority_cannot_invent_a_deposit_and_learns_that_its_l1_differs() ->
 
 
 def test_B4_vote_with_an_invalid_signature_bans_its_sender() -> None:
-    cluster, block = BridgeCluster(), make_block(deposit(5))
+    cluster = BridgeCluster()
+    block = make_block(deposit(5))
     cluster.finalize(block, (0,))
     effects = cluster.handle(0, events.MessageReceived(1, RangeVote(0, 1, block.inbox_hash, bytes(64))))
     assert [effect.peer for effect in effects if isinstance(effect, out.BanPeer)] == [1]
@@ -138,7 +141,8 @@ def test_I11_verified_signatures_are_counted_until_their_range_is_executed() -> 
 
 
 def test_B7_changed_finalized_block_stops_the_bridge_but_not_ordering() -> None:
-    cluster, original = BridgeCluster(), make_block(deposit(1))
+    cluster = BridgeCluster()
+    original = make_block(deposit(1))
     cluster.finalize(original, (0, 1))
     cluster.handle(0, events.L1FinalityViolated("block 7 changed"))
     cluster.finalize(make_block(deposit(2), deposit(3)))
@@ -149,7 +153,8 @@ def test_B7_changed_finalized_block_stops_the_bridge_but_not_ordering() -> None:
 
 
 def test_B8_forced_bundle_executes_although_every_mempool_refuses_it() -> None:
-    cluster, signer = BridgeCluster(), TOKEN_SCHEME.make_signer("payer 9")
+    cluster = BridgeCluster()
+    signer = TOKEN_SCHEME.make_signer("payer 9")
     bundle = make_bundle(GENESIS, 0, payer=9).bundle
     bundle = replace(bundle, valid_from=FORCED_ONLY_HEIGHT, valid_until=FORCED_ONLY_HEIGHT)
     signed = SignedBundle(bundle, (signer.sign(bundle.signing_bytes),))
@@ -167,7 +172,8 @@ def test_B8_forced_bundle_executes_although_every_mempool_refuses_it() -> None:
 
 
 def test_B4_one_item_carries_the_entries_of_many_l1_blocks() -> None:
-    cluster, block = BridgeCluster(), None
+    cluster = BridgeCluster()
+    block = None
     for _ in range(MAX_RANGES):
         cluster.finalize(block := make_block(deposit(1), after=block))
     cluster.run_to_balance(MAX_RANGES)
@@ -176,7 +182,8 @@ def test_B4_one_item_carries_the_entries_of_many_l1_blocks() -> None:
 
 
 def test_B4_validators_that_have_read_different_amounts_certify_what_a_quorum_has_read() -> None:
-    cluster, block = BridgeCluster(), None
+    cluster = BridgeCluster()
+    block = None
     for readers in ((0, 1, 2, 3), (0, 1, 2), (0, 1), (0,)):
         cluster.finalize(block := make_block(deposit(1), after=block), readers)
     cluster.run_to_balance(2)
@@ -230,7 +237,8 @@ class SlowEvmCluster(BridgeCluster):
 
 
 def test_B4_inbox_keeps_up_with_l1_blocks_that_come_faster_than_slow_transactions_run() -> None:
-    cluster, backlogs = SlowEvmCluster(), []
+    cluster = SlowEvmCluster()
+    backlogs = []
     for count in range(100):
         if count % 10 == 0:
             last = cluster.submit_loop(1_000_000)

@@ -156,7 +156,8 @@ def test_R2_snapshot_installation_discards_the_proven_digests() -> None:
 
 def test_I11_sync_completes_within_the_limit_on_proven_digests(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backward_sync, "MAX_PROVEN_DIGESTS", 2)
-    sync, sizes = make_sync(), []
+    sync = make_sync()
+    sizes = []
 
     def measure(response: SyncResponse) -> SyncResponse:
         sizes.append(sync.backward_sync.size)

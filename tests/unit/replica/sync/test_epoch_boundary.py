@@ -24,7 +24,8 @@ from tests.support.core.committee import VERIFY, SigningCommittee, at, make_sign
 from tests.support.core.snapshots import make_chain
 
 GROUP = SigningCommittee()
-OLD_KEYS, NEW_KEYS = (0, 1, 2), (4, 5, 6)
+OLD_KEYS = (0, 1, 2)
+NEW_KEYS = (4, 5, 6)
 NEXT = make_committee(
     GROUP.network_id, 1, tuple(Validator(f"v{each}", make_signer(each).public_key, 1, each) for each in NEW_KEYS)
 )

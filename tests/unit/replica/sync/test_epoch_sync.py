@@ -85,7 +85,8 @@ def test_E6_claim_of_a_peer_that_is_not_connected_is_ignored() -> None:
 
 
 def test_E6_end_of_the_own_epoch_is_requested_from_all_peers_in_turn() -> None:
-    sync, peers = make_sync(0, 0, 0), []
+    sync = make_sync(0, 0, 0)
+    peers = []
     for now_ms in range(0, 4 * POLL_INTERVAL_MS, POLL_INTERVAL_MS):
         request = poll(sync, 4, now_ms, awaited=4)
         assert request is not None
@@ -96,7 +97,9 @@ def test_E6_end_of_the_own_epoch_is_requested_from_all_peers_in_turn() -> None:
 
 
 def test_E6_peer_that_keeps_raising_a_false_claim_does_not_attract_every_request() -> None:
-    sync, peers, now_ms = make_sync(0, 0, 0), set(), 0
+    sync = make_sync(0, 0, 0)
+    peers = set()
+    now_ms = 0
     for claim in range(1, 7):
         sync.on_claim(2, claim)
         request = poll(sync, 0, now_ms, awaited=0)

@@ -48,7 +48,8 @@ def test_R2_empty_response_switches_validators() -> None:
 
 
 def test_I14_follower_slows_down_while_no_validator_has_blocks() -> None:
-    sync, requests = make_follower(0, 1, 2, 3), 0
+    sync = make_follower(0, 1, 2, 3)
+    requests = 0
     for now_ms in range(0, 10_000, 10):
         if (peer := poll(sync, now_ms)) >= 0:
             requests += 1
@@ -89,7 +90,8 @@ def test_R2_full_node_pauses_requests_while_blocks_await_delivery() -> None:
 def test_full_node_timer_always_advances_after_a_poll() -> None:
     for peers in ((), (0,), (0, 1)):
         for blocked in (None, 0):
-            sync, now_ms = make_follower(*peers), 0
+            sync = make_follower(*peers)
+            now_ms = 0
             for _ in range(20):
                 poll(sync, now_ms, finalized=0 if blocked is None else 4, blocked=blocked)
                 timer = sync.get_timer(blocked)

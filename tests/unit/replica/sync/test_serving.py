@@ -64,7 +64,8 @@ def test_R2_request_for_zero_blocks_gets_an_empty_response() -> None:
 def test_I14_concurrent_request_from_one_peer_is_dropped_while_others_are_served() -> None:
     server = StoreServer()
     server.on_request(2, SyncRequest(1, 32), 100)
-    second, other = server.on_request(2, SyncRequest(1, 32), 100), server.on_request(3, SyncRequest(1, 32), 100)
+    second = server.on_request(2, SyncRequest(1, 32), 100)
+    other = server.on_request(3, SyncRequest(1, 32), 100)
     assert (second, isinstance(other, LoadForPeer), server.requests_rejected) == (None, True, 1)
 
 
@@ -126,7 +127,8 @@ def test_L6_batch_request_is_loaded_from_the_store() -> None:
 
 
 def test_L6_loaded_batches_are_sent_to_the_requester() -> None:
-    server, batch = StoreServer(), GROUP.batch(1, 1)
+    server = StoreServer()
+    batch = GROUP.batch(1, 1)
     server.on_request(2, GetBatches(1, batch.digest, 1, 1), 100)
     assert server.on_loaded(LoadedForPeer(2, GetBatches(1, batch.digest, 1, 1), Batches(1, (batch,)))) == Send(
         2, Batches(1, (batch,))
@@ -134,6 +136,7 @@ def test_L6_loaded_batches_are_sent_to_the_requester() -> None:
 
 
 def test_L6_concurrent_batch_request_from_one_peer_is_dropped() -> None:
-    server, request = StoreServer(), GetBatches(1, GROUP.batch(1, 1).digest, 1, 1)
+    server = StoreServer()
+    request = GetBatches(1, GROUP.batch(1, 1).digest, 1, 1)
     server.on_request(2, request, 100)
     assert (server.on_request(2, request, 100), server.requests_rejected) == (None, 1)

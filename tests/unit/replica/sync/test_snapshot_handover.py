@@ -29,7 +29,8 @@ def install_snapshot(late: ReplicaCluster) -> tuple[Effect, ...]:
     fetched = make_fetched(ahead.replicas[0].engine)
     late.replicas[LATE]._services.state_sync.output.fetched.append(fetched)
     late.handle(LATE, TimerFired())
-    header, certificate = fetched.manifest.header, fetched.manifest.chain.certificate
+    header = fetched.manifest.header
+    certificate = fetched.manifest.chain.certificate
     recovery = replace(
         EMPTY_RECOVERY,
         snapshot=fetched.data,
@@ -53,7 +54,8 @@ def test_R2_invalid_have_in_a_hello_does_not_break_snapshot_installation() -> No
 
 def test_F4_certificate_is_still_forwarded_after_snapshot_installation() -> None:
     """This validator may be its only holder and no longer votes in that view, so losing it would stall the chain."""
-    late, nullification = make_late(), GROUP.certify(VoteKind.NULLIFY, 9)
+    late = make_late()
+    nullification = GROUP.certify(VoteKind.NULLIFY, 9)
     late.handle(LATE, MessageReceived(2, nullification))
     install_snapshot(late)
     stuck = replace(GROUP.vote(1, VoteKind.NULLIFY, 9), is_resend=True)

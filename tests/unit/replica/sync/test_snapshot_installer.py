@@ -46,7 +46,8 @@ CHAIN = CertifiedChain(
 
 def make_fetched(engine: ExecutionEngine) -> FetchedSnapshot:
     """Return the engine's snapshot as if it had been downloaded from validator 1."""
-    data, commitment = engine.take_snapshot(), engine.commitment
+    data = engine.take_snapshot()
+    commitment = engine.commitment
     chain = CertifiedChain(
         (commitment,), SigningCommittee(GENESIS).commitment_certificate(engine.height, commitment.digest)
     )
@@ -81,7 +82,8 @@ def duplicate_key(snapshot: bytes) -> bytes:
 def omit_system_state(snapshot: bytes) -> bytes:
     """Return the snapshot without the system state, with its embedded commitment forged to match."""
     read = EngineSnapshot.from_bytes(snapshot)
-    rest, newest = read.namespaces[1:], read.decided[-1]
+    rest = read.namespaces[1:]
+    newest = read.decided[-1]
     fitting = replace(newest.commitment, exec_root=compute_exec_root([namespace.entry for namespace in rest]))
     decided = (*read.decided[:-1], newest._replace(commitment=fitting))
     return bytes(replace(read, decided=decided, namespaces=rest))
@@ -155,7 +157,8 @@ def test_R2_non_canonical_encoding_of_the_certified_state_is_rejected() -> None:
 
 def fetch_from(chain: ExternalHarness) -> FetchedSnapshot:
     """Return the harness's snapshot as if it had been downloaded from validator 1."""
-    data, engine = chain.engine.take_snapshot(), chain.engine
+    data = chain.engine.take_snapshot()
+    engine = chain.engine
     certificate = SigningCommittee(GENESIS).commitment_certificate(engine.height, engine.commitment.digest)
     certified = CertifiedChain((engine.commitment,), certificate)
     return FetchedSnapshot(
@@ -164,7 +167,8 @@ def fetch_from(chain: ExternalHarness) -> FetchedSnapshot:
 
 
 def test_R2_pending_bundles_in_an_installed_snapshot_are_decided_as_on_other_nodes() -> None:
-    chain, late = ExternalHarness(), ExternalHarness()
+    chain = ExternalHarness()
+    late = ExternalHarness()
     first = chain.bundle(write_leg(ALPHA, "k"), write_leg(DELTA, "k"))
     chain.run(first, chain.bundle(write_leg(ALPHA, "k", add=True)))
     late.engine = restore_fetched(fetch_from(chain), chain.genesis)
@@ -225,7 +229,8 @@ def test_C2_replica_installs_no_snapshot_after_an_alarm(is_alarmed: bool) -> Non
 
 
 def test_F5_hello_is_deferred_even_when_the_queue_is_full() -> None:
-    installer, hello = begin(), Hello(bytes(32), 0, 1, 0, 0, bytes(32), (), (), Have((), ()))
+    installer = begin()
+    hello = Hello(bytes(32), 0, 1, 0, 0, bytes(32), (), (), Have((), ()))
     for _ in range(MAX_DEFERRED_MESSAGES):
         installer.defer(MessageReceived(1, SyncRequest(1, 1)))
     installer.defer(MessageReceived(2, hello))
@@ -233,7 +238,8 @@ def test_F5_hello_is_deferred_even_when_the_queue_is_full() -> None:
 
 
 def test_I11_deferred_batches_are_limited_in_bytes() -> None:
-    installer, size = begin(), 1 << 19
+    installer = begin()
+    size = 1 << 19
     batch = Batch(BatchHeader(0, 1, 1, bytes(32), bytes(32), size, 1), bytes(64), bytes(size))
     have = MessageReceived(1, Have((), (0,), ()))
     for _ in range(MAX_DEFERRED_MESSAGES // 2):

@@ -300,7 +300,8 @@ def test_R2_unresponsive_provider_gets_a_limited_number_of_requests() -> None:
 
 @pytest.mark.parametrize("latency_ms", [CHUNK_TIMEOUT_MS - 1, CHUNK_TIMEOUT_MS + 1, 2 * CHUNK_TIMEOUT_MS + 1])
 def test_R2_timeouts_grow_until_a_slow_network_completes_the_download(latency_ms: int) -> None:
-    harness, in_flight = serve(DATA, DATA, DATA), deque[tuple[int, Send]]()
+    harness = serve(DATA, DATA, DATA)
+    in_flight = deque[tuple[int, Send]]()
     while not harness.sync.output.fetched.drain():
         assert harness.now_ms < 60_000
         while in_flight and in_flight[0][0] <= harness.now_ms:
@@ -325,7 +326,8 @@ def begin_largest(need: SnapshotNeed, *providers: int) -> StateSync:
 
 
 def test_R2_trickled_chunks_cannot_prolong_a_download_for_long() -> None:
-    sync, now_ms = begin_largest(SnapshotNeed.BLOCKS_PRUNED, 1), CONNECT_WAIT_MS
+    sync = begin_largest(SnapshotNeed.BLOCKS_PRUNED, 1)
+    now_ms = CONNECT_WAIT_MS
     while sync.is_busy(SnapshotNeed.BLOCKS_PRUNED):
         for send in sync.poll(0, SnapshotNeed.BLOCKS_PRUNED, at(now_ms)):
             assert isinstance(send.message, GetSnapshotChunk)

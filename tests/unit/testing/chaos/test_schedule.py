@@ -15,14 +15,16 @@ from sequencer.testing.chaos.schedule import (
     DISRUPTIONS,
     PROVIDER_FAULTS,
     UPGRADE_KILLS,
-    Fault,
-    Network,
+    VIRTUAL_DISRUPTIONS,
+    ChaosNetwork,
+    ScheduledFault,
     draw_schedule,
 )
 from sequencer.testing.devnet.upgrades import STAGES
 
 ROLLUPS = "alpha,g:geth:executors=2,o:evm:executors=1:security=optimistic"
-NETWORK, WITH_L1 = Network(4, ROLLUPS), Network(4, ROLLUPS, has_l1=True)
+NETWORK = ChaosNetwork(4, ROLLUPS)
+WITH_L1 = ChaosNetwork(4, ROLLUPS, has_l1=True)
 
 
 def test_schedule_depends_only_on_the_seed() -> None:
@@ -73,33 +75,34 @@ def test_every_step_is_a_call_of_the_devnet_api() -> None:
         inspect.signature(getattr(Devnet, step.verb)).bind(None, *step.arguments)
 
 
-def list_faults(network: Network) -> list[Fault]:
+def list_faults(network: ChaosNetwork) -> list[ScheduledFault]:
     return [fault for episode in draw_schedule(0, 7_200, network) for fault in episode.faults]
 
 
 def test_upgrades_occur_only_on_request_and_kill_every_role_at_every_stage() -> None:
     assert "upgrade" not in {fault.kind for fault in list_faults(NETWORK)}
-    network = Network(4, ROLLUPS, has_upgrades=True)
+    network = ChaosNetwork(4, ROLLUPS, has_upgrades=True, is_virtual=True)
     episodes = draw_schedule(0, 7_200, network)
     upgrades = [episode.faults for episode in episodes if episode.faults[0].kind == "upgrade"]
     drawn = {(upgrade.steps[-1].arguments[0], kill.kind) for upgrade, kill in upgrades}
     assert drawn == set(itertools.product(STAGES, UPGRADE_KILLS))
-    assert {fault.kind for fault in list_faults(network)} == {"upgrade", *DISRUPTIONS, *DEGRADATIONS, *CHANGES}
-    assert str(network).endswith(" --upgrades")
+    kinds = {fault.kind for fault in list_faults(network)}
+    assert kinds == {"upgrade", *DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, *CHANGES}
+    assert str(network).endswith(" --upgrades --time virtual")
 
 
 def test_every_executor_is_killed_but_only_those_with_geth_lose_it() -> None:
-    for kind, nodes in (("kill_executor", {"g-0", "g-1", "o-0"}), ("kill_geth", {"g-0", "g-1"})):
+    for kind, nodes in (("kill_executor", {"g-0", "g-1", "o-0"}), ("kill_client", {"g-0", "g-1"})):
         assert {fault.steps[0].arguments[0] for fault in list_faults(NETWORK) if fault.kind == kind} == nodes
 
 
 def test_single_validator_without_executors_gets_only_the_faults_that_it_can_have() -> None:
-    kinds = {fault.kind for fault in list_faults(Network(1, "alpha"))}
-    assert kinds.isdisjoint({*BEHAVIOURS, "long_outage", "kill_executor", "kill_geth", "partition_one"})
+    kinds = {fault.kind for fault in list_faults(ChaosNetwork(1, "alpha"))}
+    assert kinds.isdisjoint({*BEHAVIOURS, "long_outage", "kill_executor", "kill_client", "partition_one"})
 
 
 def test_seven_validators_lose_their_quorum_with_three_kills_and_are_joined_by_an_eighth() -> None:
-    faults = list_faults(Network(7, "alpha"))
+    faults = list_faults(ChaosNetwork(7, "alpha"))
     assert {len(fault.steps) for fault in faults if fault.kind == "kill_quorum"} == {3}
     assert next(fault for fault in faults if fault.kind == "join").steps[0].arguments == ("val7",)
 

@@ -9,18 +9,20 @@ from msgspec import structs
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.chain.l1 import L1Config
-from sequencer.protocol.ethereum.state import Account, make_account_key, make_storage_key
+from sequencer.protocol.ethereum.state import EvmAccount, make_account_key, make_storage_key
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.assets import make_withdrawn_key
 from sequencer.protocol.items.inbox import INBOX_EVENT_TOPIC, WEI_PER_GWEI, Deposit, Entry, Freeze, compute_entry_id
 from sequencer.testing.chaos import settlement
 from sequencer.testing.chaos.settlement import CHECKPOINT_TOPIC, PAYMENT_TOPIC, SettlementAudit
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
-from sequencer.testing.invariants import Chain, Sample, check_conservation
+from sequencer.testing.invariants import ObservedChain, Sample, check_conservation
 from sequencer.testing.rpc import CallError
 
-PAYEE, COMMITMENT = b"p" * 20, b"c" * 32
-ALPHA, EVM = 1, 2
+PAYEE = b"p" * 20
+COMMITMENT = b"c" * 32
+ALPHA = 1
+EVM = 2
 DEPOSITS = [
     Deposit(PAYEE, ALPHA, b"a" * 32, 100),
     Deposit(PAYEE, EVM, PAYEE.rjust(32, b"\0"), 50),
@@ -71,17 +73,17 @@ def make_sample(alpha_gwei: int = 75, evm_wei: int = 40 * WEI_PER_GWEI - 9) -> S
     """Return the state after four deposits, two withdrawals, 9 wei of burned fees and a transfer under delivery."""
     alpha = {"balance/eth/aa": str(alpha_gwei), make_withdrawn_key(PAYEE): "20"}
     evm = {
-        make_account_key(PAYEE): to_hex(Account(1, evm_wei).to_bytes()),
-        make_account_key(WITHDRAWALS_ADDRESS): to_hex(Account(1, 10 * WEI_PER_GWEI).to_bytes()),
+        make_account_key(PAYEE): to_hex(EvmAccount(1, evm_wei).to_bytes()),
+        make_account_key(WITHDRAWALS_ADDRESS): to_hex(EvmAccount(1, 10 * WEI_PER_GWEI).to_bytes()),
         make_storage_key(WITHDRAWALS_ADDRESS, int.from_bytes(PAYEE)): to_hex((10 * WEI_PER_GWEI).to_bytes(32)),
     }
     system = {"inbox_count": "4", "in_transit/eth": "8", make_withdrawn_key(PAYEE): "7"}
     return Sample(2, {"alpha": alpha}, system, {"evm": evm}, {"evm": 9})
 
 
-def make_chain(*committed: int) -> Chain:
+def make_chain(*committed: int) -> ObservedChain:
     """Return a chain whose blocks each credit the deposit with one of these indices."""
-    chain = Chain(0)
+    chain = ObservedChain(0)
     for height, index in enumerate(committed, start=1):
         outcomes = [{"id": to_hex(compute_entry_id(index, DEPOSITS[index])), "outcome": "COMMIT", "reason": ""}]
         chain.add(
@@ -98,7 +100,7 @@ def make_audit() -> SettlementAudit:
     return audit
 
 
-def find_violations(sample: Sample, chain: Chain | None = None) -> list[str]:
+def find_violations(sample: Sample, chain: ObservedChain | None = None) -> list[str]:
     audit = make_audit()
     sample.deposits = audit.sum_deposits(sample.system)
     return [each.detail for each in (*check_conservation(sample, {}), *audit.check(sample, chain or make_chain(0, 1)))]

@@ -11,7 +11,8 @@ from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.chaos.vote_audit import SignedRecord, VoteAudit, find_equivocations
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 
-A, B = b"a" * 32, b"b" * 32
+A = b"a" * 32
+B = b"b" * 32
 CONFIG = DevnetConfig(4, "alpha", 7)
 HONEST = [
     SignedRecord("val0", RecordKind.PROPOSAL, 5, A),

@@ -55,7 +55,8 @@ def test_every_overload_of_hardhat_is_understood() -> None:
 
 
 def test_height_that_has_reached_its_limit_only_counts_further_calls() -> None:
-    recorder, output = ConsoleRecorder(), ConsoleOutput(((901, bytes(MAX_CONSOLE_BYTES)),), 2)
+    recorder = ConsoleRecorder()
+    output = ConsoleOutput(((901, bytes(MAX_CONSOLE_BYTES)),), 2)
     recorder.add(b"first", output)
     recorder.add(b"second", output)
     assert recorder.outputs == {b"first": output, b"second": ConsoleOutput((), 3)}
@@ -63,8 +64,10 @@ def test_height_that_has_reached_its_limit_only_counts_further_calls() -> None:
 
 async def test_unread_pipe_drops_whole_reports_but_no_acknowledgement(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reports, "MAX_BACKLOG_BYTES", 300_000)
-    (source, sink), writer = os.pipe(), reports.ReportWriter()
-    report, received = reports.CallReport("evm-a", "eth_call", ("x" * 100_000,)), b""
+    source, sink = os.pipe()
+    writer = reports.ReportWriter()
+    report = reports.CallReport("evm-a", "eth_call", ("x" * 100_000,))
+    received = b""
     async with trio.lowlevel.FdStream(source) as stream, trio.lowlevel.FdStream(sink):
         writer.open(sink)
         for _ in range(50):

@@ -148,10 +148,10 @@ def test_resume_in_another_process_gives_no_p2p_port_to_an_rpc_server(
 ) -> None:
     monkeypatch.setattr("random.SystemRandom.randrange", lambda self, stop: 0)
     with closing(PortAllocator()) as allocator:
-        monkeypatch.setattr("sequencer.testing.devnet.ports._ALLOCATOR", allocator)
+        monkeypatch.setattr("sequencer.testing.devnet.ports._allocators", [allocator])
         create(tmp_path, CONFIG, OPTIONS)
     with closing(PortAllocator()) as allocator:
-        monkeypatch.setattr("sequencer.testing.devnet.ports._ALLOCATOR", allocator)
+        monkeypatch.setattr("sequencer.testing.devnet.ports._allocators", [allocator])
         homes = resume(tmp_path, OPTIONS)
     p2p_ports = {address.port for home in homes for address in get_p2p_addresses(home).values()}
     assert p2p_ports.isdisjoint(home.config.rpc.listen.port for home in homes)

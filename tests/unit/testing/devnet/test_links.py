@@ -57,7 +57,8 @@ async def test_delay_applies_to_each_write_without_adding_up(nursery: trio.Nurse
 
 
 async def test_connections_share_the_bandwidth(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
-    interface, data = Interface(NodeFaults(bytes_per_second=1_000)), random.Random(0).randbytes(1_000)
+    interface = Interface(NodeFaults(bytes_per_second=1_000))
+    data = random.Random(0).randbytes(1_000)
     connections = [connect(nursery, interface, peer_id) for peer_id in "ab"]
     for link, _ in connections:
         link.send(data)

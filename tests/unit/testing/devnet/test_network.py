@@ -11,7 +11,7 @@ import pytest
 from p2p.addresses import compute_peer_id
 from sequencer.node.genesis import accounts
 from sequencer.node.genesis.files import write_homes
-from sequencer.node.genesis.network import NetworkConfig, create_network, draw_chain_ids
+from sequencer.node.genesis.network import GenesisOptions, create_network, draw_chain_ids
 from sequencer.node.genesis.rollups import DEFAULT_ROLLUPS, RollupConfig, parse_rollups
 from sequencer.node.home.home import compute_peer_ids, read_home
 from sequencer.protocol.chain.genesis import Genesis, RollupKind
@@ -186,6 +186,6 @@ def test_W1_impossible_security_setting_names_the_remedy(rollup: str, remedy: st
 
 
 def test_W13_genesis_lets_each_executor_of_an_optimistic_rollup_pay_for_a_challenge() -> None:
-    genesis = create_network(NetworkConfig("real", parse_rollups("r:executors=2:security=optimistic")), ["a"]).genesis
+    genesis = create_network(GenesisOptions("real", parse_rollups("r:executors=2:security=optimistic")), ["a"]).genesis
     balances = [dict(genesis.fee_balances)[each.public_key] for each in genesis.rollups[0].executors]
     assert min(balances) > 2 * genesis.parameters.upload_deposit

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from sequencer.node.genesis.network import NetworkConfig, create_network
+from sequencer.node.genesis.network import GenesisOptions, create_network
 from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.parameters import Parameters
@@ -23,14 +23,14 @@ def test_entries_change_only_the_named_parameters() -> None:
 
 def test_only_a_devnet_has_the_larger_gas_budget() -> None:
     assert generate() == Parameters(evm_gas_per_second=10**8, evm_gas_burst=10**8, **DEVNET_PARAMETERS)
-    assert create_network(NetworkConfig("real", parse_rollups("alpha")), ["a"]).genesis.parameters == Parameters(
+    assert create_network(GenesisOptions("real", parse_rollups("alpha")), ["a"]).genesis.parameters == Parameters(
         system_state_quota=4 << 30
     )
 
 
 @pytest.mark.parametrize("count", [1, 2, 7])
 def test_A34_all_gas_budgets_of_init_together_refill_more_slowly_than_the_slowest_code_runs(count: int) -> None:
-    config = NetworkConfig("real", parse_rollups(",".join(f"evm-{index}:evm" for index in range(count))))
+    config = GenesisOptions("real", parse_rollups(",".join(f"evm-{index}:evm" for index in range(count))))
     budgets = count + 1  # Encrypted bundles have one of their own.
     assert 9_000_000 < budgets * create_network(config, ["a"]).genesis.parameters.evm_gas_per_second <= 10_000_000
     chosen = replace(config, parameters=("evm_gas_per_second=50000000",))

@@ -162,7 +162,8 @@ def list_suggestions(*rollups: tuple[str, str, str]) -> str:
 
 
 def test_banner_suggests_only_commands_that_the_rollups_support() -> None:
-    alpha, beta = ("alpha", "transfer", "embedded"), ("beta", "amm", "embedded")
+    alpha = ("alpha", "transfer", "embedded")
+    beta = ("beta", "amm", "embedded")
     embedded = list_suggestions(alpha, beta)
     external = list_suggestions(alpha, beta, ("delta", "transfer", "external"))
     neither = list_suggestions(alpha, ("gamma", "key_value", "external"))

@@ -38,8 +38,10 @@ def test_directory_of_a_dead_process_is_removed(tmp_path: Path) -> None:
 
 def test_locked_live_unrelated_and_symlinked_directories_are_preserved(tmp_path: Path) -> None:
     dead = find_dead_pid()
-    locked, living = f"sequencer-devnet-{dead}-locked12", f"sequencer-devnet-{os.getpid()}-living12"
-    other, linked = "sequencer-devnet-abcd_123", f"sequencer-devnet-{dead}-linked12"
+    locked = f"sequencer-devnet-{dead}-locked12"
+    living = f"sequencer-devnet-{os.getpid()}-living12"
+    other = "sequencer-devnet-abcd_123"
+    linked = f"sequencer-devnet-{dead}-linked12"
     for name in (locked, living, other, "target"):
         (tmp_path / name).mkdir()
     (tmp_path / linked).symlink_to(tmp_path / "target")

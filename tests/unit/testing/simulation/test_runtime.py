@@ -9,7 +9,8 @@ from sequencer.testing.simulation.trace import Action, Trace
 
 
 def test_scheduler_runs_callbacks_by_time_and_then_in_insertion_order() -> None:
-    scheduler, seen = Scheduler(), list[str]()
+    scheduler = Scheduler()
+    seen = list[str]()
     for name, time_us in (("late", 20), ("first", 10), ("second", 10)):
         scheduler.call_at(time_us, seen.append, name)
     scheduler.run_until(15)
@@ -21,7 +22,8 @@ def test_scheduler_runs_callbacks_by_time_and_then_in_insertion_order() -> None:
 
 def test_scheduler_returns_early_on_stop_or_at_the_event_limit() -> None:
     for stopped_by, expected in (("first", ["first"]), (None, ["first", "second", "third"])):
-        scheduler, seen = Scheduler(), list[str]()
+        scheduler = Scheduler()
+        seen = list[str]()
         for time_us, name in enumerate(("first", "second", "third", "fourth")):
             scheduler.call_at(time_us, seen.append, name)
             if name == stopped_by:
@@ -62,7 +64,8 @@ def test_I15_trace_hash_changes_with_every_number_and_digest() -> None:
 
 def test_signature_verifies_only_for_its_key_and_message() -> None:
     scheme = SimulatedScheme()
-    signer, other = scheme.make_signer("val0"), scheme.make_signer("val1")
+    signer = scheme.make_signer("val0")
+    other = scheme.make_signer("val1")
     verify = scheme.make_verifier()
     signature = signer.sign(b"message")
     assert len(signature) == SIGNATURE_BYTES

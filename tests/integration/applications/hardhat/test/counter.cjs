@@ -1,17 +1,7 @@
 const assert = require("node:assert/strict");
-const { buildModule } = require("@nomicfoundation/hardhat-ignition/modules");
 const helpers = require("@nomicfoundation/hardhat-network-helpers");
 const { ethers, ignition } = require("hardhat");
-
-// Hardhat would download a compiler, so forge has compiled the contract.
-const { abi, bytecode } = require(process.env.COUNTER_ARTIFACT);
-const artifact = { contractName: "Counter", sourceName: "Counter.sol", abi, bytecode: bytecode.object, linkReferences: {} };
-
-const counterModule = buildModule("CounterModule", (m) => {
-  const counter = m.contract("Counter", artifact, [5]);
-  m.call(counter, "add", [2], { id: "second", after: [m.call(counter, "add", [1], { id: "first" })] });
-  return { counter };
-});
+const counterModule = require("../counter_module.cjs");
 
 async function deploy() {
   return { ...(await ignition.deploy(counterModule)), number: await helpers.time.latestBlock() };

@@ -6,7 +6,7 @@ import re
 import shutil
 from pathlib import Path
 
-from tests.support.repository import ROOT
+ROOT = Path(__file__).parents[1]
 
 CHANGES = {
     "protocol": ("protocol/version.py", r"^PROTOCOL_VERSION = ", r"\g<0>1 + "),
@@ -27,9 +27,15 @@ def make_release(directory: Path, *changes: str) -> str:
     for name in ("p2p", "native"):  # The program finds its engine by the hash of the sources in native/.
         (directory / name).symlink_to(ROOT / name)
     for change in changes:
-        name, pattern, replacement = CHANGES[change]
-        path = directory / "sequencer" / name
-        text, count = re.subn(pattern, replacement, path.read_text(), flags=re.MULTILINE)
-        assert count == 1, f"the change {change!r} no longer applies to {name}"
-        path.write_text(text)
+        apply_change(directory / "sequencer", change)
     return str(directory)
+
+
+def apply_change(package: Path, change: str) -> None:
+    """Make one of the `CHANGES` in a copy of the package `sequencer`."""
+    name, pattern, replacement = CHANGES[change]
+    path = package / name
+    text, count = re.subn(pattern, replacement, path.read_text(), flags=re.MULTILINE)
+    assert count == 1, f"the change {change!r} no longer applies to {name}"
+    path.unlink()  # The copy may share its files with the original through hard links.
+    path.write_text(text)

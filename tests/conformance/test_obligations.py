@@ -1,0 +1,56 @@
+"""An obligation accepts its outcome in any step of its period, and the default run fails a node that misses one."""
+
+from __future__ import annotations
+
+import pytest
+
+from sequencer.cli.main import main
+from sequencer.testing.conformance.obligations import find_unmet_obligation, matches
+from sequencer.testing.conformance.vectors import Json, Obligation
+
+BATCHED = {"lane": ["other", "item"]}
+
+
+@pytest.mark.parametrize(
+    ("pattern", "matching", "other"),
+    [
+        (1, 1, True),
+        ("vote 2 *", "vote 2 0xab", "vote 21 0xab"),
+        ([1, "*"], [1, None], [1, 2, 3]),
+        ({"vote *": [1]}, {"vote 2": [1], "hello": []}, {"vote 2": [], "hello": [1]}),
+        ({"contains": 2}, [1, 2], 2),
+        ({"height": {"not": 0}}, {"height": 1}, {"height": 0}),
+    ],
+)
+def test_pattern_tells_similar_values_apart(pattern: Json, matching: Json, other: Json) -> None:
+    assert matches(pattern, matching)
+    assert not matches(pattern, other)
+
+
+@pytest.mark.parametrize(
+    ("steps", "meets_requirement", "meets_prohibition"),
+    [
+        ([BATCHED, {}, {}], True, False),
+        ([{}, BATCHED, {}], True, False),
+        ([{}, {}, BATCHED], False, True),
+        ([BATCHED], False, False),
+        ([None, None], False, False),
+        (None, False, False),
+    ],
+)
+def test_only_a_complete_period_meets_an_obligation(
+    steps: Json, meets_requirement: bool, meets_prohibition: bool
+) -> None:
+    for forbidden, is_met in ((False, meets_requirement), (True, meets_prohibition)):
+        obligation = Obligation(
+            ("E5.15",), first=1, last=2, forbidden=forbidden, pattern={"lane": {"contains": "item"}}
+        )
+        assert (find_unmet_obligation([obligation], {"start": BATCHED, "steps": steps}) is None) == is_met
+
+
+def test_E5_node_that_requeues_nothing_in_a_new_epoch_fails(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("sequencer.ordering.mempool.mempool.Mempool.resume", lambda *_: None)
+    assert main(["conformance", "--rule", "E5.15", "--fail-fast"]) == 1
+    assert "unmet obligation (E5.15" in capsys.readouterr().out

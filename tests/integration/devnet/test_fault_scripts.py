@@ -1,0 +1,70 @@
+"""The fault scripts pass on real processes and in virtual time, where a seed determines the whole run."""
+
+from __future__ import annotations
+
+import os
+import re
+import runpy
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.guides import read_blocks
+from tests.support.repository import ROOT
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+SCRIPTS = sorted((ROOT / "scripts/fault_injection").glob("[a-z]*.py"))
+
+
+def read_trace_hash(summary: str) -> str:
+    (trace_hash,) = re.findall(r"trace hash (\w+)", summary)
+    return str(trace_hash)
+
+
+@pytest.mark.parametrize("time", ["real", "virtual"])
+@pytest.mark.parametrize("script", SCRIPTS, ids=lambda script: script.stem)
+def test_fault_script_passes(
+    script: Path, time: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("SEQUENCER_TIME", time)
+    monkeypatch.setenv("SEQUENCER_SEED", "1")
+    runpy.run_path(str(script), run_name="__main__")
+    summary = capsys.readouterr().err
+    assert f"Exercised: {time}" in summary
+    assert "Checked: agreement" in summary
+
+
+def test_virtual_script_of_the_guide_cuts_the_power_twice(capsys: pytest.CaptureFixture[str]) -> None:
+    (source,) = read_blocks("fault-injection", "Run it in virtual time", "python")
+    exec(source, {})
+    assert "faults: 2 power_cut, 1 stall_writes" in capsys.readouterr().err
+
+
+SCRIPT_WITH_ALL_FAULTS = """
+import time
+from sequencer.testing import Checker, Devnet
+
+with Devnet(full_nodes=1, time="virtual") as devnet, Checker(devnet, rate=4) as checker:
+    devnet.loss("val0", 0.1)
+    devnet.clock_skew("val1", 2)
+    devnet.partition(["full0"])
+    devnet.pause("gamma-0")
+    devnet.stall_writes("val3")
+    time.sleep(1)
+    devnet.power_cut("val3")
+"""
+
+
+def test_seed_gives_the_same_hash_in_a_used_interpreter_and_in_a_fresh_one_that_competes_for_the_cpu(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    script = tmp_path / "script.py"
+    script.write_text(SCRIPT_WITH_ALL_FAULTS)
+    monkeypatch.setenv("SEQUENCER_SEED", "7")
+    environment = {**os.environ, "PYTHONHASHSEED": "random"}
+    with subprocess.Popen([sys.executable, script], env=environment, stderr=subprocess.PIPE, text=True) as fresh:
+        runpy.run_path(str(script))
+        _, summary = fresh.communicate()
+    assert read_trace_hash(capsys.readouterr().err) == read_trace_hash(summary)

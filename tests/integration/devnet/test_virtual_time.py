@@ -1,0 +1,179 @@
+"""A devnet in virtual time takes over a script's clocks, threads and sockets, and gives them back."""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from time import monotonic
+from typing import Any
+
+import httpx
+import pytest
+import trio
+
+from sequencer.sdk import Client
+from sequencer.testing import Checker, Devnet, DevnetError, wait_until
+
+small_devnet = pytest.mark.devnet(1, "alpha", time="virtual", seed=1)
+
+
+def make_devnet(seed: int = 1, **arguments: Any) -> Devnet:
+    return Devnet(**{"validators": 1, "rollups": "alpha", **arguments}, time="virtual", seed=seed)
+
+
+def test_runs_have_the_same_hash_only_if_they_have_the_same_seed() -> None:
+    hashes = []
+    for seed in (1, 2, 1):
+        with make_devnet(seed, full_nodes=1) as devnet:
+            devnet.wait_for_height(devnet.nodes, 3)
+        hashes.append(devnet.trace_hash)
+    assert hashes[0] == hashes[2] != hashes[1]
+
+
+def test_failed_run_names_its_seed_and_undoes_its_patches() -> None:
+    def observe() -> object:
+        return time.time, os.urandom, os.fsync, socket.socket, trio.run, threading.Lock, random.getstate()
+
+    before = observe()
+    with pytest.raises(ZeroDivisionError, match=r"SEQUENCER_SEED=5 .* pytest .*undoes_its_patches"), make_devnet(5):
+        raise ZeroDivisionError
+    assert observe() == before
+    assert "virtual-time" not in [thread.name for thread in threading.enumerate()]
+
+
+@small_devnet
+def test_threads_and_http_clients_of_a_script_reach_the_virtual_network(devnet: Devnet) -> None:
+    def read_health(height: int) -> int:
+        devnet.wait_for_height(["val0"], height)
+        return httpx.get(f"{devnet.get_url('val0')}/health", trust_env=False, verify=False).status_code
+
+    with ThreadPoolExecutor(2) as pool:
+        assert list(pool.map(read_health, [3, 4, 5])) == [200] * 3
+
+
+@small_devnet
+async def test_trio_test_runs_in_the_virtual_time_of_its_fixture(devnet: Devnet) -> None:
+    await trio.to_thread.run_sync(devnet.wait_for_height, ["val0"], 3)
+    async with Client(devnet.get_url("val0")) as client:
+        assert (await client.get_status()).height >= 3
+    with pytest.raises(RuntimeError, match=r"trio\.to_thread"):
+        devnet.kill("val0")
+
+
+@small_devnet
+def test_node_with_stalled_writes_stores_no_block_until_it_is_healed(devnet: Devnet) -> None:
+    height = devnet.get_height("val0")
+    devnet.stall_writes("val0")
+    devnet.delay("val0", 5)
+    with pytest.raises(TimeoutError):
+        devnet.wait_for_height(["val0"], height + 2, max_seconds=5)
+    devnet.heal()
+    devnet.wait_for_height(["val0"], height + 2)
+
+
+@small_devnet
+def test_unsynced_file_survives_a_kill_but_not_every_later_power_cut(devnet: Devnet) -> None:
+    def is_lost() -> bool:
+        path = devnet.get_home("val0") / os.urandom(4).hex()
+        path.write_text("unsynced")
+        devnet.kill("val0")
+        assert path.read_text() == "unsynced"
+        devnet.power_cut("val0")
+        devnet.heal()
+        return not path.exists()
+
+    assert any(is_lost() for _ in range(8))
+
+
+@small_devnet
+def test_select_waits_in_virtual_time_and_a_subprocess_takes_none(devnet: Devnet) -> None:
+    with socket.create_connection(("127.0.0.1", int(devnet.get_url("val0").rpartition(":")[2]))) as connection:
+        assert select.select([connection], [], [], 1)[0] == []
+        connection.sendall(b"GET /live HTTP/1.1\r\nhost: localhost\r\n\r\n")
+        assert select.select([connection], [], [])[0] == [connection]
+    before = monotonic()
+    subprocess.run([sys.executable, "-S", "-c", ""], timeout=60, check=True)
+    assert time.monotonic() == before
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
+def test_crashed_thread_fails_the_run() -> None:
+    with pytest.raises(DevnetError, match="a thread of the script crashed"), make_devnet() as devnet:  # noqa: PT012
+        thread = threading.Thread(target=devnet.kill, args=["nobody"])
+        thread.start()
+        thread.join()
+
+
+@pytest.mark.devnet(1, "alpha,beta", time="virtual", seed=1)
+def test_checker_accepts_a_full_node_that_joins_later(devnet: Devnet) -> None:
+    with Checker(devnet):
+        devnet.add_full_node("late", 0)
+
+
+def test_interrupt_reaches_the_script_and_stops_the_devnet() -> None:
+    async def interrupt() -> None:
+        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGUSR2)
+        await trio.sleep_forever()
+
+    previous = signal.signal(signal.SIGUSR2, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt), make_devnet() as devnet:
+            trio.run(interrupt)
+    finally:
+        signal.signal(signal.SIGUSR2, previous)
+    assert not devnet.directory.exists()
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        {"options": ["--l1", "anvil"]},
+        {"options": ["--fork", "evm-a=http://127.0.0.1:1"]},
+        {"validators": 2, "commands": {"val1": "true"}},
+        {"rollups": "alpha,left:geth:executors=1"},
+        {"rollups": "alpha,mine:client:executors=1", "clients": {"mine": "true"}},
+    ],
+)
+def test_network_that_needs_another_program_is_refused(arguments: dict[str, Any]) -> None:
+    with pytest.raises(DevnetError, match="needs real processes"), make_devnet(**arguments):
+        pass
+
+
+@small_devnet
+def test_other_programs_and_devnets_are_refused_inside_a_virtual_devnet(devnet: Devnet) -> None:
+    with pytest.raises(DevnetError, match="needs real processes"):
+        subprocess.run(["true", devnet.get_url("val0")], check=False)
+    with pytest.raises(DevnetError, match="needs real processes"):
+        devnet.get_pid("val0")
+    with pytest.raises(DevnetError, match="no other devnet"), Devnet():
+        pass
+
+
+@pytest.mark.parametrize(("arguments", "message"), [({"time": "fast"}, "time: expected"), ({"seed": 1}, "seed: real")])
+def test_invalid_mode_is_refused(arguments: dict[str, Any], message: str) -> None:
+    with pytest.raises(DevnetError, match=message):
+        Devnet(**arguments)
+
+
+@pytest.mark.slow
+def test_real_process_refuses_a_power_cut_and_survives_stalled_writes() -> None:
+    with Devnet(1, "alpha") as devnet:
+        with pytest.raises(DevnetError, match='time="virtual"'):
+            devnet.power_cut("val0")
+        devnet.stall_writes("val0")
+        # The kernel lists a process that waits for a lock behind an arrow.
+        waiter = re.compile(rf"-> FLOCK .* {devnet.get_pid('val0')} ")
+        if sys.platform == "linux":
+            wait_until(lambda: bool(waiter.search(Path("/proc/locks").read_text())), 30, "a sync to hang")
+        devnet.heal()
+        devnet.wait_for_height(["val0"], devnet.get_height("val0") + 2)

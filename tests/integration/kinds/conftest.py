@@ -1,0 +1,28 @@
+"""A devnet with one validator and one Ethereum rollup of each kind."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from sequencer.sdk import Account
+from sequencer.sdk.blocking import SyncClient
+from sequencer.testing.rpc import call
+from tests.integration.kinds.chains import KINDS, Chain
+from tests.support.devnet import start_devnet
+
+
+@pytest.fixture(scope="module")
+def chains(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Chain]]:
+    """The rollups in the order of `KINDS`. Another embedded rollup, `peer`, receives cross-chain calls."""
+    rollups = ",".join(f"{kind}:{options}" for kind, options in KINDS.items())
+    arguments = ("--validators", "1", "--rollups", f"{rollups},peer:evm")
+    with start_devnet(tmp_path_factory.mktemp("devnet"), *arguments) as devnet:
+        url = devnet.ready["validators"][0]["rpc"]
+        with SyncClient(url) as client:
+            accounts = client.get_dev_accounts()
+        yield [
+            Chain(kind, int(call(f"{url}/evm/{kind}", "eth_chainId"), 16), url, Account(account.seed))
+            for kind, account in zip(KINDS, accounts, strict=False)
+        ]

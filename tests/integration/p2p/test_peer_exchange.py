@@ -1,0 +1,89 @@
+"""The reasons for refusals and the limits of discovered peers, on libp2p hosts in virtual time."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from p2p.address_book import AddressBook, PeerRecord
+from p2p.addresses import Scope
+from p2p.limits import PeerLimits
+from p2p.network import NetworkConfig
+from p2p.protocols import LIMITS
+from sequencer.testing.devnet.fault_types import NodeFaults
+from sequencer.testing.devnet.faults.links import Interface
+from tests.support.p2p_cluster import NETWORK_ID, RunningNetwork, get_peer, make_config, run_node
+from tests.support.waiting import pass_virtual_time, wait_until
+
+pytestmark = pytest.mark.usefixtures("world")
+
+CLIENT_ID = get_peer(0, "open").peer_id
+
+
+def make_server(**changes: Any) -> NetworkConfig:
+    return add_delay(replace(make_config(1, 2, {}), **{"peers": (), **changes}))
+
+
+def make_client(server: RunningNetwork, **changes: Any) -> NetworkConfig:
+    return add_delay(replace(make_config(0, 2, {1: server.network.get_listen_addresses()}), **changes))
+
+
+def add_delay(config: NetworkConfig) -> NetworkConfig:
+    return replace(config, wrap_socket=Interface(NodeFaults(delay_seconds=0.3)).wrap_socket, silence_seconds=4)
+
+
+async def wait_for_reason(client: RunningNetwork, reason: str) -> None:
+    await wait_until(lambda: reason in client.network.get_statistics().dial_errors.get("node1", ""))
+
+
+@pytest.mark.parametrize(
+    ("changes", "reason"),
+    [
+        ({"limits": PeerLimits(max_peers=0)}, "is full"),
+        ({}, "among the validators"),
+        ({"genesis_hash": b"upgraded", "network_id": NETWORK_ID}, b"upgraded".hex()),
+        (
+            {"genesis_hash": b"upgraded", "network_id": NETWORK_ID, "peers": make_config(1, 2, {}).peers},
+            b"upgraded".hex(),
+        ),
+        ({"genesis_hash": b"stranger"}, "protocols of this network"),
+    ],
+)
+async def test_refused_node_reports_the_actual_reason(changes: dict[str, Any], reason: str) -> None:
+    async with run_node(make_server(**changes)) as server, run_node(make_client(server)) as client:
+        await wait_for_reason(client, reason)
+
+
+async def test_node_backs_off_from_a_full_host() -> None:
+    async with (
+        run_node(make_server(limits=PeerLimits(max_peers=0))) as server,
+        run_node(make_client(server, votes=None, data=None)),
+    ):
+        await pass_virtual_time(60)
+        assert 2 <= server.count("untrusted_rejected") <= 5
+
+
+async def test_peer_that_sends_invalid_records_is_banned_and_told_so() -> None:
+    book = AddressBook()
+    book.pin(["forged"])
+    book.add(PeerRecord("forged", 1, "/ip4/11.0.0.1/tcp/1", b"no envelope"), "", Scope.PUBLIC)
+    async with (
+        run_node(make_server()) as server,
+        run_node(make_client(server, votes=None, data=None, address_book=book)) as client,
+    ):
+        await server.wait_for_count("banned")
+        await wait_for_reason(client, "has temporarily banned")
+
+
+async def test_discovered_peer_may_send_blocks_but_shares_the_buffer_limit_of_untrusted_peers() -> None:
+    async with run_node(make_server()) as server:
+        config = make_client(server, votes=None, data=None, limits=PeerLimits(max_buffer_bytes=5 << 20))
+        async with run_node(replace(config, peers=(replace(config.peers[0], is_discovered=True),))) as client:
+            payload = bytes(LIMITS["open"].max_message_bytes - 4)
+            await wait_until(lambda: server.network.send(CLIENT_ID, "open", bytes(1 << 20)))
+            await client.wait_for_messages(1)
+            for _ in range(2):
+                assert client.network.send("node1", "open", payload)
+            await client.wait_for_count("untrusted_buffers_full")

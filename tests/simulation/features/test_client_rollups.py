@@ -1,0 +1,71 @@
+"""Seeds with client rollups reach each kind of outcome, and their checker notices bugs in the executor (A58, I16)."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec import structs
+
+from sequencer.api import execution
+from sequencer.api.execution import ExecutionBlock, ExecutionHead
+from sequencer.protocol.host.execution_api import CommitBlock, ExecutionCall
+from sequencer.replica.attestation.execution_session import ExecutionSession
+from sequencer.testing.ledger import Ledger
+from sequencer.testing.simulation.options import SimulationOptions
+from sequencer.testing.simulation.runner import run_seed
+from tests.support.tools import needs_engine
+
+OPTIONS = SimulationOptions(faults=(), client="always")
+SEED_WITH_TWO_LIARS = 4
+
+
+def find_violation(seed: int = 0) -> str:
+    violation = run_seed(seed, OPTIONS).violations[0]
+    return f"{violation.rule}: {violation.detail}"
+
+
+@pytest.mark.slow
+@needs_engine
+def test_A58_a_few_seeds_reach_every_outcome_and_a_download() -> None:
+    combined = structs.replace(OPTIONS, geth="always", encrypted="always", executor_recovery="always")
+    results = [run_seed(0, OPTIONS), run_seed(2, combined)]
+    assert [result.violations for result in results] == [(), ()]
+    expected = {f"client_committed_{kind}" for kind in ("plain", "atomic", "encrypted", "with_ethereum")}
+    expected |= {f"client_aborted_{cause}" for cause in ("malformed", "bad_binding", "out_of_gas", "revert")}
+    expected |= {"client_aborted_for_another_reason", "client_trials_ended_early", "client_blocks_downloaded"}
+    assert expected <= {name for result in results for name in result.fired}
+
+
+def test_I16_client_that_loses_the_writes_of_a_block_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    commit = Ledger.commit_block
+
+    def commit_and_forget(ledger: Ledger, block: ExecutionBlock) -> ExecutionHead:
+        head = commit(ledger, block)
+        ledger.balances.clear()
+        return head
+
+    monkeypatch.setattr(Ledger, "commit_block", commit_and_forget)
+    assert find_violation().startswith("I16: its execution client has the balances")
+
+
+def test_I16_executor_that_commits_bundles_twice_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    choose = ExecutionSession._choose_call
+
+    def repeat_plain_bundles(session: ExecutionSession) -> ExecutionCall | None:
+        call = choose(session)
+        if not isinstance(call, CommitBlock):
+            return call
+        plain = tuple(bundle for bundle in call.block.bundles if not bundle.decide_within)
+        return CommitBlock(structs.replace(call.block, bundles=call.block.bundles + plain))
+
+    monkeypatch.setattr(ExecutionSession, "_choose_call", repeat_plain_bundles)
+    assert find_violation().startswith("I16: its execution client has other bundles")
+
+
+def test_A58_executor_that_names_a_wrong_binding_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(execution, "make_binding", lambda signer: "sequencer:")
+    assert "got BAD_BINDING" in find_violation()
+
+
+def test_A38_executor_that_continues_after_a_false_yes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ExecutionSession, "_freeze", lambda *_: None)
+    assert "has not stopped at a false YES" in find_violation(SEED_WITH_TWO_LIARS)

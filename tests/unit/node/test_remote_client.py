@@ -1,0 +1,233 @@
+"""An executor with a client that serves the execution protocol, or fails to (A58 to A60)."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+import trio
+from msgspec import structs
+from trio.testing import MockClock
+
+from sequencer.api import execution
+from sequencer.api.encoding import encode_json
+from sequencer.node.executor.block_store import RollupBlockStore, read_page
+from sequencer.node.executor.block_transfer import PageSource
+from sequencer.node.executor.client_process import PID_FILE
+from sequencer.node.executor.execution_client import ExecutionClient
+from sequencer.node.executor.remote import connection
+from sequencer.node.executor.remote.adapter import ClientBlockRecord, RemoteAdapter
+from sequencer.node.executor.remote.connection import RemoteClient
+from sequencer.node.executor.remote.process import URL_FILE, RemoteProcess
+from sequencer.protocol.codec import decode, encode
+from sequencer.protocol.errors import LocalError, StoreError
+from sequencer.protocol.host import execution_api as api
+from sequencer.protocol.items.bundle import Bundle
+from sequencer.protocol.items.client_legs import make_binding, make_client_leg
+from sequencer.sdk.errors import UnreachableError
+from sequencer.sdk.transport import Endpoint, Params
+from sequencer.testing import ledger
+
+ROLLUP = 1
+SIGNER = bytes(32)
+OVERDRAFT = ledger.INITIAL_BALANCE + 1
+
+
+class LocalClient(RemoteClient):
+    """A ledger in this process, whose answers a test can replace."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.ledger = ledger.Ledger()
+        self.answers: dict[str, object] = {}
+
+    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
+        if method in self.answers:
+            return self.answers[method]
+        names = {execution.HEAD: "get_head", execution.TRY: "try_block", execution.COMMIT: "commit_block"}
+        assert isinstance(parameters, list)
+        return json.loads(encode_json(getattr(self.ledger, names[method])(*parameters)))
+
+
+class Executor:
+    """The host's side of an executor."""
+
+    def __init__(self, path: Path, client: RemoteClient, process: RemoteProcess | None = None) -> None:
+        self.path = path
+        self.store = RollupBlockStore(path, RemoteAdapter.first_hash)
+        self.sources: dict[str, PageSource] = {}
+        self.perform = ExecutionClient(RemoteAdapter(ROLLUP, client, process), self.store, self.sources, Mock()).perform
+
+    def close(self) -> None:
+        self.store.close()
+
+    async def get_head(self, call: api.ExecutionCall) -> api.ClientHead:
+        result = await self.perform(call)
+        assert isinstance(result, api.ClientHead), result
+        return result
+
+    async def get_error(self, call: api.ExecutionCall | None) -> str:
+        result = await self.perform(call)
+        assert isinstance(result, api.ExecutionCallError), result
+        return result.message
+
+    async def make_block(self, *amounts: int) -> api.ClientBlock:
+        """Return the next block, with one bundle for each payment."""
+        head = await self.get_head(api.OpenClient())
+        return api.ClientBlock(head.number + 1, head.hash, head.number + 1, b"", tuple(map(make_bundle, amounts)))
+
+    async def commit(self, *amounts: int) -> api.ClientHead:
+        return await self.get_head(api.CommitBlock(await self.make_block(*amounts)))
+
+    async def read_page(self, first: int, last: int) -> list[bytes]:
+        return read_page(self.path, first, last)
+
+
+def make_bundle(amount: int) -> Bundle:
+    payment = ledger.make_payment("alice", "bob", amount, make_binding(SIGNER))
+    leg = make_client_leg(ROLLUP, SIGNER, [payment], ledger.PAYMENT_GAS)
+    return Bundle(bytes(32), SIGNER, 0, 0, 0, 2**40, decide_within=64, deps=(), legs=(leg,))
+
+
+@pytest.fixture
+def client() -> LocalClient:
+    return LocalClient()
+
+
+@pytest.fixture
+def executor(tmp_path: Path, client: LocalClient) -> Iterator[Executor]:
+    with closing(Executor(tmp_path / "blocks", client)) as opened:
+        yield opened
+
+
+@pytest.mark.parametrize(
+    ("answer", "problem"),
+    [
+        ("yes", "execution_try"),
+        ([], "has 0 results for 2 bundles"),
+        ([None], "may end early only with a failure"),
+        ([None] * 3, "has 3 results"),
+        ([None, {"leg": 5, "code": "REVERT"}], "execution_try[1].leg"),
+        ([None, {"leg": 0, "code": "disk full"}], "execution_try[1].code"),
+        ([{"leg": 0, "code": "REVERT"}], "has had a YES, but now fails"),
+    ],
+)
+async def test_A58_invalid_answer_is_reported_and_gives_no_verdict(
+    executor: Executor, client: LocalClient, answer: object, problem: str
+) -> None:
+    client.answers[execution.TRY] = answer
+    assert problem in await executor.get_error(api.TryBlock(await executor.make_block(1, 2), first=1))
+
+
+async def test_A58_lost_blocks_are_replayed_unless_the_client_computes_another_hash(
+    executor: Executor, client: LocalClient
+) -> None:
+    await executor.commit(1)
+    head = await executor.commit(2)
+    block = await executor.make_block(3)
+    client.ledger = ledger.Ledger()
+    assert "is at block 0" in await executor.get_error(None)
+    assert "is at block 0" in await executor.get_error(api.TryBlock(block, first=0))
+    assert (await executor.get_head(api.OpenClient())).hash == head.hash
+    assert client.ledger.get_balance("bob") == ledger.INITIAL_BALANCE + 3
+    client.ledger = ledger.Ledger()
+    client.ledger.balances["bob"] = 0
+    for _ in range(2):
+        assert "another genesis or is not deterministic" in await executor.get_error(api.OpenClient())
+
+
+@pytest.mark.parametrize("loses_blocks", [False, True])
+async def test_A58_interrupted_commit_runs_once_and_its_false_yes_is_remembered(
+    executor: Executor, client: LocalClient, monkeypatch: pytest.MonkeyPatch, loses_blocks: bool
+) -> None:
+    with monkeypatch.context() as patches:
+        patches.setattr(executor.store, "finish", Mock(side_effect=StoreError("crash")))
+        with pytest.raises(StoreError):
+            await executor.commit(1, OVERDRAFT)
+    for _ in range(2):
+        if loses_blocks:
+            client.ledger = ledger.Ledger()
+        head = await executor.get_head(api.OpenClient())
+        assert (head.number, head.failed) == (1, make_bundle(OVERDRAFT).id)
+        assert client.ledger.get_balance("bob") == ledger.INITIAL_BALANCE + 1
+
+
+async def test_A58_new_executor_downloads_only_the_certified_blocks(executor: Executor, tmp_path: Path) -> None:
+    async def forge(first: int, last: int) -> list[bytes]:
+        newest, oldest = await executor.read_page(first, last)
+        return [newest, encode(structs.replace(decode(oldest, ClientBlockRecord, "block"), time_ms=99))]
+
+    await executor.commit(1)
+    head = await executor.commit(2)
+    fetch = api.FetchBlocks(head.number, head.hash)
+    client = LocalClient()
+    with closing(Executor(tmp_path / "other", client)) as newcomer:
+        newcomer.sources["forger"] = forge
+        assert "do not lead to the certified hash" in await newcomer.get_error(fetch)
+        newcomer.sources["honest"] = executor.read_page
+        assert (await newcomer.get_head(fetch)).hash == head.hash
+    assert client.ledger.get_balance("bob") == ledger.INITIAL_BALANCE + 3
+
+
+async def test_A58_idle_client_that_changes_its_hash_is_reported(executor: Executor, client: LocalClient) -> None:
+    await executor.commit(1)
+    assert await executor.perform(None) is None
+    client.ledger.head = structs.replace(client.ledger.head, hash=bytes(32))
+    assert "changed the hash" in await executor.get_error(None)
+
+
+async def test_A58_error_of_a_client_is_reported_without_control_characters(
+    executor: Executor, client: LocalClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(client.ledger, "get_head", Mock(side_effect=LocalError("a\ud800\x1bb")))
+    assert await executor.get_error(None) == "a  b"
+
+
+async def test_A60_slow_commit_gets_more_time_with_each_attempt(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def answer_slowly(*arguments: object) -> str:
+        await trio.sleep(3 * connection.TIMEOUT_SECONDS)
+        return "done"
+
+    monkeypatch.setattr(Endpoint, "call", answer_slowly)
+    async with RemoteClient() as client:
+        await client.connect("http://127.0.0.1:1", bytes)
+        for _ in range(2):
+            with pytest.raises(UnreachableError):
+                await client.call(execution.COMMIT, [])
+        assert await client.call(execution.COMMIT, []) == "done"
+
+
+@pytest.mark.slow
+async def test_A60_client_that_hangs_is_reported_and_replaced_and_a_wrong_secret_is_named(
+    tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = RemoteClient()
+    process = RemoteProcess(nursery, tmp_path / "client", ledger.COMMAND, client)
+    with closing(Executor(tmp_path / "blocks", client, process)) as executor:
+        await executor.commit(1)
+        os.kill(int((process.directory / PID_FILE).read_text()), signal.SIGSTOP)
+        with monkeypatch.context() as patches:
+            patches.setattr(connection, "TIMEOUT_SECONDS", 0.1)
+            assert "execution_head got no answer" in await executor.get_error(None)
+        assert (await executor.commit(2)).number == 2
+        await client.connect((process.directory / URL_FILE).read_text(), lambda: bytes(32))
+        assert "executor.jwt_secret_file" in await executor.get_error(None)
+
+
+async def test_A60_client_that_exits_at_its_start_is_reported_with_its_last_line(
+    tmp_path: Path, nursery: trio.Nursery
+) -> None:
+    client = RemoteClient()
+    process = RemoteProcess(nursery, tmp_path / "client", "echo no such genesis", client)
+    with closing(Executor(tmp_path / "blocks", client, process)) as executor:
+        for _ in range(2):
+            assert "failed to start: no such genesis" in await executor.get_error(api.OpenClient())
