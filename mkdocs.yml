@@ -81,6 +81,7 @@ nav:
       - Rollups:
           - guides/custom-vm.md
           - guides/external-executors.md
+          - guides/your-chain.md
           - guides/secured-rollups.md
           - guides/data-rollups.md
       - Testing:
@@ -103,6 +104,7 @@ nav:
           - reference/sequencer.sdk.abi.md
           - reference/sequencer.sdk.bridge.md
           - reference/sequencer.sdk.rpc.md
+          - reference/sequencer.sdk.execution_server.md
           - reference/sequencer.vm.md
           - reference/sequencer.testing.md
           - reference/sequencer.testing.behaviours.md
@@ -127,6 +129,7 @@ nav:
       - specs/wrappers.md
       - specs/directory.md
       - specs/execution-clients.md
+      - specs/execution-protocol.md
       - specs/validity.md
       - specs/objects.md
       - specs/messages.md

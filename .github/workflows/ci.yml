@@ -35,10 +35,10 @@ jobs:
         with:
           go-version: "1.25"
           cache: false
-      - name: Keep the builds of Rust, geth and abci-cli
+      - name: Keep the builds of Rust, geth and the Cosmos application
         uses: actions/cache@v4
         with:
           path: ~/.cache/shared-sequencer-node
-          key: builds-${{ runner.arch }}-${{ hashFiles('native/**/*.rs', 'native/**/Cargo.*', 'sequencer/node/executor/geth.py', 'examples/kvstore.py') }}
+          key: builds-${{ runner.arch }}-${{ hashFiles('native/**/*.rs', 'native/**/Cargo.*', 'sequencer/node/executor/geth/connection.py', 'examples/clients/cosmos/go/**') }}
           restore-keys: builds-${{ runner.arch }}-
       - run: .ci/run

@@ -8,6 +8,7 @@ if [ "$ROLE" = rpc ]; then
     sequencer init --full-node --genesis /genesis/genesis.bin --home /data/new
     mv /data/new /data/home
   fi
+  install -m 600 "/rpc-identities/${HOSTNAME##*-}.pem" /data/home/keys/p2p-open.pem
 else
   # A home that was recreated on an empty volume would lack its votes, and could sign conflicting ones.
   [ -d /data/home ] || echo 'waiting for /data/home; see "Kubernetes" in docs/operations.md'
@@ -23,3 +24,18 @@ fi
 while [ -e /data/stop ]; do sleep 1; done
 ln -sfT /plan/upgrade.toml /data/home/upgrade.toml
 sequencer node config set --home /data/home "$@"
+if [ "$ROLE" = validator ]; then
+  # The RPC nodes join the allowed peers, so that they do not compete with strangers for slots and CPU time.
+  install -D -m 600 -t /tmp/rpc-identities /rpc-identities/*.pem
+  allowed=$(python -c '
+from pathlib import Path
+from p2p.addresses import compute_peer_id
+from sequencer.api.keys import read_key
+from sequencer.node.home.home import read_config
+
+config, _ = read_config(Path("/data/home"))
+peer_ids = {compute_peer_id(read_key(path)) for path in Path("/tmp/rpc-identities").iterdir()}
+print(sorted(peer_ids.union(config.p2p.allowed_peer_ids)))')
+  rm -r /tmp/rpc-identities
+  sequencer node config set --home /data/home p2p.allowed_peer_ids "$allowed"
+fi

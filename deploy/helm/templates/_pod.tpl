@@ -63,6 +63,9 @@ spec:
         - {name: data, mountPath: /data}
         - {name: tmp, mountPath: /tmp}
         - {name: plan, mountPath: /plan, readOnly: true}
+        {{- if ne .role "executor" }}
+        - {name: rpc-identities, mountPath: /rpc-identities, readOnly: true}
+        {{- end }}
         {{- if $isRpc }}
         - {name: genesis, mountPath: /genesis, readOnly: true}
         {{- else }}
@@ -96,6 +99,7 @@ spec:
   volumes:
     - {name: tmp, emptyDir: {}}
     - {name: plan, configMap: {name: {{ $release.Name }}-upgrade-plan}}
+    - {name: rpc-identities, secret: {secretName: {{ $release.Name }}-rpc-identities, defaultMode: 0440}}
     {{- if $isRpc }}
     - {name: genesis, configMap: {name: {{ $release.Name }}-genesis}}
     {{- else }}
