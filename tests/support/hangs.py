@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import signal
 import traceback
-from collections.abc import Generator
+from collections.abc import Generator, Iterable
+from itertools import takewhile
 from textwrap import indent
 from types import FrameType
 from typing import Any
@@ -21,8 +22,6 @@ DEFAULT_SECONDS = 60
 """The time limit of a trio test that is not slow and sets no limit of its own."""
 MAX_CLEANUP_SECONDS = 10
 """The time that the tasks get to end after their cancellation."""
-RUNNING_FRAMES = 5
-"""How much of the interrupted stack is shown. It locates a loop that never yields."""
 
 _REPORT = pytest.StashKey[str]()
 _abandoned: list[object] = []
@@ -57,8 +56,7 @@ def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> Generator[None
             root = trio.lowlevel.current_root_task()
             assert root is not None
             if _REPORT not in item.stash:
-                running = "".join(traceback.format_stack(frame, limit=RUNNING_FRAMES))
-                item.stash[_REPORT] = f"{timeout}\nRunning:\n{running}Tasks:\n{_describe_task(root)}"
+                item.stash[_REPORT] = f"{timeout}\nRunning:\n{_describe_running(frame)}Tasks:\n{_describe_task(root)}"
                 trio.lowlevel.current_trio_token().run_sync_soon(root.child_nurseries[0].cancel_scope.cancel)
                 return
             # Either a task never yields and gets this error, or the tasks are shielded and the run is given up.
@@ -93,14 +91,25 @@ def _find_run(frame: FrameType | None) -> Any:
     return None
 
 
+def _describe_running(frame: FrameType | None) -> str:
+    """Return the stack from `trio.run` to the interrupted `frame`. trio cannot give that of a task while it runs."""
+    frames = takewhile(lambda entry: entry[0].f_code is not trio.run.__code__, traceback.walk_stack(frame))
+    return _format_frames(reversed(list(frames)))
+
+
 def _describe_task(task: trio.lowlevel.Task) -> str:
-    """Return the stacks of a task and its descendants, without the frames of trio itself."""
-    frames = [
-        (frame, line)
-        for frame, line in task.iter_await_frames()
-        if not frame.f_globals.get("__name__", "").startswith(("trio.", "pytest_trio."))
-    ]
-    lines = traceback.StackSummary.extract(frames).format()
+    """Return the stacks of a task and its descendants."""
+    lines = [_format_frames(task.iter_await_frames())]
     for nursery in task.child_nurseries:
         lines += sorted(indent(_describe_task(child), "  ") for child in nursery.child_tasks)
     return f"{task.name}\n{''.join(lines)}"
+
+
+def _format_frames(frames: Iterable[tuple[FrameType, int]]) -> str:
+    """Format frames and their line numbers as a traceback, without the frames of trio itself."""
+    shown = [
+        (frame, line)
+        for frame, line in frames
+        if not frame.f_globals.get("__name__", "").startswith(("trio.", "pytest_trio."))
+    ]
+    return "".join(traceback.StackSummary.extract(shown).format())

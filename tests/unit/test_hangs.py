@@ -10,7 +10,7 @@ TESTS = """
 import gc, threading
 import pytest, trio
 
-pytestmark = pytest.mark.timeout(0.5, func_only=True)
+pytestmark = pytest.mark.timeout(1, func_only=True)
 
 @pytest.fixture
 async def stuck_teardown():
@@ -34,6 +34,13 @@ def test_own_run():
 async def test_busy_loop():
     while True: sum(range(10))  # without a checkpoint
 
+def spin(depth):
+    while depth == 0: sum(range(10))
+    spin(depth - 1)
+
+async def test_deep_call():
+    spin(10)  # far above the interrupted frame
+
 async def test_thread():
     await trio.to_thread.run_sync(threading.Event().wait)  # despite cancellation
 
@@ -53,7 +60,7 @@ def test_each_kind_of_hang_fails_only_its_own_test(pytester: pytest.Pytester, mo
     result = pytester.runpytest_subprocess(
         "-ppytest_trio.plugin", "-ppytest_timeout", "-ptests.support.hangs", timeout=120
     )
-    result.assert_outcomes(failed=6, passed=1)
+    result.assert_outcomes(failed=7, passed=1)
     for line in TESTS.splitlines():
         if "#" in line:
             assert line.strip() in result.stdout.str()
