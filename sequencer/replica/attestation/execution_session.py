@@ -96,7 +96,7 @@ class ExecutionSession:
         """The declared gas that the next trial may ask about."""
         self._statuses: Mapping[Digest, Status] = {}
         self.error: str | None = "it has not caught up since the node started"
-        """The latest error, until the client has caught up."""
+        """The latest error, until the client has caught up and has answered a trial if one is due."""
         self.contradiction: str | None = None
         """Why the session has frozen the rollup."""
         self.rebind(engine)
@@ -224,6 +224,7 @@ class ExecutionSession:
                     del self._hashes[min(self._hashes)]
                 self._audit()
             case Trial():
+                self.error = None
                 self._record(result)
                 if self._is_active and self._plan_trial() is not None:
                     return False
@@ -284,10 +285,10 @@ class ExecutionSession:
             if (block := read_block(state, head.number + 1)) is None:
                 return FetchBlocks(self._cursor.certified, self._cursor.certified_hash)
             return CommitBlock(_make_block(head, block, [bundle for _, bundle in self._list_bundles(state, block)]))
-        self.error = None
         self._trial = self._plan_trial()
         if self._trial is not None:
             return self._trial.call
+        self.error = None
         if head.number == self._cursor.sealed:
             self._missing = None  # It waits for a later block.
         return None

@@ -132,6 +132,25 @@ async def test_A37_failing_client_signs_nothing_and_catches_up_on_blocks_that_ot
     assert (client.head, slow.session.error) == (good.head, None)
 
 
+async def test_A37_client_that_fails_only_in_trials_is_reported_until_a_trial_succeeds() -> None:
+    client = NonceClient()
+    errors_during_trials = []
+
+    async def fail_twice(call: api.ExecutionCall) -> api.ExecutionCallResult:
+        if isinstance(call, api.TryBlock):
+            errors_during_trials.append(gamma.session.problem)
+            if len(errors_during_trials) <= 2:
+                return api.ExecutionCallError("no answer")
+        return await client(call)
+
+    network = Network(gamma := Executor(fail_twice))
+    await gamma.run()
+    network.tick(network.bundle(make()))
+    await gamma.run()
+    assert errors_during_trials == [None, "no answer", "no answer"]
+    assert gamma.session.problem is None
+
+
 async def test_A37_client_is_reported_as_unavailable_at_the_start_and_while_it_lacks_blocks() -> None:
     network = Network(Executor(NonceClient()), late := Executor(NonceClient()))
     assert late.attester.get_status().client_error is not None
