@@ -67,7 +67,7 @@ class ExecutionFailure(Struct, frozen=True):
     leg: _Number
     """The `index` of the leg."""
     code: FailureCode
-    message: str = ""
+    message: str | None = None
     """An explanation for users, which executors do not sign."""
 
 

@@ -172,7 +172,7 @@ def test_unordered_transaction_reaches_the_application(chain: CosmosChain) -> No
     unordered = replace_fields(pay(5), body_bytes=TxRaw.FromString(pay(5)).body_bytes + b"\x20\x01")
     (failure,) = chain.try_block(make_block(chain, [unordered]))
     assert failure is not None
-    assert "unordered transactions are not enabled" in failure.message
+    assert "unordered transactions are not enabled" in str(failure.message)
 
 
 def test_A59_plain_bundle_skips_failures_and_stays_within_its_gas(chain: CosmosChain) -> None:

@@ -126,7 +126,7 @@ def test_A59_transaction_cannot_compute_more_than_its_leg_declares(chain: Solana
 def is_refused_for_overhead(chain: SolanaChain, *instructions: Instruction, limit: int, key: Keypair = KEY) -> bool:
     transaction = sign(compute_budget.set_compute_unit_limit(limit), *instructions, MEMO, key=key)
     (failure,) = chain.try_block(make_block(chain, transaction, binding=BINDING))
-    return failure is not None and "need a compute limit" in failure.message
+    return failure is not None and "need a compute limit" in str(failure.message)
 
 
 def create_large_account() -> Instruction:

@@ -126,6 +126,15 @@ async def test_A58_invalid_answer_is_reported_and_gives_no_verdict(
     assert problem in await executor.get_error(api.TryBlock(await executor.make_block(1, 2), first=1))
 
 
+@pytest.mark.parametrize("explanation", [{}, {"message": None}])
+async def test_A59_failure_without_a_message_gives_a_verdict(
+    executor: Executor, client: LocalClient, explanation: dict[str, None]
+) -> None:
+    client.answers[execution.TRY] = [{"leg": 0, "code": "REVERT", **explanation}]
+    trial = await executor.perform(api.TryBlock(await executor.make_block(1), first=0))
+    assert trial == api.Trial((api.Failure("REVERT", "legs[0]", "", ""),))
+
+
 async def test_A58_lost_blocks_are_replayed_unless_the_client_computes_another_hash(
     executor: Executor, client: LocalClient
 ) -> None:

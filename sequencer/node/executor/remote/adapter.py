@@ -73,7 +73,7 @@ def read_trial(results: Sequence[ExecutionFailure | None], first: int) -> Trial:
 
 
 def _convert_failure(failure: ExecutionFailure) -> Failure:
-    return Failure(failure.code, f"legs[{failure.leg}]", "", clean_message(failure.message))
+    return Failure(failure.code, f"legs[{failure.leg}]", "", clean_message(failure.message or ""))
 
 
 class RemoteAdapter:

@@ -15,6 +15,7 @@ import trio
 from msgspec.structs import asdict, replace
 
 from sequencer.api.execution import ExecutionBlock, ExecutionBundle, ExecutionFailure, ExecutionHead, ExecutionLeg
+from sequencer.node.executor.adapter import clean_message
 from sequencer.node.executor.client_process import LOG_FILE, PID_FILE
 from sequencer.node.executor.remote.connection import RemoteClient
 from sequencer.node.executor.remote.process import RemoteProcess
@@ -99,7 +100,7 @@ class Instance:
             failure = failures[position]
             place = f"bundle {position} in a trial of {' '.join(map(str, bundles))} as block {block.number}"
             if bundle.result != (SUCCESS if failure is None else failure.code):
-                found = SUCCESS if failure is None else f"{failure.code} ({failure.message[:200]})"
+                found = SUCCESS if failure is None else f"{failure.code} ({clean_message(failure.message or '')})"
                 raise CaseFailed(f"{rule}\nExpected {bundle.result} for {place}, but got {found}.")
             index = block.bundles[position].legs[-1].index
             if failure is not None and failure.leg != index:
