@@ -110,7 +110,8 @@ from sequencer.sdk.upgrades import UpgradeFollower, fetch_starting_genesis
 DEFAULT_FAILOVER_SECONDS = 3.0
 MAX_FETCHED_CLAIMS = 65_536
 ANCHOR_POLL_SECONDS = 1.0
-DEFAULT_WAIT_SECONDS = 30.0
+DEFAULT_WAIT_SECONDS = 60.0
+"""Longer than a bundle's default deadline, so that a sender learns which rollup has given no verdict."""
 MAX_UNVERIFIED_LEAD_MS = 60_000
 """How far ahead of the local clock a node can claim block time to be without proving it."""
 _Verified = TypeVar("_Verified", bound=VerifiedFile)

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from sequencer.sdk.client import Client
 
 MAX_DRAFT_BYTES = 1 << 20
-WAIT_SECONDS = 30
+WAIT_SECONDS = 60
 FILE_OPTIONS = "Options for other rollups"
 EXAMPLE_DRAFT = """\
 {"payer": "alice", "legs": [
