@@ -567,12 +567,12 @@ class Devnet:
 
     def wait_until_synced(self, name: str, others: Sequence[str], max_seconds: float = 30.0) -> float:
         """Wait until `is_synced` holds, and return the elapsed seconds."""
-        return wait_until(lambda: self.is_synced(name, others), max_seconds, f"{name} to catch up")
+        return _wait_for_nodes(lambda: self.is_synced(name, others), max_seconds, f"{name} to catch up")
 
     def wait_for_height(self, names: Sequence[str], height: int, max_seconds: float = 60.0) -> float:
         """Wait until all the named nodes have reached a height, and return the elapsed seconds."""
         names = [names] if isinstance(names, str) else names
-        return wait_until(
+        return _wait_for_nodes(
             lambda: all(self.get_height(name) >= height for name in names), max_seconds, f"height {height}"
         )
 
@@ -835,6 +835,27 @@ def _terminate(process: subprocess.Popen[bytes]) -> int:
         process.kill()
         process.wait()
         return -signal.SIGKILL
+
+
+def _wait_for_nodes(condition: Callable[[], bool], max_seconds: float, description: str) -> float:
+    """Wait like `wait_until` for a condition that calls nodes, which do not answer while they are busy or restart."""
+    last_error: OSError | None = None
+
+    def is_met() -> bool:
+        nonlocal last_error
+        last_error = None
+        try:
+            return condition()
+        except OSError as error:
+            last_error = error
+            return False
+
+    try:
+        return wait_until(is_met, max_seconds, description)
+    except TimeoutError as error:
+        if last_error is None:
+            raise
+        raise TimeoutError(f"{error}: {last_error}") from None
 
 
 def wait_until(condition: Callable[[], bool], max_seconds: float, description: str) -> float:

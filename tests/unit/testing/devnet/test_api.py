@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import Mock
+
 import pytest
 
 from sequencer.testing import Devnet, DevnetError
+from sequencer.testing.rpc import CallError
 
 
 @pytest.mark.parametrize("start", [0, 25])
@@ -29,3 +32,21 @@ def test_devnet_that_was_not_entered_says_how_to_start_it() -> None:
 def test_list_of_rollups_is_refused_with_an_example() -> None:
     with pytest.raises(DevnetError, match="one string such as"):
         Devnet(rollups=["alpha"])  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    ("wait", "arguments"), [("wait_for_height", (["val0"], 5)), ("wait_until_synced", ("val0", ["val1"]))]
+)
+def test_wait_continues_after_a_node_has_not_answered_and_names_that_node_at_its_limit(
+    monkeypatch: pytest.MonkeyPatch, wait: str, arguments: tuple[object, ...]
+) -> None:
+    devnet = Devnet()
+    silence = CallError("val0 is busy")
+    status = {"height": 5, "oldest_height": 1}
+    monkeypatch.setattr(devnet, "is_responding", Mock(return_value=True))
+    monkeypatch.setattr(devnet, "get_commitment", Mock(return_value="0x01"))
+    monkeypatch.setattr(devnet, "call", Mock(side_effect=[silence, status, status]))
+    getattr(devnet, wait)(*arguments)
+    monkeypatch.setattr(devnet, "call", Mock(side_effect=silence))
+    with pytest.raises(TimeoutError, match="val0 is busy"):
+        getattr(devnet, wait)(*arguments, max_seconds=0)
