@@ -95,8 +95,15 @@ class AddressBook:
     def add(self, record: PeerRecord, source: str, scope: Scope) -> None:
         """Store a record, unless it is outdated, exceeds a limit, or has an address that is narrower than `scope`."""
         address = HostPort.from_multiaddress(record.address)
+        if address.scope < scope:
+            return
+        if record.peer_id not in self.pinned:
+            scope = address.scope  # A private peer may only have passed on what it got from a public one.
         known = self.entries.get(record.peer_id)
-        if address.scope < scope or (known is not None and record.sequence <= known.record.sequence):
+        if known is not None and known.record.address == record.address and scope < known.scope:
+            known.scope = scope  # Otherwise a public peer could block a private name by supplying it first.
+            self.version += 1
+        if known is not None and record.sequence <= known.record.sequence:
             return
         if known is not None and known.record.address == record.address:
             known.record = record

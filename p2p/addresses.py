@@ -22,7 +22,7 @@ _HOST_AND_PORT: Final = re.compile(
 )
 _HOST_NAME: Final = re.compile(r"(?=.{1,254}$)((?!-)[\w-]{1,63}\.)*(?!-|(\d+|0x[\da-f]*)\.?$)[\w-]{1,63}\.?", re.ASCII)
 """Matches a DNS name. The last label is not a number, so that a mistyped IPv4 address is not taken for a name."""
-_NAME_PROTOCOLS: Final = ("dns", "dns4", "dns6")
+NAME_PROTOCOLS: Final = ("dns", "dns4", "dns6")
 _ALPHABET: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _ED25519_KEY_PREFIX: Final = b"\x08\x01\x12\x20"
 """The start of libp2p's `PublicKey` protobuf message: key type Ed25519, followed by 32 bytes of data."""
@@ -135,7 +135,7 @@ def parse_address(address: str) -> tuple[str, int]:
     if match is None:
         raise ConfigurationError(f"address {address!r}: expected /ip4/HOST/tcp/PORT")
     parsed = HostPort(match[2], int(match[3]))
-    if match[1] not in ((f"ip{parsed.ip.version}",) if parsed.ip else _NAME_PROTOCOLS):
+    if match[1] not in ((f"ip{parsed.ip.version}",) if parsed.ip else NAME_PROTOCOLS):
         raise ConfigurationError(f"address {address!r}: {parsed.host} is not a {match[1]} host")
     return parsed.host, parsed.port
 

@@ -39,7 +39,7 @@ REFUSAL_SECONDS = 4.0
 """The time that a refused peer has to ask for the reason and for other addresses."""
 MAX_REFUSED_BACKOFF_SECONDS = {"full": 60.0, "banned": 2.0}
 _TOO_SLOW = "the peer has not opened its stream in time; check the load on both nodes"
-_OTHER_PROTOCOLS = "the peer does not speak the protocols of this network; check p2p.peers"
+_OTHER_PROTOCOLS = "the peer does not speak the protocols of this network; check genesis.bin and p2p.peers"
 DISCOVERED_BACKOFF_SECONDS = (1.0, 8.0)
 MESH: tuple[StreamName, ...] = ("votes", "data")
 

@@ -41,6 +41,8 @@ CPU_SHARE: Final = 0.02
 """The fraction of a core for the greetings of all peers. One address may use half of it."""
 GREETING_SECONDS: Final = 0.002
 """The estimated CPU time for decoding a greeting and composing the answer."""
+RECORD_SECONDS: Final = 0.0005
+"""The estimated CPU time for verifying and storing a new record."""
 
 Admission: TypeAlias = Literal["validator", "follower", "full", "banned"]
 """The role in which a host has admitted a peer, or its reason for refusing it."""
@@ -156,28 +158,35 @@ class PeerExchange:
         await quota.wait()
         if stream.is_closed:
             return None
-        started = time.thread_time()
+        quota.charge(GREETING_SECONDS)
         try:
             greeting = msgspec.msgpack.decode(stream.consume(size), type=Greeting)
             if self._get_admission(connection) != "banned":
-                self._store(connection, greeting.records)
+                await self._store(connection, greeting.records, quota)
         except (msgspec.DecodeError, UnicodeDecodeError, ProtocolViolation):
             self._counters["greetings_invalid"] += 1
             self._report_misbehaviour(connection.peer_id)
             return None
-        finally:
-            quota.charge(time.thread_time() - started + GREETING_SECONDS)
         self._on_greeting(connection, greeting)
         return greeting
 
-    def _store(self, connection: PeerConnection, envelopes: list[bytes]) -> None:
+    async def _store(self, connection: PeerConnection, envelopes: list[bytes], quota: Quota) -> None:
+        """Verify and store records one at a time, so that a large greeting does not delay votes."""
         sender = HostPort(connection.ip, 0)
-        known = {entry.record.envelope for entry in self._book.entries.values()}.union(self._own_envelopes)
+        sender_scope = sender.scope
+        known = {entry.record.envelope: entry for entry in self._book.entries.values()}
+        envelopes = [envelope for envelope in envelopes if envelope not in self._own_envelopes]
+        # The charge comes first, because other greetings could otherwise start on the same credit.
+        quota.charge(RECORD_SECONDS * sum(envelope not in known for envelope in envelopes))
         for envelope in envelopes:
-            if envelope in known:
+            if envelope not in known:
+                await trio.lowlevel.checkpoint()
+                record = verify_record(envelope)
+            elif sender_scope < known[envelope].scope:
+                record = known[envelope].record
+            else:
                 continue
-            record = verify_record(envelope)
-            scope = sender.scope
+            scope = sender_scope
             if not connection.is_outbound and record.peer_id not in self._book.pinned:
                 scope = max(scope, self._own_scope)  # Behind a TCP proxy, a stranger seems to be local.
             if record.peer_id != self._host.peer_id:

@@ -6,12 +6,14 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+import trio
 
-from p2p.address_book import AddressBook, PeerRecord
+from p2p.address_book import MAX_SHARED_PINNED, AddressBook, PeerRecord
 from p2p.addresses import Scope
 from p2p.limits import PeerLimits
 from p2p.network import NetworkConfig
 from p2p.protocols import LIMITS
+from p2p.py_libp2p.records import sign_record
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.faults.links import Interface
 from tests.support.p2p_cluster import NETWORK_ID, RunningNetwork, get_peer, make_config, run_node
@@ -75,6 +77,51 @@ async def test_peer_that_sends_invalid_records_is_banned_and_told_so() -> None:
     ):
         await server.wait_for_count("banned")
         await wait_for_reason(client, "has temporarily banned")
+
+
+async def test_public_peer_that_relays_a_validators_private_name_first_does_not_make_it_unusable() -> None:
+    name = "/dns/validator.internal/tcp/1"
+    book = AddressBook()
+    book.pin([CLIENT_ID])
+    own = AddressBook()
+    async with run_node(make_server(address_book=book)) as server:
+        client = RunningNetwork(make_client(server, advertised_address=name, address_book=own))
+        assert own.own is not None
+        book.add(own.own, "12.0.0.0/24", Scope.PUBLIC)
+        async with trio.open_nursery() as nursery:
+            await nursery.start(client.run)
+            await wait_until(lambda: book.entries[CLIENT_ID].scope is Scope.LOCAL)
+            await client.stop()
+
+
+async def test_other_tasks_run_while_a_large_greeting_is_verified(monkeypatch: pytest.MonkeyPatch) -> None:
+    records = [
+        sign_record(number.to_bytes(32, "big"), "/ip4/10.0.0.1/tcp/1", 1) for number in range(1, 1 + MAX_SHARED_PINNED)
+    ]
+    sent = AddressBook()
+    sent.pin(record.peer_id for record in records)
+    for record in records:
+        sent.add(record, "", Scope.LOCAL)
+    received = AddressBook()
+    received.pin(sent.pinned)
+    sizes = []
+
+    async def note_size() -> None:
+        sizes.append(len(received.entries))
+
+    def add(record: PeerRecord, source: str, scope: Scope) -> None:
+        if not received.entries:
+            nursery.start_soon(note_size)
+        AddressBook.add(received, record, source, scope)
+
+    monkeypatch.setattr(received, "add", add)
+    async with (
+        trio.open_nursery() as nursery,
+        run_node(make_server(address_book=received)) as server,
+        run_node(make_client(server, address_book=sent)),
+    ):
+        await wait_until(lambda: len(received.entries) == len(records))
+    assert sizes[0] <= 2
 
 
 async def test_discovered_peer_may_send_blocks_but_shares_the_buffer_limit_of_untrusted_peers() -> None:

@@ -35,6 +35,19 @@ def test_record_is_valid_only_if_its_own_peer_signed_an_address_that_can_be_dial
             verify_record(envelope)
 
 
+@pytest.mark.parametrize(
+    "host", ["net_a_1", "db--1.example.org", "xn--bcher-kva.example", "a." * 100 + "org", "2600::1"]
+)
+def test_record_can_hold_any_host_that_the_settings_accept(host: str) -> None:
+    record = sign_record(bytes(32), HostPort(host, 1).multiaddress, 7)
+    assert verify_record(record.envelope) == record
+
+
+def test_record_omits_the_interface_of_a_link_local_address() -> None:
+    record = sign_record(bytes(32), "/ip6/fe80::1%eth0/tcp/1", 7)
+    assert verify_record(record.envelope).address == "/ip6/fe80::1/tcp/1"
+
+
 @pytest.mark.parametrize("address", ["/dns/a.example.org/tcp/1", "/ip4/11.0.0.1/tcp/1", "/ip6/2600::1/tcp/1"])
 def test_damaged_record_raises_only_a_violation_even_if_it_is_signed(address: str) -> None:
     generator = random.Random(address)
@@ -70,6 +83,13 @@ async def test_private_address_from_a_public_peer_is_neither_stored_nor_dialed(h
     assert not book.entries
     with pytest.raises(OSError, match="is private"):
         await connect(HostPort(host, 1), Scope.PUBLIC)
+
+
+def test_public_addresses_stay_limited_and_public_if_a_private_peer_passes_them_on() -> None:
+    book = AddressBook()
+    for number in range(100):
+        book.add(PeerRecord(str(number), 1, f"/dns/hostile{number}.org/tcp/1", b""), "10.0.0.0/24", Scope.PRIVATE)
+    assert [entry.scope for entry in book.entries.values()] == [Scope.PUBLIC] * MAX_ENTRIES_PER_SOURCE
 
 
 def test_flooding_source_gets_few_entries_and_no_more_choices_than_another() -> None:
