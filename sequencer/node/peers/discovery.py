@@ -1,7 +1,8 @@
 """Choose the peers from the address book that a node follows while its validators and seed peers fail it (F9).
 
 Such a *discovered peer* may be hostile, or may itself follow this node. The node therefore uses several at once, keeps
-the one that has supplied the highest block, and replaces the others for as long as it is cut off.
+the one that has supplied the highest block, and replaces the others for as long as it is cut off or its
+transactions do not reach the validators.
 """
 
 from __future__ import annotations
@@ -58,6 +59,7 @@ class DiscoveredPeers:
         progress: int,
         connected: Collection[str],
         list_candidates: Callable[[], Sequence[str]],
+        is_gossip_blocked: bool = False,
     ) -> None:
         """Add, replace or drop peers.
 
@@ -68,6 +70,7 @@ class DiscoveredPeers:
             progress: A number that changes when it obtains verified data.
             connected: The peers that are connected.
             list_candidates: Returns the peers that it could dial, in random order.
+            is_gossip_blocked: Whether blocks omit its transactions. It then needs other peers even if it gets blocks.
         """
         if progress != self._progress or not is_cut_off:
             self._progress = progress
@@ -77,7 +80,7 @@ class DiscoveredPeers:
                 peer.seen_at = now
             else:
                 peer.height = 0  # It may have been banned for those blocks.
-        if not is_needed:
+        if not is_needed and not is_gossip_blocked:
             if now >= self._needed_at + RELEASE_SECONDS:
                 self._peers.clear()
             return
@@ -85,7 +88,7 @@ class DiscoveredPeers:
         if not self._peers:
             self._reviewed_at = now
         useless = [name for name, peer in self._peers.items() if now >= peer.seen_at + TRIAL_SECONDS]
-        useless += [name for name in self._review(now, is_cut_off) if name not in useless]
+        useless += [name for name in self._review(now, is_cut_off, is_gossip_blocked) if name not in useless]
         vacancies = MAX_DISCOVERED_PEERS - len(self._peers) + len(useless)
         if vacancies:
             candidates = [name for name in list_candidates() if name not in self._peers]
@@ -94,9 +97,9 @@ class DiscoveredPeers:
                     del self._peers[useless.pop(0)]
                 self._peers[name] = _Peer(now)
 
-    def _review(self, now: float, is_cut_off: bool) -> list[str]:
-        """Return the peers to replace for their lack of blocks, if a review is due."""
-        is_stuck = now >= self._progress_at + TRIAL_SECONDS
+    def _review(self, now: float, is_cut_off: bool, is_gossip_blocked: bool) -> list[str]:
+        """Return the peers to replace because they have not served this node, if a review is due."""
+        is_stuck = is_gossip_blocked or now >= self._progress_at + TRIAL_SECONDS
         if now < self._reviewed_at + (TRIAL_SECONDS if is_stuck else REVIEW_SECONDS):
             return []
         self._reviewed_at = now

@@ -256,6 +256,7 @@ class MessageRouter:
             discovered.update(
                 now,
                 is_needed=self._is_cut_off or must_announce or now >= connected_at + RECONNECT_SECONDS,
+                is_gossip_blocked=replica.is_gossip_blocked,
                 is_cut_off=self._is_cut_off,
                 progress=replica.sync_progress,
                 connected=connected,

@@ -131,6 +131,8 @@ class Mempool:
             has_lane=add_to_lane is not None,
             set_timer=partial(self._add_timer, self._by_time),
         )
+        self._watched_id: Digest = b""
+        """A published transaction. Another takes its place only once it has left the mempool or is gapped."""
         self.evm_index = EvmIndex()
         self.output = MempoolOutput(self._responses.ready, OutputQueue())
         self.counters = MempoolCounters()
@@ -203,6 +205,16 @@ class Mempool:
         """Return whether blocks have omitted a known transaction for so long that a copy of it should travel on."""
         signed = self.by_bytes.get(item)
         return signed is not None and self.gossip.is_overdue(self._entries[signed.id])
+
+    @property
+    def is_gossip_ignored(self) -> bool:
+        """Whether blocks have long omitted a transaction that this node has published (F9)."""
+        entry = self._get_watched()
+        return entry is not None and self.gossip.is_ignored(entry)
+
+    def _get_watched(self) -> MempoolEntry | None:
+        entry = self._entries.get(self._watched_id)
+        return None if entry is None or entry.is_gapped else entry
 
     def _get_first_gapped(self, key: QueueKey) -> int:
         queue = self._nonce_keys.get(key)
@@ -702,6 +714,8 @@ class Mempool:
                 continue
             if self.gossip.on_due(entry, now):
                 items.append(entry.signed.item_bytes)
+                if self._get_watched() is None:
+                    self._watched_id = entry.id
         if items:
             self.counters.gossip_published += len(items)
             self.output.gossip.append(PublishItems(tuple(items)))

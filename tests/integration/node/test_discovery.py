@@ -67,10 +67,10 @@ class Internet(Homes):
         peer_ids = [peer_id for other in others for peer_id in compute_peer_ids(self.loaded[other].keys).values()]
         self.get_virtual_node(name).send_faults(NodeFaults(unreachable_peer_ids=frozenset(peer_ids)))
 
-    async def join(self, name: str, *peers: str) -> None:
+    async def join(self, name: str, *peers: str, has_gossip: bool = True) -> None:
         address = next(self.addresses)
         settings = {"p2p.listen": address, "p2p.advertise": address, "p2p.peers": self.locate(*peers)}
-        await self.start_full_node(name, settings)
+        await self.start_full_node(name, {**settings, "p2p.gossip": has_gossip})
 
     async def wait_for_books(self, size: int, *names: str) -> None:
         with trio.fail_after(MAX_SECONDS):
@@ -181,6 +181,20 @@ async def test_nodes_that_follow_only_each_other_are_unready(world: World, tmp_p
         assert not is_ready(await network.wait_for_problems(name, "stalled", "no_peers"), height=1)
 
 
+async def test_F9_payment_commits_although_the_seed_supplies_blocks_and_forwards_no_gossip(
+    world: World, tmp_path: Path
+) -> None:
+    network = Internet(tmp_path, world, validators=1)
+    await network.start()
+    await network.join("relay", "val0")
+    await network.join("seed", "val0", has_gossip=False)
+    await network.join("full", "seed")
+    await network.wait_for_books(3, "full")
+    network.block("val0", "full")
+    await pass_virtual_time(5)
+    await network.assert_served("full")
+
+
 class Withholder(EventHandler):
     """Accepts followers, but answers no request and forwards none of their gossip."""
 
@@ -200,7 +214,7 @@ async def run_hostile_node(network: Internet, template: str) -> None:
     for number in range(MAX_SHARED_PINNED):
         prefix = generator.choice(["10.0", "127.0", "169.254", "12.0", "12.1"])
         record = sign_record(generator.randbytes(32), f"/ip4/{prefix}.{number}.1/tcp/80", 1)
-        book.add(record, "", Scope.LOCAL)
+        book.add(record, str(number), Scope.LOCAL)
     book.pin(book.entries)
     config = replace(
         make_network_config(network.loaded[template]),

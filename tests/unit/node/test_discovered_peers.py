@@ -34,6 +34,23 @@ def test_F9_trickle_of_data_does_not_stop_the_search() -> None:
     assert update(peers, REVIEW_SECONDS, progress=2) == "abd"
 
 
+def test_F9_peers_that_supply_blocks_are_replaced_while_gossip_is_blocked() -> None:
+    peers = DiscoveredPeers()
+    for now in (0, TRIAL_SECONDS):
+        peers.update(
+            now,
+            is_needed=False,
+            is_cut_off=False,
+            is_gossip_blocked=True,
+            progress=int(now),
+            connected="abcde",
+            list_candidates=lambda: "abcde",
+        )
+        for height, name in enumerate("abc", start=1):
+            peers.on_block(name, height)
+    assert peers.names == ("c", "d", "e")
+
+
 def test_F9_unreachable_peer_is_replaced_and_all_are_released_once_they_are_not_needed() -> None:
     peers = DiscoveredPeers()
     update(peers, 0)
