@@ -9,10 +9,10 @@ from functools import partial
 from typing import Any, NamedTuple
 
 import msgspec
-from msgspec import structs
+from msgspec import Struct, structs
 
 from sequencer.api import ethereum as api
-from sequencer.api.encoding import to_hex
+from sequencer.api.encoding import from_json, to_hex
 from sequencer.api.errors import ErrorCode, RevertError, RpcError, SimulationCode
 from sequencer.api.ethereum_traces import CallTraceOptions, DebugCallParams, TraceOptions
 from sequencer.node.executor.geth.checkpoints import Json
@@ -22,9 +22,9 @@ from sequencer.node.rpc.eth.access_lists import MAX_ROUNDS, UNSTABLE_ERROR, exte
 from sequencer.node.rpc.eth.calls import check_chain_id, read_call, search_gas
 from sequencer.node.rpc.eth.chain import make_error, refuse_invalid, require
 from sequencer.node.rpc.eth.objects import format_access_list
-from sequencer.node.rpc.eth.sources.geth.next_block import CallResult, NextBlock, NextBlocks
+from sequencer.node.rpc.eth.sources.geth.next_block import CallResult, NextBlock, NextBlocks, SimulatedCallError
 from sequencer.node.rpc.eth.sources.geth.port import GethPort
-from sequencer.node.rpc.eth.sources.geth.traces import trace
+from sequencer.node.rpc.eth.sources.geth.traces import TIMEOUT, trace
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import admission
 from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
@@ -34,6 +34,13 @@ from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.vm.evm.execution import PRECOMPILES
 
 _ACCESSES = TraceOptions("prestateTracer", {"disableCode": True})
+_TOP_CALL = {"tracer": "callTracer", "tracerConfig": {"onlyTopCall": True}, "timeout": TIMEOUT}
+
+
+class _TopCall(Struct, rename="camel"):
+    gas_used: api.Quantity
+    output: api.Data = b""
+    error: str = ""
 
 
 class _PreparedCall(NamedTuple):
@@ -46,13 +53,28 @@ class _PreparedCall(NamedTuple):
 
     async def run(self, gas: int | None = None) -> CallResult:
         call = format_call(structs.replace(self.transaction, gas=gas or self.transaction.gas))
+        if self.block_overrides:
+            return await self._run_as_trace(call)
         try:
-            (result,) = await self.block.run([call], self.overrides, self.block_overrides)
+            (result,) = await self.block.run([call], self.overrides)
         except RpcError as error:
             if isinstance(error.code, SimulationCode):  # Clients expect these codes only from `eth_simulateV1`.
                 raise make_error(str(error)) from None
             raise
         return result
+
+    async def _run_as_trace(self, call: Json) -> CallResult:
+        """Run a call with block overrides on the state of the block's parent.
+
+        A simulation cannot go back in time or skip many numbers, and geth's `eth_call` would hide the parent's hash.
+        """
+        options = _TOP_CALL | {"stateOverrides": self.overrides, "blockOverrides": self.describe_block()}
+        traced = await self.block.port.call("debug_traceCall", [call, self.block.opened.parent_hash, options])
+        frame = from_json(traced, _TopCall, "result")
+        code = ErrorCode.EXECUTION_REVERTED if frame.error == "execution reverted" else ErrorCode.SERVER_ERROR
+        error = SimulatedCallError(code, frame.error, frame.output) if frame.error else None
+        # The trace does not show the gas before the refund, so a search for the limit starts from a lower bound.
+        return CallResult(frame.output, frame.gas_used, max(frame.gas_used, self.transaction.min_gas), error=error)
 
     def describe_block(self) -> Json:
         """Return the block overrides with which a call on the parent's state sees this block."""
@@ -78,25 +100,14 @@ class GethCalls:
             overrides = [_format_overrides(params.overrides), _format_block_overrides(params.block_overrides)]
             return await self._port.call("eth_call", [call, format_block_id(params.block), *overrides])
         block = await self._next_blocks.open()
-        if params.block_overrides is not None:
-            block = await self._next_blocks.wait_for_import(block)
-            prepared = await self._prepare(params, block, self._limits.max_call_gas)
-            return await self._call_with_header("eth_call", prepared)
         # The committed transactions may have used the other half.
         prepared = await self._prepare(params, block, min(self._limits.max_call_gas, block.opened.gas_limit // 2))
         result = await prepared.run()
         _raise_failure(result)
         return result.return_data
 
-    async def _call_with_header(self, method: str, prepared: _PreparedCall) -> Any:
-        """Use geth's own method, because a simulation cannot go back in time or skip many numbers."""
-        subject = [format_call(prepared.transaction), prepared.block.opened.parent_hash]
-        return await self._port.call(method, [*subject, prepared.overrides, prepared.describe_block()])
-
     async def estimate_gas(self, params: api.CallParams) -> str:
         """Return a gas limit with which the transaction succeeds in the block after the given one."""
-        if params.block_overrides is not None:
-            return str(await self._call_with_header("eth_estimateGas", await self._prepare_on_final_block(params)))
         prepared = await self._prepare(params, await self._next_blocks.open_after(params.block))
         transaction = prepared.transaction
         result = await prepared.run()
@@ -175,7 +186,9 @@ class GethCalls:
         """Check a call, and lower its gas limit to what the sender can pay for."""
         overrides = _format_overrides(params.overrides)
         block_overrides = _format_block_overrides(params.block_overrides)
-        if overrides or block_overrides:
+        if block_overrides:
+            block = await self._next_blocks.wait_for_import(block)
+        elif overrides:
             block = await self._next_blocks.wait_for_start(block)
         base_fee = int(block_overrides.get("baseFeePerGas") or hex(await block.get_base_fee()), 16)
         transaction = self._read(params.transaction, base_fee, max_gas)

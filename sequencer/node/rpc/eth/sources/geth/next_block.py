@@ -96,13 +96,11 @@ class NextBlock:
         """Return the block of the following second. It keeps the base fee, against which calls have been checked."""
         return replace(self, timestamp=self.timestamp + 1, fixed_base_fee=await self.get_base_fee())
 
-    async def run(
-        self, calls: Sequence[Json], overrides: Json | None = None, block_overrides: Json | None = None
-    ) -> list[CallResult]:
+    async def run(self, calls: Sequence[Json], overrides: Json | None = None) -> list[CallResult]:
         """Simulate calls one after another. Overrides need a block that has not started."""
         has_fees = any(int(call.get("maxFeePerGas", "0x0"), 16) for call in calls)
         header = {"time": hex(self.timestamp), "baseFeePerGas": hex(await self.get_base_fee() if has_fees else 0)}
-        block = {"calls": calls, "stateOverrides": overrides, "blockOverrides": header | (block_overrides or {})}
+        block = {"calls": calls, "stateOverrides": overrides, "blockOverrides": header}
         send = self.port.call_batched
         if self.committed is None:
             *_, simulated = await send("eth_simulateV1", [{"blockStateCalls": [block]}, self.opened.parent_hash])
@@ -111,7 +109,6 @@ class NextBlock:
         with convert_errors():
             if self.has_started:
                 assert not overrides
-                assert not block_overrides
                 results = await self.opened.simulate(send, self.committed, first=first, calls=calls)
             else:
                 results = await self.opened.simulate(send, self.committed, first=first, child=block)
