@@ -27,6 +27,7 @@ pytestmark = [pytest.mark.slow, needs_geth]
 SEEDS = range(int(os.environ.get("SEQUENCER_TEST_KIND_SEEDS", "1")))
 TIMESTAMP = 0x42
 NUMBER = 0x43
+MINUS_ONE = 2**256 - 1
 NOW = bytes([TIMESTAMP])
 COUNTER = op("SSTORE", 0, op("ADD", 1, op("SLOAD", 0))) + op("MSTORE", 0, op("SLOAD", 0)) + op("RETURN", 0, 32)
 
@@ -85,6 +86,26 @@ def test_next_block_includes_a_bundle_as_soon_as_it_has_committed(chains: list[C
             client.wait(item)
 
     run_on_each(chains, check)
+
+
+@pytest.mark.parametrize("overrides", [{"gasLimit": hex(10**7)}, {"time": "0x1"}], ids=["gas limit", "earlier time"])
+def test_next_block_with_overrides_has_the_hash_of_its_parent(chains: list[Chain], overrides: object) -> None:
+    parent_hash = op("BLOCKHASH", op("ADD", bytes([NUMBER]), MINUS_ONE))
+    call = {"from": SENDER, "input": make_guard(op("LT", parent_hash, 1))}
+    reverting = {"from": SENDER, "input": op("REVERT", 0, 1)}
+    for chain in chains:
+        for method in ("eth_call", "eth_estimateGas"):
+            chain.call(method, call, "pending", {}, overrides)
+            error = chain.ask(method, reverting, "pending", {}, overrides)["error"]
+            assert (error["code"], error["data"]) == (ErrorCode.EXECUTION_REVERTED, "0x00")
+
+
+def test_transaction_that_offers_no_fee_is_refused_and_leaves_its_nonce_free(chains: list[Chain]) -> None:
+    for chain in chains:
+        nonce = chain.read_nonce()
+        response = chain.ask("eth_sendRawTransaction", chain.sign(max_fee_per_gas=0, max_priority_fee_per_gas=0))
+        assert "max fee per gas less than block base fee" in response["error"]["message"]
+        assert chain.read_nonce() == nonce
 
 
 @pytest.mark.parametrize(

@@ -195,6 +195,9 @@ class Gateway:
             await self._check_step(self._payer.build(legs, PLAIN_NONCE_KEY))
         base_fee = await self.source.get_base_fee()
         account = await self.source.read_account(transaction.sender)
+        if self.rollup.is_geth:
+            # This base fee falls only with new blocks, so a lower offer would hold up the sender's later nonces.
+            require(admission.check_fee(transaction.max_fee_per_gas, base_fee))
         self._payer.check_price(self.rollup, transaction, base_fee)
         self._pool.add(transaction, account, base_fee, trio.current_time())
         self._wakeup.set()

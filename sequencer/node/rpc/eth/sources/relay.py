@@ -94,8 +94,7 @@ class RelaySource(ForwardedSource):
         return EvmAccount(*from_json(fields, tuple[api.Quantity, api.Quantity, api.Hash], "result"))
 
     async def get_base_fee(self) -> int:
-        history = await self.call("eth_feeHistory", ["0x1", "latest", []])
-        return api.read_quantity(history["baseFeePerGas"][-1], "result")
+        return api.read_quantity(await self.call("eth_baseFee", []), "result")
 
     async def simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
         return await self._simulations.call(legs)
