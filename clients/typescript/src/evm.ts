@@ -58,8 +58,17 @@ export interface EvmLeg {
   maxPriorityFeePerGas?: bigint;
 }
 
-const FEE_FIELDS = ["maxFeePerGas", "maxPriorityFeePerGas"];
-export const LEG_FIELDS = ["rollup", "account", "nonce", "gas", "to", "data", "value", ...FEE_FIELDS];
+const AMOUNT_FIELDS = ["gas", "value", "maxFeePerGas", "maxPriorityFeePerGas"] as const;
+const LEG_FIELDS = ["rollup", "account", "nonce", "to", "data", ...AMOUNT_FIELDS];
+
+/** Throws a MalformedError if a leg has an unknown field, an amount that is not a bigint, or an account that cannot sign. */
+export function checkLeg(leg: Partial<EvmLeg>, path: string, otherFields: string[] = []): void {
+  c.checkFields(leg, path, [...LEG_FIELDS, ...otherFields]);
+  c.check(leg.account?.signTransaction, `${path}.account`, "a local account, as viem's privateKeyToAccount returns it");
+  for (const name of AMOUNT_FIELDS) {
+    c.check(leg[name] === undefined || typeof leg[name] === "bigint", `${path}.${name}`, "a bigint");
+  }
+}
 
 /** A signed transaction with the id of its rollup. */
 export interface SignedLeg {
@@ -128,7 +137,7 @@ export const bundleHash = (hashes: Hex[]) => keccak256(concat(hashes));
 export async function signEvmBundle(genesis: Genesis, bundle: EvmBundle, payerMarker?: Hex): Promise<SignedBundle> {
   c.checkFields(bundle, "bundle", ["legs", "validUntil", "conditions"]);
   for (const [i, leg] of bundle.legs.entries()) {
-    c.checkFields(leg, `bundle.legs[${i}]`, LEG_FIELDS);
+    checkLeg(leg, `bundle.legs[${i}]`);
     getEvmRollup(genesis, leg.rollup, `bundle.legs[${i}].rollup`);
   }
   bundle.conditions?.forEach((entry, i) => checkCondition(entry, `bundle.conditions[${i}]`));

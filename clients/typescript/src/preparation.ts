@@ -5,7 +5,7 @@ import { bigUint, check, checkFields } from "./codec.js";
 import type { Account } from "./crypto.js";
 import { MAX_U64 } from "./encoding.js";
 import { SimulationError } from "./errors.js";
-import { getEvmRollup, LEG_FIELDS, type EvmCondition, type EvmLeg } from "./evm.js";
+import { checkLeg, getEvmRollup, type EvmCondition, type EvmLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
 import { post } from "./transport.js";
 import { isTransaction, readMessages, type WrappedLeg } from "./wrapper.js";
@@ -55,7 +55,7 @@ export function chooseRoute(genesis: Genesis, legs: (TransactionRequest | LegReq
   check(Array.isArray(legs), "bundle.legs", "a list");
   const rollups = legs.flatMap((leg, i) => {
     if (!isTransaction<TransactionRequest>(leg)) return [];
-    checkFields(leg, `bundle.legs[${i}]`, LEG_FIELDS);
+    checkLeg(leg, `bundle.legs[${i}]`);
     return [getEvmRollup(genesis, leg.rollup, `bundle.legs[${i}].rollup`, true)];
   });
   check(rollups.length > 0, "bundle.legs", "a list in which a leg has an `account`; use prepareBundle for others");

@@ -5,7 +5,7 @@ import { legDigest, type Bundle } from "./bundle.js";
 import * as c from "./codec.js";
 import { hash } from "./crypto.js";
 import { payerMarker } from "./encryption.js";
-import { evmBinding, getEvmRollup, LEG_FIELDS, signLegs, type EvmLeg } from "./evm.js";
+import { checkLeg, evmBinding, getEvmRollup, signLegs, type EvmLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
 
 const MAILBOX = "0x000000000000000000000000000000000000b0d2";
@@ -53,7 +53,7 @@ export async function buildWrapper(genesis: Genesis, request: WrapperRequest): P
   const bundle = buildBundle(genesis, { ...header, legs: placeholders });
   const transactions = request.legs.flatMap((leg, index) => {
     if (!isTransaction<WrappedLeg>(leg)) return [];
-    c.checkFields(leg, `bundle.legs[${index}]`, [...LEG_FIELDS, "messages"]);
+    checkLeg(leg, `bundle.legs[${index}]`, ["messages"]);
     const target = getEvmRollup(genesis, leg.rollup, `bundle.legs[${index}].rollup`, true);
     const fields = { from: leg.account.address, nonce: BigInt(leg.nonce), gas: leg.gas + MARKER_GAS };
     return [{ ...leg, ...fields, index, target, chainId: target.evmChainId }];

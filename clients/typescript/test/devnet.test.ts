@@ -186,6 +186,9 @@ test("sendBundle refuses unknown fields and the options that the rollups cannot 
     ["options.payer", [inner, pay("alpha", bob.address, 1n)], {}],
     ["options.signers", [outer], { signers: [bob] }],
     ["bundle.legs[0].conditions", [{ ...outer, conditions }], {}],
+    ["bundle.legs[0].account", [{ ...outer, account: account.address }], {}],
+    ["bundle.legs[0].gas", [{ ...inner, gas: 50_000 }], {}],
+    ["bundle.legs[0].gas", [{ ...outer, gas: 50_000 }], {}],
     ["bundle.legs[1].condition", [outer, { rollup: "alpha", condition: [] }], { payer: alice }],
     ["bundle.conditions[0].address", [inner], { conditions: [{ rollup: "evm-a", kind: "balance", value: 0n }] }],
   ];

@@ -202,10 +202,14 @@ def test_scripts_of_the_template_send_bundles_to_external_rollups_and_say_that_c
     for path in (ROOT / "sequencer/cli/template/script").glob("*.mjs"):
         (tmp_path / path.name).write_text(path.read_text().replace("evm-a", "geth-a").replace("evm-b", "attested-b"))
     # geth's base fee falls with each block, to less than half of the other rollup's.
-    program = """import { a, account, b, send } from "./chains.mjs";
+    program = """import { rejects } from "node:assert/strict";
+        import { sendBundle } from "./bundle.mjs";
+        import { a, account, b, send } from "./chains.mjs";
         const legs = [a, b].map((client) => ({ client, account, to: account.address }));
         while (2n * await a.getGasPrice() >= await b.getGasPrice()) await send(legs, "committed");
-        await send(legs, "committed");"""
+        await send(legs, "committed");
+        await rejects(sendBundle(legs, { conditions: [] }), /conditions is not supported/);
+        await rejects(sendBundle([{ ...legs[0], nonce: 0 }]), /nonce is not supported/);"""
     run_node(tmp_path, "--input-type=module", "--eval", program, SEQUENCER_RPC=url)
     with pytest.raises(AssertionError, match="calls need embedded rollups"):
         run_node(tmp_path, "deploy.mjs", SEQUENCER_RPC=url)

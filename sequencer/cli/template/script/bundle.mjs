@@ -13,7 +13,10 @@ const BINDING = parseAbiParameters(
  * A leg is {client, account, to, data?, value?, gas?}, with a public client of its chain and a local account. A failed
  * simulation throws unless every leg has `gas`. The report's `status` is "committed" if all legs took effect.
  */
-export async function sendBundle(legs, { validSeconds = 120 } = {}) {
+export async function sendBundle(legs, { validSeconds = 120, ...otherOptions } = {}) {
+  const otherFields = legs.map(({ client, account, to, data, value, gas, ...others }) => others);
+  const [unsupported] = [otherOptions, ...otherFields].flatMap(Object.keys);
+  if (unsupported) throw new Error(`${unsupported} is not supported; remove it, or use the TypeScript client`);
   const request = (method, ...params) => legs[0].client.request({ method, params });
   const nextNonces = new Map();
   const txs = [];
