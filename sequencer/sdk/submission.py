@@ -64,9 +64,10 @@ class FailoverClient(Protocol):
     async def wait_for_final(self, bundle_id: Digest, seconds: float) -> VerifiedReceipt: ...
 
 
-def make_timeout(bundle_id: Digest, seconds: float) -> NotFinalError:
-    """Return the error for a transaction that is not final after `seconds`."""
-    return NotFinalError(bundle_id, f"is not final after {seconds:g} s; it may still become final")
+def make_timeout(bundle_id: Digest, seconds: float, refusal: ResponseError | None = None) -> NotFinalError:
+    """Return the error for a transaction that is not final after `seconds`, with a node's last refusal of it."""
+    detail = "" if refusal is None else f" (a node has answered: {refusal.message})"
+    return NotFinalError(bundle_id, f"is not final after {seconds:g} s; it may still become final{detail}")
 
 
 async def follow_plaintext(
@@ -104,6 +105,8 @@ class Submission:
         """True for a node that has dropped the transaction or was never reached, and False if it may have it."""
         self._outage: UnreachableError | ResponseError | None = None
         """The error of the last attempt, if no node has accepted a connection or the node had another genesis."""
+        self._refusal: ResponseError | None = None
+        """The latest error with which a node has answered, unless a node has taken the transaction since."""
         self._may_be_pruned = False
         """Whether a node reports the sequence number as used, but lacks blocks that could contain the transaction."""
 
@@ -151,7 +154,7 @@ class Submission:
             if self._endpoint is not self._first:
                 self._router.use(self._endpoint)
             return receipt
-        raise make_timeout(self._signed.id, self._seconds)
+        raise make_timeout(self._signed.id, self._seconds, self._refusal)
 
     def _on_dropped(self, status: str, detail: str | None) -> None:
         """Try the next node, so that one node cannot censor the transaction. Raise `DroppedError` after the last."""
@@ -201,6 +204,7 @@ class Submission:
                 with anyio.move_on_after(self._client.failover_seconds):
                     await self._send()
                 self._has_given_up[self._endpoint] = False
+                self._refusal = None
                 return
             except RejectedError as error:
                 if error.reason == "DUPLICATE" or (error.reason == "SEQUENCE_USED" and "record" in error.data):
@@ -232,6 +236,7 @@ class Submission:
                 if not (error.is_retryable or has_failed or was_exposed):
                     raise
                 hint_ms = error.retry_after_ms
+                self._refusal = error
                 has_other_genesis = error.code == ErrorCode.OTHER_GENESIS
                 if has_other_genesis:
                     self._outage = error

@@ -72,7 +72,7 @@ class UpgradeWatcher:
         """Yield the health problems that concern the upgrade."""
         if (successor := self.fetcher.successor) is not None:
             remedy = self._halt_error or self._missing_release or self._stranded_error or "this node is following it"
-            if self._successor is None:
+            if self._home.config.sync.pin_genesis:
                 remedy = "schedule its plan, or set sync.pin_genesis to false and restart the node"
             yield Problem.OUTDATED, f"the network has upgraded to the genesis 0x{successor.hash.hex()}; {remedy}"
             return

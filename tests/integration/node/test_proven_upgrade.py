@@ -17,6 +17,7 @@ from sequencer.api.stream import SUBMIT_PATH, SubmitRequest, SubmitResponse
 from sequencer.node.home.home import GENESIS_FILE, change_setting
 from sequencer.node.home.upgrades import SUCCESSOR_FILE
 from sequencer.node.upgrade import successor, successor_fetcher, successor_server
+from sequencer.node.upgrade.watcher import UpgradeWatcher
 from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES
 from sequencer.protocol.host.upgrade_messages import (
     GENESIS_CHUNK_BYTES,
@@ -25,7 +26,7 @@ from sequencer.protocol.host.upgrade_messages import (
     encode_upgrade_message,
 )
 from sequencer.protocol.version import PROTOCOL_VERSION
-from sequencer.sdk import ResponseError, UnreachableError
+from sequencer.sdk import Account, BundleBuilder, NotFinalError, ResponseError, SyncClient, UnreachableError
 from sequencer.sdk.transport import Connection, Endpoint
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.upgrades import copy_plan
@@ -112,8 +113,22 @@ def test_U7_node_with_a_pinned_genesis_is_unready_until_it_gets_the_plan(devnet:
     devnet.restart("full0")
     devnet.wait_for_height(["val0"], devnet.get_height("val0") + 5)
     wait_until_outdated(devnet, "sync.pin_genesis")
+    with SyncClient(devnet.get_url("full0")) as client:
+        payer = Account(client.get_dev_accounts()[0].seed)
+        builder = BundleBuilder(client.fetch_genesis()).add_payment(payer, bytes(32), 1)
+        with pytest.raises(NotFinalError, match="use another node"):
+            client.transact(builder, payer, seconds=2)
     copy_plan(devnet.get_home("val0"), devnet.get_home("full0"))
     devnet.wait_for_upgrade()
+
+
+@with_full_node
+def test_U7_node_that_is_about_to_follow_asks_nothing_of_its_operator(
+    devnet: Devnet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(UpgradeWatcher, "_adopt_successor", lambda self: None)  # This holds it before its next poll.
+    devnet.schedule_upgrade("idle_ms=400")
+    wait_until_outdated(devnet, "this node is following it")
 
 
 @with_full_node
