@@ -242,6 +242,9 @@ async def upgrade_under_load(devnet: Devnet, package: Path) -> None:
             await send()
         await send()
 
+    def is_executor_healthy() -> bool:
+        return devnet.is_responding("outer-0") and not devnet.call("outer-0", "seq_status")["problems"]
+
     async def pay() -> None:
         receipt = await client.pay(sdk.Account(alice.seed), PAYEE, 1)
         assert receipt.status is sdk.Status.COMMIT
@@ -266,6 +269,8 @@ async def upgrade_under_load(devnet: Devnet, package: Path) -> None:
         for fee in FEES:
             await trio.to_thread.run_sync(devnet.schedule_upgrade, f"fee_base={fee}")
             await trio.to_thread.run_sync(devnet.wait_for_upgrade)
+            # A bundle that waits through two restarts of geth can miss its deadline on a busy machine.
+            await trio.to_thread.run_sync(wait_until, is_executor_healthy, WAIT_SECONDS, "geth to restart")
         is_upgraded.set()
     assert client.genesis.parameters.fee_base == evm.client.genesis.parameters.fee_base == FEES[-1]
 
