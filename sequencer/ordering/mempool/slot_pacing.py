@@ -5,7 +5,8 @@ Two limits decide whether a bundle that needs a verdict may enter the backlog.
 * The *window* keeps the queue for the executors short, so that overload does not end in timeouts. A node lets as many
   bundles be under way as were recently decided, so the window grows with the rate and with the delay of the network.
   It is twice as large while none of those bundles is late, so that a rising load soon gets through. While a rollup has
-  few undecided items, a burst may exceed the window.
+  few undecided items, a burst may exceed the window. On a rollup with an execution client that burst is small, and the
+  node holds the rest.
 * A waiting bundle occupies a *slot* on each of its rollups, and a block rejects a bundle for which no slot is free. A
   node therefore orders only its share of the free slots.
 
@@ -35,8 +36,16 @@ LATE_MS = 750
 MIN_WINDOW = 16
 BURST_ITEMS = 256
 """The undecided items that a rollup may have, together with this node's backlog, before the window applies."""
+CLIENT_BURST_ITEMS = 32
+"""The same for a rollup with an execution client.
+
+A client runs its open block again after each failure, so the time for a burst grows with the square of its size.
+"""
 MAX_HELD_BUNDLES = 64
-"""The number of its clients' bundles on the same rollups that a node holds beyond those that it may order."""
+"""The number of its clients' bundles on the same rollups that a node holds beyond those that it may order.
+
+Where the burst is smaller than `BURST_ITEMS`, it also holds the difference.
+"""
 MAX_SLOT_MISSES = 4
 """A bundle is dropped once this many blocks have rejected it for lack of a slot, because a rejection pays no fee."""
 
@@ -68,6 +77,8 @@ class SlotState(Protocol):
     def count_undecided(self, rollup: RollupId) -> int: ...
 
     def get_pending(self, item_id: Digest) -> object | None: ...
+
+    def has_execution_client(self, rollup: RollupId) -> bool: ...
 
 
 class SlotPacer:
@@ -130,16 +141,19 @@ class SlotPacer:
         window = self._decided[key] if key in self._late else 2 * self._decided[key]
         if self.under_way[key] < max(MIN_WINDOW, window):
             return True
-        return all(self.backlog[rollup] + self.state.count_undecided(rollup) < BURST_ITEMS for rollup in bundle.rollups)
+        return all(
+            self.backlog[rollup] + self.state.count_undecided(rollup) < self._get_burst(rollup)
+            for rollup in bundle.rollups
+        )
 
     def is_busy(self, bundle: Bundle) -> bool:
         """Return whether the bundle's rollups are close enough to overload that a client may just have been refused."""
-        has_queue = self.submitted[bundle.rollups] >= MAX_HELD_BUNDLES
+        has_queue = self.submitted[bundle.rollups] >= self._get_max_held(bundle)
         return has_queue or any(map(self.state.are_slots_scarce, bundle.rollups))
 
     def is_overloaded(self, bundle: Bundle) -> bool:
         """Return whether a client must wait before this node takes the bundle."""
-        excess = self.submitted[bundle.rollups] - MAX_HELD_BUNDLES
+        excess = self.submitted[bundle.rollups] - self._get_max_held(bundle)
         if excess < 0 or self.admits(bundle):
             return False  # Bundles that wait for something else, such as a lower price, must not shut this one out.
         return any(excess >= min(self.backlog[rollup], self._get_share(bundle, rollup)) for rollup in bundle.rollups)
@@ -152,6 +166,13 @@ class SlotPacer:
                 promote(key)
             else:
                 full.add(get_window_key(bundle))
+
+    def _get_burst(self, rollup: RollupId) -> int:
+        return CLIENT_BURST_ITEMS if self.state.has_execution_client(rollup) else BURST_ITEMS
+
+    def _get_max_held(self, bundle: Bundle) -> int:
+        """Return how many such bundles may wait, so that a client can send as many at once on any kind of rollup."""
+        return MAX_HELD_BUNDLES + BURST_ITEMS - min(map(self._get_burst, bundle.rollups))
 
     def _get_share(self, bundle: Bundle, rollup: RollupId) -> int:
         """Return how many such bundles the backlog may have. Validators divide the slots only once they are scarce."""

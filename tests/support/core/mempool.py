@@ -63,6 +63,10 @@ class FakeAccounts:
     free_slots: int = 4_096
     has_scarce_slots: bool = False
     undecided: set[Digest] = field(default_factory=set)
+    has_clients: bool = False
+
+    def has_execution_client(self, rollup: int) -> bool:
+        return self.has_clients
 
     def count_undecided(self, rollup: int) -> int:
         return len(self.undecided)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sequencer.ordering.mempool.slot_pacing import MAX_HELD_BUNDLES, MAX_SLOT_MISSES
+from sequencer.ordering.mempool.slot_pacing import BURST_ITEMS, CLIENT_BURST_ITEMS, MAX_HELD_BUNDLES, MAX_SLOT_MISSES
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason
 from tests.support.core.mempool import MempoolHarness, make_bundle
@@ -23,6 +23,14 @@ def test_O12_bundles_enter_the_lane_in_order_as_slots_become_free() -> None:
     node.accounts.free_slots = 2
     node.execute()
     assert node.in_lane == [bundle.id for bundle in bundles[:4]]
+
+
+def test_O12_burst_for_an_execution_client_is_accepted_whole_but_ordered_in_parts() -> None:
+    node = MempoolHarness()
+    node.accounts.has_clients = True
+    results = node.submit(*make_bundles(BURST_ITEMS))
+    assert all(result.rejection is None for result in results)
+    assert len(node.in_lane) == CLIENT_BURST_ITEMS
 
 
 def test_O12_validators_divide_scarce_slots() -> None:
