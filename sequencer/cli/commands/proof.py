@@ -137,6 +137,8 @@ def get(
     verdict      Executors signed a verdict         --rollup --id
     solvency     A balance is backed by the supply  --address --asset
     """
+    from sequencer.sdk.errors import ResponseError
+
     if kind not in PROOF_OPTIONS:
         raise CommandError(f"unknown proof kind {kind!r}; choose from {', '.join(PROOF_OPTIONS)}")
     required, optional = PROOF_OPTIONS[kind]
@@ -151,7 +153,16 @@ def get(
     with connect(url) as client:
         if item_id is not None and kind != "effects":
             request["id"] = find_wrapper_id(client, item_id) or item_id
-        response = client.call("seq_getProof", request)
+        try:
+            response = client.call("seq_getProof", request)
+        except ResponseError as error:
+            is_unknown = kind == "effects" and error.data.get("reason") == "unknown"
+            if is_unknown and item_id is not None and find_wrapper_id(client, item_id):
+                raise CommandError(
+                    f"{item_id} has no proof of effects, which needs the hash of a transaction that an embedded EVM "
+                    f"rollup has included; prove its outcome with `sequencer proof get outcome --id {item_id}`"
+                ) from None
+            raise
     proven, saved = _verify_and_save(response["proof"], request, out, genesis_file, trust, url, pin_genesis=pin_genesis)
     shown = (*response, *{"solvency": ("epoch", "balances", "total"), "effects": ("effects",)}.get(kind, ()))
     result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}

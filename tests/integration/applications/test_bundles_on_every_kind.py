@@ -115,7 +115,7 @@ def test_arbitrages_beside_a_rival_abort_only_for_an_outdated_message(examples: 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_printed_id_works_in_every_command_and_receipts_name_the_bundle(
-    network: DevnetProcess, url: str, run: Command, tmp_path: Path, kind: str
+    network: DevnetProcess, url: str, run: Command, tmp_path: Path, capsys: pytest.CaptureFixture[str], kind: str
 ) -> None:
     legs = [word for side in "ab" for word in ("--leg", f"{kind}-{side}", to_hex(RECIPIENT))]
     sent = json.loads(run("bundle", "send", *legs, "--private-key", KEY.hex(), "--json"))
@@ -126,6 +126,11 @@ def test_printed_id_works_in_every_command_and_receipts_name_the_bundle(
     out = ("--out", str(tmp_path / "proof"))
     assert "committed" in run("proof", "receipt", sent["id"], *out)
     run("proof", "get", "inclusion", "--id", sent["id"], *out)
+    if kind == "geth":
+        for given in (sent["id"], leg_hash):
+            assert main(["proof", "get", "effects", "--id", given, "--rpc", url, *out]) != 0
+            assert f"proof get outcome --id {given}" in capsys.readouterr().err
+            run("proof", "get", "outcome", "--id", given, *out)
     assert DevnetProcess.call(url, "seq_getProof", kind="outcome", id=sent["id"])["proof"]
     rollup = f"{kind}-a"
     height = json.loads(run("bundle", "trace", ordered_id, "--json"))["ordered_at"]["height"]
