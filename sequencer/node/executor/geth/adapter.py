@@ -119,15 +119,11 @@ class GethAdapter:
             "stateOverrides": {_PROBE_ADDRESS: {"code": _PROBE_CODE}},
             "calls": [{"to": _PROBE_ADDRESS, "gas": hex(self.geth.gas_limit)}],
         }
-        *results, probed = await opened.simulate(
-            self.geth.rpc.call, contents, first=start, child=probe, validates=True, narrows=opened.has_failure
-        )
+        *results, probed = await opened.simulate(self.geth.rpc.call, contents, first=start, child=probe, validates=True)
         if int(probed["returnData"], 16) != self.geth.gas_limit - _PROBE_GAS:
             raise LocalError("geth caps the gas of simulations; restart it with --rpc.gascap 0")
-        pairs = zip(contents.transactions[start:], results, strict=False)
-        trial = contents.judge_trial(first, [read_result(transaction.hash, result) for transaction, result in pairs])
-        opened.has_failure |= any(result is not None for result in trial.results)
-        return trial
+        pairs = zip(contents.transactions[start:], results, strict=True)
+        return contents.judge_trial(first, [read_result(transaction.hash, result) for transaction, result in pairs])
 
     async def commit(self, block: ClientBlock) -> CommittedBlock:
         opened = await self._open_above(block.parent)

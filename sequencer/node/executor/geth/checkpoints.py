@@ -22,7 +22,7 @@ _PAYER = to_hex(secrets.token_bytes(20))
 """The account that pays precompiles in simulations. It is secret, so that no contract can observe it."""
 _PAYMENT_GAS = 100_000
 _TIMEOUT = {"timeout": f"{BLOCK_TIMEOUT_SECONDS}s"}
-DIFF_TRACER = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
+_DIFF_TRACER = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
 _ACCESS_TRACER = {"tracer": "prestateTracer", "tracerConfig": {"disableCode": True, "includeEmpty": True}}
 _CHANGE_TRACER = """{
     setup: function (config) { this.config = config; },
@@ -86,7 +86,7 @@ async def take_checkpoint(
     if is_incremental:
         overrides = await _trace_calls(geth, header, transactions[previous.length :], previous.overrides)
     else:
-        overrides = apply_diffs({}, await _trace_block(geth, header, transactions, DIFF_TRACER))
+        overrides = _apply_diffs({}, await _trace_block(geth, header, transactions, _DIFF_TRACER))
     expected_root = await _compute_root(geth, header, previous.format_block(header, transactions, pays_fees=False))
 
     async def is_exact(overrides: Overrides) -> bool:
@@ -106,20 +106,6 @@ async def take_checkpoint(
     return Checkpoint(len(transactions), overrides, payments)
 
 
-async def trace_call(geth: Geth, header: Header, transaction: Transaction, overrides: Overrides, tracer: Json) -> Any:
-    """Return the trace of a transaction that runs in this block, on top of the overrides."""
-    changes = {"blockOverrides": format_header(header), "stateOverrides": _omit_precompiles(overrides)}
-    parameters = [format_call(transaction), header.parent_hash, tracer | _TIMEOUT | changes]
-    return await geth.rpc.call("debug_traceCall", parameters)
-
-
-async def is_exact_diff(geth: Geth, header: Header, transaction: Transaction, overrides: Overrides, diff: Json) -> bool:
-    """Return whether a trace by `DIFF_TRACER` has the transaction's effects. A payment to a precompile does not."""
-    executed = Checkpoint(0, overrides, {}).format_block(header, [transaction])
-    overridden = Checkpoint(0, apply_diffs(overrides, [diff]), {}).format_block(header, [])
-    return await _compute_root(geth, header, executed) == await _compute_root(geth, header, overridden)
-
-
 async def _compute_root(geth: Geth, header: Header, block: Json) -> str:
     (simulated,) = await geth.rpc.call("eth_simulateV1", [{"blockStateCalls": [block]}, header.parent_hash])
     return str(simulated["stateRoot"])
@@ -136,7 +122,9 @@ async def _trace_calls(
     geth: Geth, header: Header, transactions: Iterable[Transaction], overrides: Overrides
 ) -> Overrides:
     for transaction in transactions:
-        overrides = apply_diffs(overrides, [await trace_call(geth, header, transaction, overrides, DIFF_TRACER)])
+        changes = {"blockOverrides": format_header(header), "stateOverrides": _omit_precompiles(overrides)}
+        parameters = [format_call(transaction), header.parent_hash, _DIFF_TRACER | _TIMEOUT | changes]
+        overrides = _apply_diffs(overrides, [await geth.rpc.call("debug_traceCall", parameters)])
     return overrides
 
 
@@ -152,8 +140,8 @@ async def _compare_states(geth: Geth, header: Header, transactions: Sequence[Tra
     return _omit_unchanged((await _trace_block(geth, header, transactions, tracer))[-1])
 
 
-def apply_diffs(overrides: Overrides, diffs: Iterable[Json]) -> Overrides:
-    """Return a copy of the overrides with the effects of further transactions, given their traces by `DIFF_TRACER`."""
+def _apply_diffs(overrides: Overrides, diffs: Iterable[Json]) -> Overrides:
+    """Return a copy of the overrides with the effects of further transactions, given their traces by `_DIFF_TRACER`."""
     result = {address: account | {"stateDiff": dict(account["stateDiff"])} for address, account in overrides.items()}
     for diff in diffs:
         for address in diff["pre"].keys() | diff["post"].keys():

@@ -92,8 +92,6 @@ class BlockContents:
     def __init__(self, rollup: RollupId, accounts: Mapping[bytes, GethAccount], base_fee: int, timestamp: int) -> None:
         """Start an empty block with this `base_fee` and `timestamp`. `accounts` has the state after its parent."""
         self.transactions: list[Transaction] = []
-        self.bundle_legs: set[int] = set()
-        """The indexes of the transactions whose failure makes a bundle fail."""
         self._rollup = rollup
         self._base_fee = base_fee
         self.timestamp = timestamp
@@ -150,8 +148,6 @@ class BlockContents:
                 accounts[transaction.to] = recipient._replace(balance=recipient.balance + transaction.value)
             transactions.append(transaction)
         self.accounts.update(accounts)
-        numbered = enumerate(transactions, len(self.transactions))
-        self.bundle_legs.update(index for index, transaction in numbered if transaction.sender != COURIER)
         self.transactions += transactions
         return None
 

@@ -5,8 +5,7 @@ first transactions with state overrides that have the same effect. Taking one ru
 happens only once their repetitions have cost as much.
 
 For example, a block starts with a transaction of 8 million gas, and 100 bundles fail behind it. Each failure needs a
-simulation. The first two run that transaction, and the others start from a checkpoint after it. If that
-checkpoint is large, they get only the storage of the accounts that they access.
+simulation. The first two run that transaction, and the others start from a checkpoint after it.
 """
 
 from __future__ import annotations
@@ -20,7 +19,6 @@ from sequencer.api.encoding import read_hex
 from sequencer.node.executor.geth.checkpoints import BLOCK_START, Checkpoint, Json, take_checkpoint
 from sequencer.node.executor.geth.connection import Geth
 from sequencer.node.executor.geth.contents import BlockContents, GethAccount, adjust_base_fee, list_senders
-from sequencer.node.executor.geth.narrowing import CheckpointNarrower
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -58,10 +56,7 @@ class GethOpenBlock:
         self.base_fee = adjust_base_fee(int(parent["baseFeePerGas"], 16), int(parent["gasUsed"], 16), self.gas_limit)
         self.wrappers: dict[Digest, Wrapper] = {}
         """The block's decoded items."""
-        self.has_failure = False
-        """Whether a bundle has failed in a trial of this block. Only then are many more trials likely."""
         self._geth = geth
-        self._narrower = CheckpointNarrower(geth)
         self._rollup = rollup
         self._accounts: dict[bytes, GethAccount] = {}
         self._gas_used: dict[bytes, int] = {}
@@ -102,24 +97,16 @@ class GethOpenBlock:
         calls: Sequence[Json] = (),
         child: Json | None = None,
         validates: bool = False,
-        narrows: bool = False,
     ) -> list[Json]:
         """Run the block with `eth_simulateV1`, and return geth's results for the transactions from `first` on.
 
         Further `calls` run at the end of this block, and `child` describes another block. Their results come last.
         With `validates`, geth refuses a transaction that a real block could not contain.
-        With `narrows`, the results may end at the first failed leg of a bundle, and further calls may see old storage.
         """
         transactions = contents.transactions
         keys = _list_keys(contents.timestamp, transactions)
         checkpoint = await self._choose_checkpoint(contents, keys[:first])
-        header = self.make_header(contents.timestamp)
-        if narrows:
-            remaining = dict(zip(keys[checkpoint.length :], transactions[checkpoint.length :], strict=True))
-            legs = {keys[index] for index in contents.bundle_legs if index >= first}
-            checkpoint, count = await self._narrower.narrow(checkpoint, header, remaining, legs)
-            transactions = transactions[: checkpoint.length + count]
-        block = checkpoint.format_block(header, transactions)
+        block = checkpoint.format_block(self.make_header(contents.timestamp), transactions)
         block["calls"] += calls
         blocks = [block] if child is None else [block, child]
         simulated = await call(
@@ -129,7 +116,7 @@ class GethOpenBlock:
         del results[: len(checkpoint.payments)]
         if len(self._gas_used) > MAX_MEASURED_TRANSACTIONS:
             self._gas_used.clear()
-        for key, result in zip(keys[checkpoint.length : len(transactions)], results, strict=False):
+        for key, result in zip(keys[checkpoint.length :], results, strict=False):
             self._gas_used[key] = int(result["gasUsed"], 16)
         return results[first - checkpoint.length :]
 
