@@ -10,6 +10,7 @@ import pytest
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS, VOTE_LOG_EDITS
 from sequencer.testing.simulation.mutants.edits import Edit, StaleMutantError, apply_edits, find_tags, format_diff
 from sequencer.testing.simulation.mutants.runner import LIVENESS_RULES, run_mutant
+from sequencer.testing.simulation.options import SimulationOptions
 from tests.support.tools import needs_engine
 
 EDITS = {name: mutant.edits for name, mutant in MUTANTS.items()} | {
@@ -47,7 +48,11 @@ def test_stale_edit_is_rejected(edits: dict[str, Edit]) -> None:
 @pytest.mark.timeout(1_800)  # A protocol change invalidates the recorded seeds, and the search then takes longer.
 @pytest.mark.parametrize(
     "name",
-    [name if each.options.evm == "never" else pytest.param(name, marks=needs_engine) for name, each in MUTANTS.items()],
+    [
+        name if mutant.options.evm == "never" else pytest.param(name, marks=needs_engine)
+        for name, mutant in MUTANTS.items()
+        if not mutant.scenario_only  # These run in test_scenarios.py.
+    ],
 )
 def test_mutant_is_killed_and_control_run_passes(name: str) -> None:
     assert [result for result in run_mutant(MUTANTS[name]) if not result.passed] == []
@@ -60,10 +65,19 @@ def test_harmless_edit_and_unexpected_rule_do_not_count_as_kills() -> None:
     assert [(result.status, result.passed) for result in results] == [("survived", False), ("wrong rule", False)]
 
 
+def test_violation_that_also_occurs_without_the_mutant_does_not_count_as_a_kill() -> None:
+    mutant = MUTANTS["notarize_twice"]
+    # No other test has these options, so none of them gets this control run from the cache.
+    other = replace(MUTANTS["no_snapshots"], rule=mutant.rule, options=SimulationOptions(max_submissions=1_000))
+    with mutant.apply():
+        assert [result.status for result in run_mutant(other, 1)] == ["control failed"]
+
+
 def test_catalogue_covers_many_rules_and_relies_mostly_on_safety_checkers() -> None:
     mutants = MUTANTS.values()
     assert len(mutants) >= 100
     assert len({mutant.rule for mutant in mutants}) >= 25
+    assert all(mutant.scenario for mutant in mutants if mutant.scenario_only)
     assert sum(mutant.scenario_only for mutant in mutants) <= 12
     assert sum(set(mutant.expected_rules) <= LIVENESS_RULES for mutant in mutants) <= 8
     assert median(mutant.seed for mutant in mutants) <= 50

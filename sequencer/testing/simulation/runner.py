@@ -182,12 +182,17 @@ class CampaignResult:
         }
 
 
-def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None) -> SeedResult:
-    """Run one seed, optionally with a mutant applied. An exception is reported as a violation of rule `RAISED`."""
+def run_seed(
+    seed: int, options: SimulationOptions, mutate: Mutate | None = None, *, end_us: int | None = None
+) -> SeedResult:
+    """Run one seed, optionally with a mutant applied. An exception is reported as a violation of rule `RAISED`.
+
+    With `end_us`, only the beginning is run (see `Simulation.run_beginning`).
+    """
     result = None
     try:
         with deferred_gc(), remove_new_directories(), mutate() if mutate is not None else nullcontext():
-            result = run_simulation(Simulation(seed, options))
+            result = run_simulation(Simulation(seed, options), end_us)
     except (Exception, KeyboardInterrupt) as error:
         if result is None or not result.violations:
             raise
@@ -197,11 +202,11 @@ def run_seed(seed: int, options: SimulationOptions, mutate: Mutate | None = None
     return result
 
 
-def run_simulation(simulation: Simulation) -> SeedResult:
+def run_simulation(simulation: Simulation, end_us: int | None = None) -> SeedResult:
     """Run a simulation that has not started, and report an exception as a violation in its result."""
     try:
         with count_refusals(simulation.refusals):
-            return simulation.run()
+            return simulation.run() if end_us is None else simulation.run_beginning(end_us)
     except Exception as error:  # noqa: BLE001 - any exception must fail this seed and not the campaign
         frames = (frame.f_locals.get("self") for frame, _ in traceback.walk_tb(error.__traceback__))
         nodes = [f"node {frame.index} raised " for frame in frames if isinstance(frame, SimulatedNode)]

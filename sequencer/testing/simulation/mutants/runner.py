@@ -1,7 +1,8 @@
 """Run a mutant until a checker reports a violation, then repeat that run without the mutant as a control.
 
 A run is a seeded simulation, a directed scenario, or a random log (`simulation.log_fuzzer`). The mutant is
-killed if the first violation names an expected rule and the control run passes.
+killed if the first violation names an expected rule and the control run passes. If a simulation fails in its first
+phase, its control run ends a few simulated seconds after the time of the violation.
 """
 
 from __future__ import annotations
@@ -13,11 +14,13 @@ from functools import cache
 
 import msgspec
 
+from sequencer.testing.simulation.checkers.history import RuleViolation
 from sequencer.testing.simulation.log_fuzzer.checks import InvariantError
 from sequencer.testing.simulation.log_fuzzer.runner import check_log
 from sequencer.testing.simulation.mutants.edits import Edit, apply_edits
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND
 from sequencer.testing.simulation.scenarios import PASSED, DirectedScenario, run_scenario
 from sequencer_spec.draws.logs.network import Feature
 
@@ -27,6 +30,8 @@ LIVENESS_RULES = frozenset({HALT, "I12", "I13"})
 DEFAULT_MAX_SEEDS = 2_000
 EQUIVALENCE_SEEDS = 5
 """Number of seeds that a mutant must pass at a committee size where it is equivalent to the original."""
+CONTROL_MARGIN_US = 2 * SECOND
+"""The least simulated time by which a control run outlasts the violation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,32 +125,38 @@ def _search(mutant: Mutant, validators: int, first_seed: int, max_seeds: int) ->
     result = MutantResult(mutant.name, validators, "survived")
     for seed in dict.fromkeys((first_seed, *range(max_seeds))):
         with mutant.apply():
-            rule, detail = _find_violation(seed, options, mutant.log_features)
-        if rule:
-            status = _classify(mutant, rule, _control_passes(seed, options, mutant.log_features))
-            result = MutantResult(mutant.name, validators, status, seed, rule, detail)
+            violation = _find_violation(seed, options, mutant.log_features)
+        if violation is not None:
+            has_passed = _control_passes(seed, options, mutant.log_features, _compute_control_end(violation))
+            status = _classify(mutant, violation.rule, has_passed)
+            result = MutantResult(mutant.name, validators, status, seed, violation.rule, violation.detail)
             if status != "wrong rule":  # A bug can break several rules, and the seed decides which one comes first.
                 break
     return result
 
 
-def _find_violation(seed: int, options: SimulationOptions, log_features: Feature | None) -> tuple[str, str]:
-    """Return the rule and description of the seed's first violation, or two empty strings."""
+def _find_violation(
+    seed: int, options: SimulationOptions, log_features: Feature | None, end_us: int | None = None
+) -> RuleViolation | None:
+    """Return the seed's first violation. A random log has no simulated time, and is always checked to its end."""
     if log_features is not None:
         try:
             check_log(seed, log_features)
         except InvariantError as error:
-            return error.rule, error.detail
-        return "", ""
-    violations = run_seed(seed, options).violations
-    if violations:
-        return (violations[0].rule, violations[0].detail)
-    return ("", "")
+            return RuleViolation(error.rule, number=0, node=-1, time_ms=0, detail=error.detail)
+        return None
+    return next(iter(run_seed(seed, options, end_us=end_us).violations), None)
+
+
+def _compute_control_end(violation: RuleViolation) -> int | None:
+    """Return when the control run may end, or None if it must be complete. Rounding lets mutants share the run."""
+    end_us = (violation.time_ms * MILLISECOND // CONTROL_MARGIN_US + 2) * CONTROL_MARGIN_US
+    return end_us if end_us <= HEAL_US else None
 
 
 @cache
-def _control_passes(seed: int, options: SimulationOptions, log_features: Feature | None) -> bool:
-    return not _find_violation(seed, options, log_features)[0]
+def _control_passes(seed: int, options: SimulationOptions, log_features: Feature | None, end_us: int | None) -> bool:
+    return _find_violation(seed, options, log_features, end_us) is None
 
 
 def _classify(mutant: Mutant, rule: str, control_passed: bool) -> str:
