@@ -13,7 +13,9 @@ from sequencer.node.executor.geth.process import find_geth
 from sequencer.protocol.chain.kinds import GETH_VM
 from sequencer.testing import ledger
 from sequencer.testing.chaos.checker import Checker, ViolationError
+from sequencer.testing.chaos.client_audits import ClientAudits
 from sequencer.testing.chaos.explanation import explain
+from sequencer.testing.chaos.reconnection import check_reconnection, list_links
 from sequencer.testing.chaos.schedule import (
     BEHAVIOURS,
     EPOCH_SECONDS,
@@ -112,6 +114,7 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
     checker = None
     try:
         with devnet:
+            archive = _start_archive(devnet, network)
             checker = Checker(devnet, rate=VIRTUAL_RATE) if network.is_virtual else Checker(devnet)
             started = time.monotonic()
             if not network.is_virtual:
@@ -119,8 +122,9 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
             result.violations = checker.violations
             episodes = draw_schedule(seed, 60 * minutes, network)
             try:
-                with checker:
-                    _run_episodes(devnet, checker, episodes, started, result, on_progress)
+                audits = ClientAudits(devnet, checker, seed, archive=archive, has_upgrades=network.has_upgrades)
+                with checker, audits:
+                    _run_episodes(devnet, checker, audits, episodes, started, result, on_progress)
             except ViolationError as error:
                 on_progress(str(error))
             finally:
@@ -136,6 +140,18 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
     return result
 
 
+def _start_archive(devnet: Devnet, network: ChaosNetwork) -> str | None:
+    """Make a full node an archive node and return its name, or return None in real time or with upgrades.
+
+    An archive node skips no block, so it could not return after it has missed an upgrade of peers that prune.
+    """
+    if network.has_upgrades or not network.is_virtual:
+        return None
+    devnet.change_setting(FULL_NODES[0], "storage.archive", True)
+    devnet.restart(FULL_NODES[0])
+    return FULL_NODES[0]
+
+
 def _record_observations(checker: Checker, result: ChaosResult) -> None:
     explain(result.report, checker.violations, ())  # This much remains if the full report fails.
     result.height = checker.chain.height
@@ -147,6 +163,7 @@ def _record_observations(checker: Checker, result: ChaosResult) -> None:
 def _run_episodes(
     devnet: Devnet,
     checker: Checker,
+    client_audits: ClientAudits,
     episodes: Sequence[Episode],
     started: float,
     result: ChaosResult,
@@ -159,15 +176,26 @@ def _run_episodes(
         start = time.monotonic() - started
         state = f"height {checker.chain.height}, {len(checker.workload.submissions)} bundles"
         on_progress(f"{start:>5.0f} s  {number}/{len(episodes)}  {state}: {'; '.join(map(str, episode.faults))}")
-        _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.steps])
+        kinds = {fault.kind for fault in episode.faults}
+        # Real time allows no bound, an upgrade restarts nodes after the healing, and an attacker may be banned.
+        is_bounded = devnet.seed is not None and kinds.isdisjoint(("upgrade", *BEHAVIOURS))
+        links = list_links(devnet, checker) if is_bounded else set()
+        for fault in episode.faults:
+            _run_steps(devnet, checker, fault.steps)
+            time.sleep(fault.lead_seconds)
         time.sleep(episode.seconds)
         result.faults += episode.faults
         _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
+        if links:
+            checker.inject(devnet.heal)
+            checker.inject(partial(check_reconnection, devnet, checker, links))
+            devnet.checked.append("the time in which followers reconnect")
         checker.heal()
         for fault in episode.faults:
             if fault.kind in BEHAVIOURS:
                 service_audit.attackers.add(str(fault.steps[0].arguments[0]))
         checker.inject(service_audit.run)
+        checker.inject(client_audits.run)
         checker.inject(lambda: devnet.unjail_validators(*devnet.get_jailed()))
         checker.audit_votes(audit)
         if checker.violations:

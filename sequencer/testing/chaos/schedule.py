@@ -63,6 +63,9 @@ EXECUTOR_FAULTS = {
     "kill_client": ("kill_client", (GETH_VM, CLIENT_VM)),
 }
 """For each fault of an executor, the `Devnet` method that injects it and the VMs to which it is limited, if any."""
+TOTAL_RESTARTS = ("kill_all", "power_cut_all")
+BACKLOG_SECONDS = 2.0
+"""The executors pause this long before all validators stop, so that these restart with bundles that await verdicts."""
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
 CHANGES = ("join", "rotate_keys", "long_outage", "leave", "rotate_keys")
 """The changes to the committee.
@@ -104,6 +107,8 @@ class ScheduledFault:
     steps: tuple[DevnetCall, ...]
     undo_steps: tuple[DevnetCall, ...] = ()
     """The calls that end a fault that `Devnet.heal` does not know about."""
+    lead_seconds: float = 0.0
+    """The time between its steps and those of the episode's next fault."""
 
     def __str__(self) -> str:
         return "; ".join(map(str, self.steps))
@@ -191,6 +196,9 @@ def draw_schedule(seed: int, seconds: float, network: ChaosNetwork) -> list[Epis
         if "long_outage" not in kinds:
             kinds.append(next(disruptions))
         faults = tuple(_draw_fault(generator, kind, network, staked, retired) for kind in kinds)
+        if kinds[-1] in TOTAL_RESTARTS and (executors := network.list_executors()):
+            pauses = tuple(DevnetCall("pause", (executor,)) for executor in executors)
+            faults = (*faults[:-1], ScheduledFault("pause_executor", pauses, lead_seconds=BACKLOG_SECONDS), faults[-1])
         episodes.append(Episode(start, duration, faults))
         start = round(start + duration + generator.uniform(*REST_SECONDS), 1)
 

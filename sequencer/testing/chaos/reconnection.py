@@ -1,0 +1,35 @@
+"""Bound the time in which executors and full nodes reconnect to a validator, however long it was unreachable.
+
+A validator that returns dials the other validators itself. Only its followers depend on their own redialing, and they
+would conceal a late connection by following another validator.
+"""
+
+from __future__ import annotations
+
+import time
+
+from sequencer.testing.chaos.checker import POLL_SECONDS, Checker
+from sequencer.testing.devnet.api import Devnet
+
+MAX_RECONNECTION_SECONDS = 6.0
+"""The four seconds after which a silent connection is closed, the longest pause between two dials, and a margin."""
+
+
+def list_links(devnet: Devnet, checker: Checker) -> set[tuple[str, str]]:
+    """Return each follower with each genesis validator to which it is connected."""
+    links = set()
+    for follower in (*devnet.executors, *devnet.full_nodes):
+        connected = devnet.call(follower, "seq_status", checker.recovery_seconds)["connected"]
+        links |= {(follower, validator) for validator in devnet.validators if validator in connected}
+    return links
+
+
+def check_reconnection(devnet: Devnet, checker: Checker, links: set[tuple[str, str]]) -> None:
+    """Wait until each of the links has been restored, in a devnet in virtual time that has just been healed."""
+    deadline = time.monotonic() + MAX_RECONNECTION_SECONDS
+    while links := links - list_links(devnet, checker):
+        if time.monotonic() > deadline:
+            follower, validator = min(links)
+            checker.fail("progress", f"{follower} did not reconnect to {validator} in {MAX_RECONNECTION_SECONDS:g} s")
+            return
+        time.sleep(POLL_SECONDS)

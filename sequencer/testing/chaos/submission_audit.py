@@ -1,0 +1,132 @@
+"""Lose the node's response to a submission, and compare what the SDK then tells its caller with the chain.
+
+A caller that is told of a refusal signs its payment again, so a transaction that the SDK reports as rejected or unsent
+must never be decided.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import TypeAlias
+
+import trio
+
+from sequencer.api import methods
+from sequencer.api.encoding import to_hex
+from sequencer.api.stream import SUBMIT_PATH
+from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from sequencer.sdk.builder import Account, BundleBuilder, choose_valid_until, make_unique, sign_bundle
+from sequencer.sdk.client import Client
+from sequencer.sdk.errors import NotFinalError
+from sequencer.sdk.send_queue import Completion, Fate
+from sequencer.sdk.sender import open_sender
+from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.chaos.relay import pipe, start_relays
+from sequencer.testing.invariants import ObservedDecision
+
+WAIT_SECONDS = 3.0
+PAUSE_SECONDS = 2.0
+NODES_PER_CLIENT = 2
+
+_Send: TypeAlias = Callable[[Client, SignedBundle], Awaitable[None]]
+
+
+class SubmissionAudit:
+    """Sends payments through `Client.send_and_wait` and `Sender` in turn. After half of the losses, no node answers."""
+
+    def __init__(self, checker: Checker, urls: Sequence[str], payer: Account, recipient: Account) -> None:
+        self.lost_responses = 0
+        self._checker = checker
+        self._urls = urls
+        self._payer = payer
+        self._recipient = recipient
+        self._refusals: dict[str, str] = {}
+        """The SDK's words for each bundle that it has reported as rejected or unsent."""
+        self._outcomes: dict[str, ObservedDecision] = {}
+
+    async def submit(self) -> None:
+        """Send one payment after another until cancelled."""
+        urls = itertools.cycle(self._urls)
+        cases = itertools.product((True, False), (self._send_and_wait, self._send_pipelined))
+        for stays_down, send in itertools.cycle(cases):
+            await self._lose_response(list(dict.fromkeys(itertools.islice(urls, NODES_PER_CLIENT))), send, stays_down)
+            await trio.sleep(PAUSE_SECONDS)
+
+    async def _lose_response(self, urls: Sequence[str], send: _Send, stays_down: bool) -> None:
+        """Let a new client send a payment, and break the connection on which a node first answers that submission."""
+        earlier_losses = self.lost_responses
+        relays = trio.CancelScope()
+
+        async def forward(client: trio.SocketStream, node: trio.SocketStream) -> None:
+            is_pipeline = False
+            has_submitted = False
+
+            def on_request(data: bytes) -> None:
+                nonlocal is_pipeline, has_submitted
+                has_submitted |= is_pipeline or methods.SEND_TRANSACTION.name.encode() in data
+                is_pipeline |= data.startswith(b"GET ") and SUBMIT_PATH.encode() in data
+
+            def count_allowed(data: bytes) -> int:
+                if not has_submitted or self.lost_responses > earlier_losses:
+                    return len(data)
+                self.lost_responses += 1
+                if stays_down:
+                    relays.cancel()
+                return 0
+
+            await pipe(client, node, on_request, count_allowed)
+
+        async def run_relays(task_status: trio.TaskStatus[list[str]]) -> None:
+            with relays:
+                async with trio.open_nursery() as listeners:
+                    task_status.started(await start_relays(listeners, urls, forward))
+
+        async with trio.open_nursery() as nursery:
+            async with Client(await nursery.start(run_relays), self._checker.workload.genesis) as client:
+                with suppress(SequencerError):  # A fault can prevent the preparations.
+                    await send(client, await self._sign(client))
+            relays.cancel()
+
+    async def _sign(self, client: Client) -> SignedBundle:
+        account = await client.get_account(self._payer)
+        builder = BundleBuilder(client.genesis).add_payment(self._payer, self._recipient.address, 1)
+        valid_until = choose_valid_until(account.time_ms)
+        bundle = builder.build(self._payer, account.pending_sequences[0], account.height, valid_until=valid_until)
+        return sign_bundle(make_unique(bundle), [self._payer])
+
+    async def _send_and_wait(self, client: Client, signed: SignedBundle) -> None:
+        try:
+            receipt = await client.send_and_wait(signed, WAIT_SECONDS)
+        except NotFinalError:
+            return
+        except SequencerError as error:
+            self._refusals[to_hex(signed.id)] = f"send_and_wait raised {type(error).__name__}: {error}"
+            return
+        is_committed = receipt.status is Status.COMMIT
+        self._outcomes[to_hex(signed.id)] = ObservedDecision(receipt.decided_height, is_committed, receipt.reason)
+
+    async def _send_pipelined(self, client: Client, signed: SignedBundle) -> None:
+        def on_done(completion: Completion) -> None:
+            if completion.fate is Fate.REJECTED:
+                self._refusals[to_hex(signed.id)] = f"the Sender reported it as rejected with {completion.reason}"
+            elif completion.height is not None:
+                is_committed = completion.status is Status.COMMIT
+                self._outcomes[to_hex(signed.id)] = ObservedDecision(completion.height, is_committed, completion.reason)
+
+        async with open_sender(client, on_done, accept_seconds=WAIT_SECONDS / 2, final_seconds=WAIT_SECONDS) as sender:
+            await sender.send(signed)
+            await sender.drain()
+
+    def run(self) -> None:
+        """Compare all of the SDK's reports so far with the checker's blocks."""
+        chain = self._checker.chain
+        for bundle_id, refusal in list(self._refusals.items()):
+            if bundle_id in chain.decisions:
+                self._checker.fail("atomicity", f"bundle {bundle_id} was executed, although {refusal}")
+        for bundle_id, outcome in list(self._outcomes.items()):
+            if outcome.height <= chain.height and chain.decisions.get(bundle_id) != outcome:
+                self._checker.fail("agreement", f"the SDK reported {outcome} for bundle {bundle_id}, unlike the blocks")
