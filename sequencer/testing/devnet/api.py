@@ -704,7 +704,9 @@ class Devnet:
 
         if any(node.get("is_user_node") for node in self.ready["validators"]):
             raise DevnetError("a devnet cannot upgrade a user's program; start it without --node", "usage")
-        self._upgrade = schedule_upgrade(Path(self.ready["genesis"]), self._list_homes(), parameters)
+        self._upgrade = schedule_upgrade(
+            Path(self.ready["genesis"]), self._list_homes(), parameters, is_virtual=self.seed is not None
+        )
         self._upgraded.clear()
 
     def list_upgrading_nodes(self) -> list[str]:

@@ -37,6 +37,8 @@ from sequencer.testing.devnet.errors import DevnetError
 
 NOTICE_MS = 5_000
 """The least time between writing a plan and the halt, in which every running node must read the plan."""
+VIRTUAL_NOTICE_MS = 2_000
+"""The same in virtual time, where a busy machine cannot delay a node's next look at its plan."""
 STAGES = ("last_epoch", "halt", "export", "switch")
 """A node enters the last epoch, stores the proof of its end, exports its state, and replaces its genesis."""
 
@@ -68,7 +70,9 @@ class ScheduledUpgrade:
                 raise DevnetError(f"stage: {stage!r} is unknown; choose from {', '.join(STAGES)}", "usage")
 
 
-def schedule_upgrade(genesis_file: Path, homes: Sequence[Path], parameters: Sequence[str]) -> ScheduledUpgrade:
+def schedule_upgrade(
+    genesis_file: Path, homes: Sequence[Path], parameters: Sequence[str], *, is_virtual: bool = False
+) -> ScheduledUpgrade:
     """Write a plan with these `NAME=VALUE` entries to each validator's home. It names the earliest safe epoch.
 
     Raises:
@@ -79,7 +83,8 @@ def schedule_upgrade(genesis_file: Path, homes: Sequence[Path], parameters: Sequ
     for home in homes:
         if read_genesis(home / GENESIS_FILE).hash != genesis.hash:
             raise DevnetError(f"the previous upgrade is incomplete on {home.name}; heal and wait for it", "usage")
-    last_epoch = _find_current_epoch(genesis, homes) + math.ceil(NOTICE_MS / genesis.parameters.epoch_ms)
+    notice_ms = VIRTUAL_NOTICE_MS if is_virtual else NOTICE_MS
+    last_epoch = _find_current_epoch(genesis, homes) + math.ceil(notice_ms / genesis.parameters.epoch_ms)
     names = [entry.partition("=")[0] for entry in parameters]
     try:
         changed = override_parameters(genesis.parameters, parameters)
