@@ -14,7 +14,8 @@ def is_suspended(devnet: Devnet) -> bool:
 
 
 def main() -> None:
-    with Devnet(rollups=ROLLUPS, byzantine={"gamma-1": "false-attestations"}) as devnet, Checker(devnet) as checker:
+    devnet = Devnet(validators=1, rollups=ROLLUPS, byzantine={"gamma-1": "false-attestations"})
+    with devnet, Checker(devnet) as checker:
         print("Committing with one Byzantine executor.")
         checker.wait_for_commits()
         assert devnet.get_metrics("gamma-1")['sequencer_events_total{event="gossip_verdicts_published"}'] > 0

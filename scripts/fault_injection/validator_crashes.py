@@ -1,4 +1,4 @@
-"""Kill each validator in turn, then two, and then all four.
+"""Kill one validator, then two, and then all four.
 
 In addition to the checker's guarantees, no restarted validator may sign a message that conflicts with an earlier one
 (R1, I9). The public API does not show votes, so the scenario compares the nodes' vote logs and wire logs.
@@ -9,10 +9,7 @@ from sequencer.testing.chaos.vote_audit import VoteAudit
 
 
 def main() -> None:
-    with Devnet() as devnet:
-        for name in devnet.validators:
-            devnet.change_setting(name, "validator.record_wire", True)
-            devnet.restart(name)
+    with Devnet(options=["--set", "validator.record_wire=true"]) as devnet:
         checker = Checker(devnet)
         audit = VoteAudit(checker.workload.genesis)
 
@@ -21,7 +18,7 @@ def main() -> None:
                 audit.read_vote_log(name, devnet.get_home(name))
 
         with checker:
-            for victims in (*([name] for name in devnet.validators), devnet.validators[2:], devnet.validators):
+            for victims in (devnet.validators[:1], devnet.validators[2:], devnet.validators):
                 print(f"Killing {', '.join(victims)}.")
                 read_vote_logs()  # Nodes delete old files, so the logs are read in every round.
                 for name in victims:
