@@ -32,9 +32,9 @@ def run_node(directory: Path, *arguments: str | Path, **environment: str) -> str
 
 
 def compile_package(parent: Path) -> Path:
-    """Return a compiled copy of the package, its tests and its examples."""
+    """Return a compiled copy of the package, its tests and its examples. Types are not checked, which is slow."""
     directory = parent / "package"
     shutil.copytree(SOURCE, directory, ignore=shutil.ignore_patterns("dist", "node_modules"))
     (directory / "node_modules").symlink_to(NODE_MODULES)
-    run_node(directory, TSC, "-p", "test")
+    run_node(directory, TSC, "-p", "test", "--noCheck", "--declaration", "false")
     return directory

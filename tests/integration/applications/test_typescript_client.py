@@ -48,6 +48,10 @@ def test_library_type_checks_with_only_the_apis_of_a_browser(package: Path) -> N
     run_node(package, TSC, "--noEmit")
 
 
+def test_tests_and_examples_type_check(package: Path) -> None:
+    run_node(package, TSC, "--noEmit", "-p", "test")
+
+
 def test_package_pins_the_versions_that_are_tested() -> None:
     manifest = json.loads((SOURCE / "package.json").read_text())
     installed = json.loads((ROOT / "package.json").read_text())["devDependencies"]

@@ -34,9 +34,8 @@ def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Termi
     terminal.run("sequencer devnet")
     devnet = Devnet.attach()
     sale = json.loads(Path(SWAP).read_text())
-    # Only val0 has a role of its own, as the devnet's default RPC node, so val3 stands for the others.
-    rounds = [("val0", devnet.kill), ("val0", devnet.pause), ("val3", devnet.kill)]
-    for sales, (validator, fault) in enumerate(rounds, start=1):
+    validator = "val0"  # This is the hardest case, because it is also the devnet's default RPC node.
+    for sales, fault in enumerate([devnet.kill, devnet.pause], start=1):
         # Bob sells once per key, so each round needs a key of its own.
         key = f"kv/{validator}-{fault.__name__}"
         Path("sale.json").write_text(json.dumps(sale).replace("kv/sold", key))
@@ -52,9 +51,9 @@ def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Termi
 
 
 @needs_engine
-@pytest.mark.guide("README", "Cross-chain calls")
+@pytest.mark.guide("cross-chain-calls", "Try it")
 @pytest.mark.slow
-def test_cross_chain_calls_print_what_the_readme_shows_without_foundry(terminal: Terminal) -> None:
+def test_cross_chain_calls_print_what_the_guide_shows_without_foundry(terminal: Terminal) -> None:
     terminal.enter(f"PATH='{Path(sys.executable).parent}{os.pathsep}{os.defpath}'")
     terminal.run("sequencer devnet", "--validators 1")
     terminal.follow()

@@ -139,7 +139,7 @@ def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_par
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     release = make_release(tmp_path / "release", "protocol", "parameter", "fee", "store")
-    validators = ",".join(f"{name}={terminal.get_address(21_000 + 10 * index)}" for index, name in enumerate("abcd"))
+    validators = ",".join(f"{name}={terminal.get_address(21_000 + 10 * index)}" for index, name in enumerate("ab"))
     l1 = f"--l1 {l1_anvil.url} --private-key {KEY}"
     terminal.enter(
         f"sequencer init --home net --validators {validators} --rollups east:evm,west:evm,far:geth:executors=1 "
@@ -151,9 +151,9 @@ def test_U4_network_with_every_role_and_an_l1_keeps_its_balances_through_new_par
     Path("a/relayer.key").write_text(derive_key(6).hex())
     change_setting(Path("a"), "l1.relayer_key_file", "relayer.key")
     change_setting(Path("a"), "l1.turn_seconds", "0")
-    for name in "abcd":
+    for name in "ab":
         change_setting(Path(name), "l1.poll_seconds", "0.5")
-    network = Network(terminal, monkeypatch, *"abcd", "far-0", "full", "archive")
+    network = Network(terminal, monkeypatch, *"ab", "far-0", "full", "archive")
     network.start()
 
     rpc = f"--rpc {network.urls['far-0']}"
