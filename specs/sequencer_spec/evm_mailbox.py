@@ -69,6 +69,16 @@ def list_events(logs: Iterable[Log]) -> Iterator[MailboxEvent]:
             yield MailboxEvent(key, payload=None)
 
 
+def list_sent(logs: Iterable[Log]) -> list[MailboxEvent]:
+    """Return the key and the payload of each mailbox message that the logs send (A35)."""
+    return [event for event in list_events(logs) if event.payload is not None]
+
+
+def list_taken(logs: Iterable[Log]) -> list[bytes]:
+    """Return the key of each mailbox message that the logs take (A35)."""
+    return [event.key for event in list_events(logs) if event.payload is None]
+
+
 def find_mailbox_failure(legs: Iterable[Iterable[Log]], is_complete: bool) -> MailboxFailure | None:
     """Return the code and the leg of a bundle's first misuse of the mailbox, given the logs of its legs so far (A35).
 

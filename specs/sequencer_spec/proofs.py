@@ -500,10 +500,11 @@ class DataProof:
                 continue
             bundle_id = bundle.compute_id(network_id)
             for index, leg in enumerate(bundle.legs):
-                if isinstance(leg, Leg):
-                    receipts.append(encode((bundle_id, index, Status.COMMIT, ())))
-                    if leg.entries:
-                        published.append(PublishedLeg(bundle_id, index, leg))
+                if not isinstance(leg, Leg):
+                    continue
+                receipts.append(encode((bundle_id, index, Status.COMMIT, ())))
+                if leg.entries:
+                    published.append(PublishedLeg(bundle_id, index, leg))
 
         require(compute_root(receipts) == self.entry.receipt_root, "the receipts do not have the entry's root")
         return published

@@ -60,7 +60,7 @@ def is_missing(state: ChainState, verdict: BundleVerdict) -> bool:
 def is_final(state: ChainState, verdict: BundleVerdict) -> bool:
     """Return whether a listed verdict is final, which means that it has the final assumption of its bundle (A14)."""
     entry = find_undecided(state, verdict.bundle_id)
-    if entry is None or verdict.rollup not in entry.ready:
+    if entry is None or verdict.rollup not in entry.assumption_known_since:
         return False
     return verdict.assumption == entry.compute_assumption(verdict.rollup)
 

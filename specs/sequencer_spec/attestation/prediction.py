@@ -120,11 +120,11 @@ class _Predictions:
     def _predict_assumption(self, entry: LogEntry, rollup: RollupId, outputs: Mapping[int, Outputs] | None) -> Digest:
         """Return the predicted assumption, or `UNKNOWN_ASSUMPTION`. Without `outputs`, it has no inputs (A14)."""
         links = []
-        for parent in entry.parents[rollup]:
-            if parent.is_resolved(rollup):
-                links.append((parent.item_id, parent.status, parent.compute_own_assumption(rollup)))
-            elif (parent, rollup) in self._links:
-                links.append(self._links[parent, rollup])
+        for ancestor in entry.direct_ancestors[rollup]:
+            if ancestor.is_resolved(rollup):
+                links.append((ancestor.item_id, ancestor.status, ancestor.compute_own_assumption(rollup)))
+            elif (ancestor, rollup) in self._links:
+                links.append(self._links[ancestor, rollup])
             else:
                 return UNKNOWN_ASSUMPTION
 

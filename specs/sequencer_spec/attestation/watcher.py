@@ -20,6 +20,8 @@ from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Height, RollupId
 from sequencer_spec.types.uploads import MAX_UPLOAD_BYTES, AccountAssertion, Announcement, Challenge, UploadContent
 
 RESEND_HEIGHTS = 8
+MAX_LAG_TO_WAIT = 8
+"""A watcher that lags by more blocks than this does not wait for its announcement (W13)."""
 ANNOUNCEMENT_MARGIN_MS = 20_000
 MIN_REMAINING_MS = 300_000
 RESERVED_CHALLENGES = 2
@@ -106,7 +108,7 @@ class Watcher:
         if not self.parts or height + lag < self._due_height:
             return []
         self._due_height = height + lag + RESEND_HEIGHTS
-        return self.parts if lag > RESEND_HEIGHTS else self.parts[:1]
+        return self.parts if lag > MAX_LAG_TO_WAIT else self.parts[:1]
 
     def _start_challenge(self, state: ChainState, challenge: Challenge) -> list[UploadContent]:
         """Return a challenge after any announcement, or nothing while a watcher that has lost fees can wait (W13)."""

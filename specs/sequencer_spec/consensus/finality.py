@@ -1,4 +1,4 @@
-"""The commit rule: which blocks are final, given the finalizations and headers that a node holds (C4, E4, R2).
+"""Which blocks are final, given the finalizations and headers that a node holds (C4, E4, R2).
 
 Numbers take the place of digests, so that the rule can be tested up to the bounds of its tables ("Bounds").
 """

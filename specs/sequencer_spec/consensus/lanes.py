@@ -212,9 +212,14 @@ class Lanes:
 
     def get_used_bytes(self, index: int) -> int:
         """Return how much of a lane's share its undelivered pushed batches fill (L2, L3)."""
-        delivered = self.host.disk.blocks[-1].header.cut[index].position if self.host.disk.blocks else 0
-        headers = self.lanes[index].pushed.values()
-        return sum(header.payload_bytes + BATCH_OVERHEAD_BYTES for header in headers if header.position > delivered)
+        blocks = self.host.disk.blocks
+        delivered_position = blocks[-1].header.cut[index].position if blocks else 0
+
+        used_bytes = 0
+        for header in self.lanes[index].pushed.values():
+            if header.position > delivered_position:
+                used_bytes += header.payload_bytes + BATCH_OVERHEAD_BYTES
+        return used_bytes
 
     def follow_parents(self, index: int, tip: Tip, above: int) -> HeldBatches:
         """Return the held batches from `tip` down to position `above` + 1, and the first one that is missing (O2)."""

@@ -96,6 +96,15 @@ DRAWS = [
     _log("execution_prices", "congestion", "A3 A17 A25 A28 A54", _LOAD, Feature.EPOCHS, weight=2, is_default=True),
     _log("execution_staking", "staking", "E1 K1 K2 K3 K4 K5", Feature.STAKING, Feature.INBOX, weight=3),
     _log(
+        handler="execution_staking",
+        name="repeated operations",
+        rules="K1 K2 K3 K4 K5",
+        features=Feature.STAKING | Feature.REPETITION,
+        optional=Feature.NONE,
+        weight=3,
+        is_default=True,
+    ),
+    _log(
         handler="execution_directory",
         name="registration",
         rules="A50 A51 A52 A53",

@@ -23,8 +23,6 @@ plain dicts and linear scans where a node needs journals and indexes. `layout` h
 atomicity.md defines the terms. The code adds these:
 
 - A *log entry*, usually named `entry`, is what a node tracks about one item. It is not an entry of a state or a leg.
-- An item's *parents* on a rollup are its direct ancestors there.
-- A bundle is *ready* on an external rollup once its final assumption there is known (A9).
 - *Foreign* outputs are those of a bundle's legs on other rollups (A15).
 - A *draft* is a copy of the system state on which a system item runs, and which an abort discards (A27).
 - A *run* is the result of running legs or a step, together with the writes that the caller may then apply.

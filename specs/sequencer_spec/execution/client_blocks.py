@@ -90,7 +90,8 @@ def end_height(rollup: State, position: BlockPosition, settings: Rollup) -> None
         return
 
     is_geth_rollup = settings.chain_id != 0
-    time = position.time_ms // MS_PER_SECOND if is_geth_rollup else position.time_ms
+    ms_per_unit = MS_PER_SECOND if is_geth_rollup else 1
+    time = position.time_ms // ms_per_unit
     cursor = _seal_if_due(rollup, cursor, time, position.height)
     cursor = _take_waiting_items(rollup, cursor, time, gas_limit=2 * settings.gas_per_second)
     rollup["client/cursor"] = encode(cursor)

@@ -141,7 +141,9 @@ def time_out(state: ChainState, entry: LogEntry) -> None:
 
 def has_used_grace_period(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
     """Return whether the rollup's executors have known the final assumption long enough to be suspended (A13)."""
-    return rollup in entry.ready and entry.ready[rollup] + state.amended_genesis.min_decide_within <= state.tick
+    known_tick = entry.assumption_known_since.get(rollup)
+    grace_period = state.amended_genesis.min_decide_within
+    return known_tick is not None and known_tick + grace_period <= state.tick
 
 
 def compute_writes(state: ChainState, entry: LogEntry) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from sequencer_spec.execution.entry import LogEntry, find_parents
+from sequencer_spec.execution.entry import LogEntry, find_direct_ancestors
 from sequencer_spec.execution.state import ChainState
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.primitives import Digest
@@ -13,12 +13,12 @@ MAX_LOOK_BACK_HEIGHTS = 8_192
 LOOK_BACK_OUTCOMES = 65_536
 
 
-def link_parents(state: ChainState, entry: LogEntry) -> None:
+def link_ancestors(state: ChainState, entry: LogEntry) -> None:
     """Find the item's direct ancestors. On a secured rollup it counts as writing every key (A9, W2)."""
     for rollup in entry.rollups:
         if rollup in state.secured:
             entry.access[rollup] = None
-        entry.parents[rollup] = find_parents(state.entries, rollup, entry.access[rollup])
+        entry.direct_ancestors[rollup] = find_direct_ancestors(state.entries, rollup, entry.access[rollup])
 
 
 def link_deps(state: ChainState, entry: LogEntry, bundle: Bundle) -> None:

@@ -1,7 +1,7 @@
 """Track an admitted item and its dependencies (A7, A9).
 
-An item's parents on a rollup are its direct ancestors: earlier unresolved items with conflicting keys. The item is
-resolved on that rollup once it and all its ancestors there are decided. An assumption is a digest of the parents'
+An item's ancestors on a rollup are the earlier unresolved items with conflicting keys. The item is resolved on that
+rollup once it and all its ancestors there are decided. An assumption is a digest of the direct ancestors'
 outcomes and the item's inputs, which identifies the state on which a verdict was computed.
 
 A verdict is one rollup's YES or NO on a bundle. Inputs are the values that the bundle's legs on that rollup read from
@@ -57,7 +57,7 @@ class LogEntry:
     """What is withheld from the payer until the bundle is decided (A17)."""
     state_fee: int = 0
     """The fee for state growth, which is set when the bundle commits (A28)."""
-    parents: dict[RollupId, list[LogEntry]] = field(default_factory=dict)
+    direct_ancestors: dict[RollupId, list[LogEntry]] = field(default_factory=dict)
     """Per rollup: the conflicting items that were unresolved when this one was admitted."""
     pending_deps: list[tuple[Digest, LogEntry]] = field(default_factory=list)
     """Explicit dependencies that were undecided when this item was admitted (A16)."""
@@ -75,8 +75,8 @@ class LogEntry:
     """The known outputs, by leg index (A15)."""
     local_outputs: dict[int, Outputs] = field(default_factory=dict)
     """All outputs of the committed legs on external rollups, which only their executors know."""
-    ready: dict[RollupId, int] = field(default_factory=dict)
-    """Per external rollup: the tick since which its executors have had all inputs for a verdict (A13)."""
+    assumption_known_since: dict[RollupId, int] = field(default_factory=dict)
+    """Per external rollup: the tick since which the final assumption is known (A9, A13)."""
     embedded_writes: dict[RollupId, Writes] = field(default_factory=dict)
     """Writes on the embedded rollups that have given a verdict. They apply only if the item commits (A8)."""
     writes: dict[RollupId, Writes] | None = None
@@ -97,17 +97,17 @@ class LogEntry:
     @property
     def is_fully_resolved(self) -> bool:
         """Whether the item is resolved on all its rollups (A9)."""
-        return all(self.is_resolved(rollup) for rollup in self.parents)
+        return all(self.is_resolved(rollup) for rollup in self.direct_ancestors)
 
     def is_resolved(self, rollup: RollupId) -> bool:
         """Return whether the item and all its ancestors on the rollup are decided (A9)."""
-        if rollup not in self._resolved and not self.is_undecided and self.has_resolved_parents(rollup):
+        if rollup not in self._resolved and not self.is_undecided and self.has_resolved_ancestors(rollup):
             self._resolved.add(rollup)
         return rollup in self._resolved
 
-    def has_resolved_parents(self, rollup: RollupId) -> bool:
+    def has_resolved_ancestors(self, rollup: RollupId) -> bool:
         """Return whether the item's direct ancestors on the rollup are resolved, so that a verdict can count (A9)."""
-        return all(parent.is_resolved(rollup) for parent in self.parents[rollup])
+        return all(ancestor.is_resolved(rollup) for ancestor in self.direct_ancestors[rollup])
 
     def compute_own_assumption(self, rollup: RollupId) -> Digest:
         """Return the assumption in the links to this resolved ancestor, which has no inputs if it aborted (A9)."""
@@ -122,8 +122,9 @@ class LogEntry:
 
     def _compute_assumption(self, rollup: RollupId, inputs: list[tuple[int, str]]) -> Digest:
         """Hash the links to the direct ancestors on a rollup, and the amounts of the inputs (A9)."""
-        parents = self.parents[rollup]
-        links = [(parent.item_id, parent.status, parent.compute_own_assumption(rollup)) for parent in parents]
+        links = []
+        for ancestor in self.direct_ancestors[rollup]:
+            links.append((ancestor.item_id, ancestor.status, ancestor.compute_own_assumption(rollup)))
         return compute_assumption(links, select_outputs(inputs, self.outputs))
 
     @property
@@ -149,7 +150,7 @@ class LogEntry:
     @property
     def is_contended(self) -> bool:
         """Whether the item had an ancestor or an undecided dep at its position (A26)."""
-        return len(self.pending_deps) > 0 or any(self.parents.values())
+        return len(self.pending_deps) > 0 or any(self.direct_ancestors.values())
 
     @property
     def would_wait(self) -> bool:
@@ -164,8 +165,8 @@ class LogEntry:
     def set_deadline(self, external: Collection[RollupId], limit: int) -> None:
         """Set the deadline and horizons of a new pending item. `limit` is its tick plus the blocking limit (A8)."""
         inherited = {}
-        for rollup, parents in self.parents.items():
-            horizon = max((parent.horizons[rollup] for parent in parents), default=0)
+        for rollup, ancestors in self.direct_ancestors.items():
+            horizon = max((ancestor.horizons[rollup] for ancestor in ancestors), default=0)
             inherited[rollup] = horizon if rollup in external else min(horizon, limit)
 
         if self.bundle is not None and self.needs_executors:
@@ -177,7 +178,7 @@ class LogEntry:
         self.horizons = {rollup: max(self.deadline, horizon) for rollup, horizon in inherited.items()}
 
 
-def find_parents(entries: Sequence[LogEntry], rollup: RollupId, access: Access) -> list[LogEntry]:
+def find_direct_ancestors(entries: Sequence[LogEntry], rollup: RollupId, access: Access) -> list[LogEntry]:
     """Return the direct ancestors on a rollup of a new item with this access set (A9).
 
     For each key, these are the last writer and, if the new item writes the key, all later readers. `entries` must be in

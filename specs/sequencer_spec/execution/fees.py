@@ -14,6 +14,7 @@ from sequencer_spec.types.primitives import Address, Height
 NONCE_KEY_BYTES = 108
 DELIVERY_BYTES = 121
 FEE_BALANCE_BYTES = 104
+"""The size of the entry `deposit/<hex address>` (A28)."""
 BYTES_PER_SIGNER = 64
 BYTES_PER_DECODED_ELEMENT = 32
 MAX_SIZE_WITHOUT_EXCESS = 4_096
@@ -33,7 +34,7 @@ class FeeAccounts:
         self.sequences: dict[tuple[Address, int], int] = {}
         self.held = 0
         self.burned = 0
-        self.prices = genesis.parameters
+        self.parameters = genesis.parameters
 
     @property
     def entries(self) -> State:
@@ -47,10 +48,10 @@ class FeeAccounts:
 
     def compute_fee(self, bundle: Bundle) -> int:
         """Return a bundle's fee without step fees and surcharges (A17)."""
-        size_fee = self.prices.fee_per_byte * count_bytes(bundle)
-        work_fee = self.prices.fee_per_work * (count_work(bundle) - 1)
-        prepaid_fee = self.prices.fee_per_state_byte * count_prepaid_bytes(bundle)
-        return self.prices.fee_base + size_fee + work_fee + prepaid_fee
+        size_fee = self.parameters.fee_per_byte * count_bytes(bundle)
+        work_fee = self.parameters.fee_per_work * (count_work(bundle) - 1)
+        prepaid_fee = self.parameters.fee_per_state_byte * count_prepaid_bytes(bundle)
+        return self.parameters.fee_base + size_fee + work_fee + prepaid_fee
 
     def check_admission(
         self, bundle: Bundle, height: Height, time_ms: int, is_decrypted: bool = False

@@ -27,7 +27,7 @@ from sequencer_spec.types.genesis import EVM_VM, Genesis, Rollup, Security
 
 
 def make_genesis_state(genesis: Genesis, environment: Environment) -> ChainState:
-    """Return the state at height 0, or raise `InvalidError` if no node may start from it (A19, A27)."""
+    """Return the state at height 0, or raise `InvalidError` if no node may start from it (A19, A40, K1, U4)."""
     require(genesis.predecessor is None, "a continuation resumes from an export (U4)")
     for rollup in genesis.rollups:
         if rollup.plugin is not None and not rollup.executors:

@@ -10,6 +10,7 @@ from sequencer_spec.types.inbox import CHECKPOINT, DEPOSIT, FREEZE, InboxBody, L
 from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 
 WITHDRAWN_BYTES = 82
+"""The size of the entry `withdrawn/<hex payee>` (A28)."""
 # The fields of the entries, which follow the kind byte (B3).
 DEPOSIT_SENDER = slice(1, 21)
 DEPOSIT_GWEI = slice(57, 65)

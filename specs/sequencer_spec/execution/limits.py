@@ -49,7 +49,7 @@ def hits_limit(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
         "items" in reached
         or hits_partner_share(state, entry, rollup, backlog)
         or ("work" in reached and count_work(entry.bundle) > WORK_PER_ITEM)
-        or ("dependency_edges" in reached and len(entry.parents[rollup]) > 0)
+        or ("dependency_edges" in reached and len(entry.direct_ancestors[rollup]) > 0)
         or ("excess_bytes" in reached and count_excess_bytes(entry.bundle) > 0)
     )
 
@@ -61,7 +61,7 @@ def list_reached_limits(backlog: Sequence[LogEntry], rollup: RollupId, max_items
         reached.append("items")
     if sum(count_work(entry.bundle) for entry in backlog) >= WORK_PER_ITEM * max_items:
         reached.append("work")
-    if sum(len(entry.parents[rollup]) for entry in backlog) >= EDGES_PER_ITEM * max_items:
+    if sum(len(entry.direct_ancestors[rollup]) for entry in backlog) >= EDGES_PER_ITEM * max_items:
         reached.append("dependency_edges")
     if sum(count_excess_bytes(entry.bundle) for entry in backlog) >= EXCESS_BYTES_PER_ITEM * max_items:
         reached.append("excess_bytes")

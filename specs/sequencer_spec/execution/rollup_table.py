@@ -27,13 +27,10 @@ class RollupTable:
     @classmethod
     def from_genesis(cls, genesis: Genesis) -> RollupTable:
         """Return the table of the directory that a genesis lists, still without plug-ins (A50)."""
-        return cls(
-            names={rollup.id: rollup.name for rollup in genesis.rollups},
-            vms={rollup.id: rollup.vm for rollup in genesis.rollups},
-            external=frozenset(rollup.id for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL),
-            has_l1=genesis.l1 is not None,
-            secured=genesis.secured_rollups,
-        )
+        names = {rollup.id: rollup.name for rollup in genesis.rollups}
+        vms = {rollup.id: rollup.vm for rollup in genesis.rollups}
+        external = frozenset(rollup.id for rollup in genesis.rollups if rollup.kind is RollupKind.EXTERNAL)
+        return cls(names, vms, external, has_l1=genesis.l1 is not None, secured=genesis.secured_rollups)
 
     def get_started_vms(self, height: Height) -> dict[RollupId, str]:
         """Return the VM of each rollup that had started at a height, so that its bundles can send there (A53)."""

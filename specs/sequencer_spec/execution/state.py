@@ -279,7 +279,9 @@ class ChainState:
     def get_resolved_height(self, rollup: RollupId) -> Height:
         """Return a rollup's resolved height, up to which all of its items are decided (A11)."""
         waiting = [entry.block.height for entry in self.undecided if rollup in entry.access]
-        return min(waiting) - 1 if waiting else self.height
+        if not waiting:
+            return self.height
+        return min(waiting) - 1
 
     def list_rollups_with_clients(self, rollups: Iterable[RollupId]) -> list[RollupId]:
         """Return those of the rollups that run on an execution client (A38)."""

@@ -58,10 +58,11 @@ def count_sends(bundle: Bundle) -> Counter[tuple[RollupId, RollupId]]:
     sends: Counter[tuple[RollupId, RollupId]] = Counter()
     for leg in bundle.legs:
         for operation in leg.operations:
-            if operation.name == "send" and operation.arguments:
-                destination = operation.arguments[0]
-                if isinstance(destination, int):
+            match operation.name, operation.arguments:
+                case "send", [int(destination), *_]:
                     sends[leg.rollup, destination] += 1
+                case _:
+                    pass
     return sends
 
 

@@ -18,7 +18,7 @@ def resume(state: ChainState, genesis: Genesis) -> None:
     state.epochs.resume(genesis)
     state.staking.amended_genesis = state.amended_genesis
     state.quotas.limits = state.amended_genesis.state_quotas
-    state.accounts.prices = genesis.parameters
+    state.accounts.parameters = genesis.parameters
     state.uploads.deposit = genesis.parameters.upload_deposit
 
     for rollup, evm in state.evms.items():

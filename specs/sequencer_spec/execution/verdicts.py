@@ -17,7 +17,7 @@ from sequencer_spec.types.primitives import RollupId
 
 def collect_verdicts(state: ChainState, entry: LogEntry) -> None:
     """Collect verdicts up to a fixed point, since one rollup's outputs can be another's inputs (A8, A15)."""
-    rollups = [rollup for rollup in entry.rollups if entry.has_resolved_parents(rollup)]
+    rollups = [rollup for rollup in entry.rollups if entry.has_resolved_ancestors(rollup)]
     is_plain_or_escape = entry.rollups[0] in state.rollups.external and not entry.needs_executors
     if entry.bundle is None or is_plain_or_escape:
         # A delivery, a plain wrapper and an escape wait only for their ancestors (A19, A36, W3).
@@ -53,7 +53,7 @@ def collect_external_verdict(state: ChainState, entry: LogEntry, bundle: Bundle,
     if any(leg not in entry.outputs for leg, _ in get_inputs(bundle, rollup)):
         return
 
-    entry.ready.setdefault(rollup, state.tick)
+    entry.assumption_known_since.setdefault(rollup, state.tick)
     certified = entry.stored_verdicts.get((rollup, entry.compute_assumption(rollup)))
     if certified is None:
         return

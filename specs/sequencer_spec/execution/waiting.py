@@ -25,6 +25,7 @@ from sequencer_spec.types.primitives import RollupId
 
 FREE_TICKS = 3
 FREE_HEIGHTS = 9
+FREE_HEIGHTS_WITH_CLIENT = 18
 MAX_BLOCKING_PERIODS = 3
 FREE_KEYS = 8
 KEYS_PER_ROLLUP = 256
@@ -55,10 +56,9 @@ def is_congested(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
 def bound_blocking(state: ChainState, entry: LogEntry) -> None:
     """Lower the deadlines of a new pending item and of the items that block it (A25, A48)."""
     limit = state.tick + state.amended_genesis.blocking_ticks
+    limit_blocking_ancestors(state, entry, limit)
+
     for rollup in entry.rollups:
-        for parent in entry.parents[rollup]:
-            if waits_elsewhere(state, parent, rollup):
-                parent.limit_deadline(limit)
         if is_congested(state, entry, rollup) and waits_elsewhere(state, entry, rollup):
             entry.limit_deadline(limit)
 
@@ -68,16 +68,23 @@ def bound_blocking(state: ChainState, entry: LogEntry) -> None:
 
 def bound_inherited_blocking(state: ChainState) -> None:
     """Apply the blocking limit of a continuation to the items that already block others (U4)."""
+    limit = state.tick + state.amended_genesis.blocking_ticks
     for entry in state.entries:
-        for rollup, parents in entry.parents.items():
-            for parent in parents:
-                if entry.was_pending and waits_elsewhere(state, parent, rollup):
-                    parent.limit_deadline(state.tick + state.amended_genesis.blocking_ticks)
+        if entry.was_pending:
+            limit_blocking_ancestors(state, entry, limit)
+
+
+def limit_blocking_ancestors(state: ChainState, entry: LogEntry, limit: int) -> None:
+    """Lower to at most `limit` the deadline of each direct ancestor of an item that waits elsewhere (A25)."""
+    for rollup, ancestors in entry.direct_ancestors.items():
+        for ancestor in ancestors:
+            if waits_elsewhere(state, ancestor, rollup):
+                ancestor.limit_deadline(limit)
 
 
 def is_prompt(state: ChainState, entry: LogEntry) -> bool:
     """Return whether a bundle that is decided now has waited for no more blocks than the protocol needs (A25)."""
-    free_heights = 2 * FREE_HEIGHTS if state.list_rollups_with_clients(entry.rollups) else FREE_HEIGHTS
+    free_heights = FREE_HEIGHTS_WITH_CLIENT if state.list_rollups_with_clients(entry.rollups) else FREE_HEIGHTS
     return not entry.has_expired and state.height - entry.block.height <= free_heights
 
 
@@ -96,7 +103,7 @@ def recover_from_timeout(state: ChainState, expired: LogEntry) -> None:
     than a grace period away times out at once.
     """
     grace_period = state.amended_genesis.min_decide_within
-    known_ticks = [tick for rollup, tick in expired.ready.items() if rollup not in expired.verdicts]
+    known_ticks = [tick for rollup, tick in expired.assumption_known_since.items() if rollup not in expired.verdicts]
     has_lacked_time = any(0 < state.tick - known_tick < grace_period for known_tick in known_ticks)
 
     for entry in list_waiting_descendants(state, expired):
@@ -111,15 +118,21 @@ def recover_from_timeout(state: ChainState, expired: LogEntry) -> None:
 
 def list_waiting_descendants(state: ChainState, ancestor: LogEntry) -> list[LogEntry]:
     """Return the undecided bundles that need a verdict and queue behind this ancestor on an external rollup (A25)."""
-    queue = set()
+    descendants = set()
     for rollup in ancestor.rollups:
         if rollup in state.rollups.external:
-            descendants = {ancestor}
-            for entry in state.entries:
-                if not descendants.isdisjoint(entry.parents.get(rollup, ())):
-                    descendants.add(entry)
-                    queue.add(entry)
-    return [entry for entry in state.undecided if entry in queue and entry.needs_executors]
+            descendants |= find_descendants(state, ancestor, rollup)
+    return [entry for entry in state.undecided if entry in descendants and entry.needs_executors]
+
+
+def find_descendants(state: ChainState, ancestor: LogEntry, rollup: RollupId) -> set[LogEntry]:
+    """Return the items that have this one as a direct or indirect ancestor on a rollup (A9)."""
+    descendants: set[LogEntry] = set()
+    for entry in state.entries:
+        direct_ancestors = entry.direct_ancestors.get(rollup, [])
+        if ancestor in direct_ancestors or not descendants.isdisjoint(direct_ancestors):
+            descendants.add(entry)
+    return descendants
 
 
 def renew(state: ChainState, entry: LogEntry) -> None:
@@ -150,7 +163,7 @@ def list_paid_ticks(state: ChainState, entry: LogEntry) -> dict[RollupId, int]:
         if is_prompt(state, entry) or ticks_pending <= FREE_TICKS:
             ticks = 0
         elif rollup in state.rollups.external and not get_inputs(entry.bundle, rollup):
-            known_tick = entry.ready.get(rollup, state.tick)
+            known_tick = entry.assumption_known_since.get(rollup, state.tick)
             free_ticks = FREE_TICKS if known_tick == entry.tick else state.amended_genesis.min_decide_within
             has_failed_in_chain = entry.is_reversed and any(entry.verdicts.values())
             min_ticks = 1 if has_failed_in_chain else 0
@@ -172,7 +185,11 @@ def compute_key_fee(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId,
     """Return the fee for holding a bundle's keys, given the paid ticks on each rollup (A25)."""
     assert entry.bundle is not None
     uses = list_key_uses(state, entry, ticks)
-    lowest = state.parameters.fee_base * uses[0].amount if uses else 0
+    if not uses:
+        return 0
+
+    key_ticks = uses[0].amount  # All uses have the same amount.
+    lowest = state.parameters.fee_base * key_ticks
     return lowest + compute_surcharge(state, entry.bundle, uses)
 
 
@@ -191,7 +208,7 @@ def list_key_uses(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, i
         else:
             embedded_keys += keys
             embedded_ticks = paid_ticks  # They are the same on all embedded rollups.
-            if not entry.has_resolved_parents(rollup):
+            if not entry.has_resolved_ancestors(rollup):
                 has_unresolved_ancestor = True
 
     # The first embedded keys are free for a bundle that only queues.
@@ -208,11 +225,14 @@ def list_key_uses(state: ChainState, entry: LogEntry, ticks: Mapping[RollupId, i
 def count_held_keys(state: ChainState, entry: LogEntry) -> None:
     """Count the time for which a bundle pays a key fee, on the rollups where it has blocked an item (A54)."""
     for rollup, ticks in list_paid_ticks(state, entry).items():
-        is_blocking = any(other.was_pending and entry in other.parents.get(rollup, ()) for other in state.entries)
-        if is_blocking:
-            count_duration(
-                state, namespace=rollup, resource="keys", count=1, duration_ms=ticks * state.parameters.idle_ms
-            )
+        if has_pending_descendant(state, entry, rollup):
+            duration_ms = ticks * state.parameters.idle_ms
+            count_duration(state, namespace=rollup, resource="keys", count=1, duration_ms=duration_ms)
+
+
+def has_pending_descendant(state: ChainState, entry: LogEntry, rollup: RollupId) -> bool:
+    """Return whether an item has become pending with this one as a direct ancestor on the rollup (A54)."""
+    return any(other.was_pending and entry in other.direct_ancestors.get(rollup, ()) for other in state.entries)
 
 
 def count_slots(state: ChainState, entries: Sequence[LogEntry], rollup: RollupId) -> int:
@@ -257,11 +277,15 @@ def find_touched_rollups(state: ChainState) -> set[RollupId]:
 
 def shorten_priced_waits(state: ChainState) -> None:
     """At the start of a block, bound the waits on the rollups whose slots or keys have a raised price (A54)."""
+    limit = state.tick + state.amended_genesis.blocking_ticks
     for rollup in find_touched_rollups(state):
-        if max(get_price(state, rollup, "slots"), get_price(state, rollup, "keys")) > MIN_PRICE:
-            for entry in state.entries:
-                if entry.bundle is not None and rollup in entry.access and waits_elsewhere(state, entry, rollup):
-                    entry.limit_deadline(state.tick + state.amended_genesis.blocking_ticks)
+        highest_price = max(get_price(state, rollup, "slots"), get_price(state, rollup, "keys"))
+        if highest_price <= MIN_PRICE:
+            continue
+
+        for entry in state.entries:
+            if entry.bundle is not None and rollup in entry.access and waits_elsewhere(state, entry, rollup):
+                entry.limit_deadline(limit)
 
 
 def count_occupied_slots(state: ChainState) -> None:
@@ -269,7 +293,7 @@ def count_occupied_slots(state: ChainState) -> None:
     capacity = state.parameters.max_pending_items_per_rollup
     for rollup in find_touched_rollups(state):
         backlog = [entry for entry in state.entries if rollup in entry.access and not entry.is_resolved(rollup)]
-        edges = sum(len(entry.parents[rollup]) for entry in backlog)
+        edges = sum(len(entry.direct_ancestors[rollup]) for entry in backlog)
         slots = max(count_slots(state, backlog, rollup), edges // EDGES_PER_ITEM)
         if 4 * slots >= capacity:
             count_duration(

@@ -395,7 +395,7 @@ def install(node: Node) -> None:
     """
     node.deferred = 0
     sync = node.state_sync
-    manifest = node.state_sync.chosen
+    manifest = sync.chosen
     assert manifest is not None
     end_round(node)
     if manifest.header.height <= node.head.height or node.has_alarm:

@@ -65,7 +65,9 @@ def compute_l1_checkpoint_digest(
         ("bytes32", bridge.inbox_hash),
         ("bytes32", compute_l1_committee_hash(next_validators)),
     ]
-    return keccak(eth_abi.abi.encode([kind for kind, _ in fields], [value for _, value in fields]))
+    kinds = [kind for kind, _ in fields]
+    values = [value for _, value in fields]
+    return keccak(eth_abi.abi.encode(kinds, values))
 
 
 def sign_l1_digest(private_key: bytes, digest: Digest) -> L1Signature:

@@ -20,7 +20,7 @@ Checkpoint: TypeAlias = Annotated[bytes, Range(320, 320)]
 
 
 def compute_peer_id(public_key: PublicKey) -> str:
-    """Return the libp2p peer id of a host key that a validator registers (K2)."""
+    """Return the libp2p peer id of a host key that a validator registers (K2, and p2p.md, "Hosts")."""
     number = int.from_bytes(PEER_ID_PREFIX + public_key)
     digits = ""
     while number > 0:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 
 import pytest
@@ -49,3 +50,22 @@ def test_rule_ids_are_unique() -> None:
 
 def test_rules_cited_in_code_are_exactly_those_specified() -> None:
     assert find_cited_rules("sequencer", "p2p", "scripts", "tests") == set(RULES)
+
+
+def test_every_function_of_the_executable_specification_cites_a_rule_a_section_or_a_standard() -> None:
+    prose = "".join(path.read_text() for path in ROOT.glob("specs/*.md"))
+    titles = re.findall(r"^#+ (.+)", prose, re.MULTILINE) + re.findall(r"\*\*(.+?)\.?\*\*", prose)
+    citable = {*(section.id for section in read_sections()), *titles}
+
+    uncited = set()
+    for path in get_sources("specs/sequencer_spec"):
+        if path.relative_to(ROOT / "specs/sequencer_spec").parts[0] in ("generators", "draws"):
+            continue
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.FunctionDef):
+                docstring = " ".join((ast.get_docstring(node) or "").split())
+                citations = re.findall(r"(?:\(|, )([A-Z]\d+b?)\b", docstring) + re.findall(r'"(.+?)"', docstring)
+                if citable.isdisjoint(citations) and not re.search(r"(EIP-|RFC )\d", docstring):
+                    uncited.add(node.name)
+
+    assert uncited == {"require", "pack_u64", "divide_rounding_up"}  # These only define notation.

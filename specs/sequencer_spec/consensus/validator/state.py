@@ -196,5 +196,9 @@ class ValidatorState:
         window = []
         for height in heights:
             window.extend(self.executed_items[height])
-        lanes = range(self.committee.size)
-        return [1 if spam.is_throttled(lane, window) else self.parameters.max_lane_advance for lane in lanes]
+
+        limits = []
+        for lane in range(self.committee.size):
+            is_throttled = spam.is_throttled(lane, window)
+            limits.append(1 if is_throttled else self.parameters.max_lane_advance)
+        return limits

@@ -70,7 +70,7 @@ def _add_list(log: Log, verdicts: list[BundleVerdict]) -> None:
 def add_verdicts(log: Log) -> None:
     """Certify most of the verdicts whose premises are final, in any order and with some that are already stored."""
     for rollup in log.rng.shuffled(sorted(log.state.rollups.external)):
-        ready = [entry for entry in log.state.undecided if rollup in entry.ready]
+        ready = [entry for entry in log.state.undecided if rollup in entry.assumption_known_since]
         chosen = [entry for entry in ready if log.rng.chance(0.1 if rollup in entry.verdicts else 0.8)]
         verdicts = [_draw_verdict(log, entry, rollup, entry.compute_assumption(rollup)) for entry in chosen]
         _add_list(log, log.rng.shuffled(verdicts))
@@ -134,9 +134,9 @@ def _assume(entry: LogEntry, rollup: RollupId, aborted: Collection[LogEntry], kn
         return entry.compute_own_assumption(rollup)
     if entry not in known:
         links = []
-        for parent in entry.parents[rollup]:
-            status = Status.ABORT if parent in aborted or parent.status is Status.ABORT else Status.COMMIT
-            links.append((parent.item_id, status, _assume(parent, rollup, aborted, known)))
+        for ancestor in entry.direct_ancestors[rollup]:
+            status = Status.ABORT if ancestor in aborted or ancestor.status is Status.ABORT else Status.COMMIT
+            links.append((ancestor.item_id, status, _assume(ancestor, rollup, aborted, known)))
         inputs = get_inputs(entry.bundle, rollup) if entry.bundle and entry not in aborted else []
         known[entry] = compute_assumption(links, select_outputs(inputs, entry.outputs))
     return known[entry]

@@ -49,6 +49,8 @@ class Log:
         """The items that have been drawn but are not yet in the block, each with a comment."""
         self.uploads: list[tuple[Address, bytes, int]] = []
         """The account, the content and the number of sent bytes of each unfinished upload."""
+        self.system_operations: list[tuple[Address, Operation]] = []
+        """The payer and the operation of each call of `add_system_item`."""
         self.silent_rollups: set[RollupId] = set()
         """The external rollups whose executors currently certify no verdicts."""
         self.overdrafts: set[Digest] = set()
@@ -130,6 +132,7 @@ class Log:
 
     def add_system_item(self, payer: Address, operation: Operation, entries: Sequence[bytes] = ()) -> None:
         """Add a bundle with one system operation, which occasionally has an argument too few or too many."""
+        self.system_operations.append((payer, operation))
         if self.errs():
             arguments = self.rng.choice((operation.arguments[:-1], (*operation.arguments, 1)))
             operation = replace(operation, arguments=arguments)

@@ -70,6 +70,8 @@ class Feature(enum.Flag):
     """A bundle sets a key of its own on each of its rollups, which makes a partial commit visible."""
     HONEST_EXECUTORS = enum.auto()
     """Executors certify only what `VerdictOracle` computes, which covers the attested rollups with built-in VMs."""
+    REPETITION = enum.auto()
+    """Accounts repeat their earlier system operations, which then meet the state that those have left."""
 
 
 PARAMETER_RANGES = {

@@ -54,7 +54,7 @@ class VerdictOracle:
         outputs, rejections, post_states = self._run(entry, bundle)
         status = self._predict_status(entry, bundle, rejections, post_states)
         for rollup in bundle.rollups:
-            links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
+            links = [self._get_link(ancestor, rollup) for ancestor in entry.direct_ancestors[rollup]]
             inputs = get_inputs(bundle, rollup)
             is_known = all(leg in outputs for leg, _ in inputs)
             if rollup in self._chain.rollups.external and entry.is_undecided and is_known:
@@ -104,12 +104,12 @@ class VerdictOracle:
     def _record(self, entry: LogEntry, status: Status, outputs: dict[int, Outputs]) -> None:
         self._statuses[entry.item_id] = status
         for rollup in entry.rollups:
-            links = [self._get_link(parent, rollup) for parent in entry.parents[rollup]]
+            links = [self._get_link(ancestor, rollup) for ancestor in entry.direct_ancestors[rollup]]
             known = entry.outputs if entry.outputs and not entry.is_undecided else outputs
             wanted = get_inputs(entry.bundle, rollup) if entry.bundle and status is Status.COMMIT else []
             assumption = compute_assumption(links, select_outputs(wanted, known))
             self._links[entry.item_id, rollup] = (entry.item_id, status, assumption)
 
-    def _get_link(self, parent: LogEntry, rollup: RollupId) -> tuple[Digest, Status, Digest]:
-        found = self._links.get((parent.item_id, rollup))
-        return found or (parent.item_id, parent.status, parent.compute_own_assumption(rollup))
+    def _get_link(self, ancestor: LogEntry, rollup: RollupId) -> tuple[Digest, Status, Digest]:
+        found = self._links.get((ancestor.item_id, rollup))
+        return found or (ancestor.item_id, ancestor.status, ancestor.compute_own_assumption(rollup))

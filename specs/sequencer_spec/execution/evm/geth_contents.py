@@ -8,7 +8,7 @@ import eth_abi.abi
 from eth_hash.auto import keccak
 
 from sequencer_spec.ethereum import Transaction, sign_transaction
-from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log, list_events
+from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Log, list_sent, list_taken
 from sequencer_spec.execution.evm.vault import VAULT_ADDRESS, get_requested_advance
 from sequencer_spec.execution.layout import SELECTOR_BYTES, WORD_BYTES
 from sequencer_spec.types.genesis import Rollup
@@ -107,10 +107,8 @@ def _list_transactions(block: OpenBlock, legs: Sequence[WrappedTransaction]) -> 
                 yield leg.position, replace(courier, gas=PERMIT_GAS, data=data)
 
             advance = get_requested_advance(leg.transaction)
-            if deliveries and advance > 0:
-                vault = block.senders[VAULT_ADDRESS]
-                if vault.has_code and vault.balance >= advance:
-                    yield leg.position, replace(courier, gas=ADVANCE_GAS, to=leg.transaction.sender, value=advance)
+            if deliveries and advance > 0 and _can_vault_pay(block, advance):
+                yield leg.position, replace(courier, gas=ADVANCE_GAS, to=leg.transaction.sender, value=advance)
 
             yield leg.position, leg.transaction
             deliveries = []
@@ -119,6 +117,12 @@ def _list_transactions(block: OpenBlock, legs: Sequence[WrappedTransaction]) -> 
             if message.chain_id == block.rollup.chain_id:
                 data = DELIVER_SELECTOR + eth_abi.abi.encode(["bytes32", "bytes"], [key, message.payload])
                 deliveries.append(replace(courier, gas=compute_delivery_gas(message), data=data))
+
+
+def _can_vault_pay(block: OpenBlock, advance: int) -> bool:
+    """Return whether the rollup has a vault that holds the advance which a leg requests (A57)."""
+    vault = block.senders[VAULT_ADDRESS]
+    return vault.has_code and vault.balance >= advance
 
 
 def judge_bundle(
@@ -132,9 +136,8 @@ def judge_bundle(
             code = _check_result(leg, result)
             if code:
                 return f"{code}@legs[{leg.position}]"
-            for key, payload in list_events(result.logs):
-                if payload is None:
-                    untaken.pop(key, None)
+            for key in list_taken(result.logs):
+                untaken.pop(key, None)
 
         for key, message in leg.messages:
             if message.chain_id == rollup.chain_id:
@@ -148,7 +151,7 @@ def judge_bundle(
 def _check_result(leg: WrappedTransaction, result: Simulated) -> FailureReason:
     """Return the code with which a leg has failed in geth's trial, or `NO_FAILURE` (A38)."""
     if result.is_success:
-        sent = [(key, payload) for key, payload in list_events(result.logs) if payload is not None]
+        sent = list_sent(result.logs)
         declared = [(key, message.payload) for key, message in leg.messages]
         return NO_FAILURE if sent == declared else "MESSAGE_MISMATCH"
 

@@ -26,6 +26,7 @@ from sequencer_spec.types.outcome import NO_FAILURE, FailureReason
 
 PRECOMPILES = (*range(0x01, 0x12), 0x100)
 EXISTING_AUTHORITY_REFUND = 12_500
+"""The gas that an authorization refunds if its signer's account exists (EIP-7702)."""
 MAX_REFUND_DIVISOR = 5
 
 
@@ -134,8 +135,9 @@ def apply_authorization(evm: EvmRollup, authorization: Authorization) -> int:
     if authorization.nonce != account.nonce or account.nonce == U64_MAX:
         return 0
 
-    code = DELEGATION_PREFIX + authorization.address if any(authorization.address) else b""
-    if code:
+    code = b""  # The zero address removes a delegation.
+    if any(authorization.address):
+        code = DELEGATION_PREFIX + authorization.address
         evm.state[f"c/{keccak(code).hex()}/0"] = code
 
     set_account(evm, authority, Account(account.nonce + 1, account.balance, keccak(code)))

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from sequencer_spec.ethereum import Transaction
 from sequencer_spec.evm_blocks import Receipt
-from sequencer_spec.evm_mailbox import find_mailbox_failure, list_events
+from sequencer_spec.evm_mailbox import find_mailbox_failure, list_sent, list_taken
 from sequencer_spec.execution.evm.rollup import EMPTY_CODE_HASH, EvmRollup, add_balance, seal_block
 from sequencer_spec.execution.evm.transactions import Execution, can_send, charge_aborted_leg, run_transaction
 from sequencer_spec.execution.evm.vault import VAULT_ADDRESS, get_requested_advance
@@ -120,9 +120,8 @@ def run_wrapper(
             if code:
                 return executions, Failure(leg.rollup, f"{code}@{path}")
 
-            for key, payload in list_events(execution.all_logs):
-                if payload is None:
-                    untaken.pop(key, None)
+            for key in list_taken(execution.all_logs):
+                untaken.pop(key, None)
 
         for key, message in leg.messages:
             if message.chain_id in destinations:
@@ -161,6 +160,6 @@ def check_wrapped_sender(evm: EvmRollup, leg: Transaction) -> FailureReason:
 
 def check_declared_messages(leg: WrappedTransaction, execution: Execution) -> FailureReason:
     """Return `MESSAGE_MISMATCH` unless the leg has sent exactly its declared messages, in order (A36)."""
-    sent = [(key, payload) for key, payload in list_events(execution.all_logs) if payload is not None]
+    sent = list_sent(execution.all_logs)
     declared = [(key, message.payload) for key, message in leg.messages]
     return NO_FAILURE if sent == declared else "MESSAGE_MISMATCH"

@@ -392,11 +392,11 @@ class Scenario:
         self, entry: LogEntry, rollup: RollupId, aborted: Collection[Digest], inputs: Sequence[LegOutput] | None
     ) -> Digest:
         links = []
-        for parent in entry.parents[rollup]:
-            if parent.item_id in aborted or parent.status is Status.ABORT:
-                links.append((parent.item_id, Status.ABORT, self._assume(parent, rollup, aborted, ())))
+        for ancestor in entry.direct_ancestors[rollup]:
+            if ancestor.item_id in aborted or ancestor.status is Status.ABORT:
+                links.append((ancestor.item_id, Status.ABORT, self._assume(ancestor, rollup, aborted, ())))
             else:
-                links.append((parent.item_id, Status.COMMIT, self._assume(parent, rollup, aborted, None)))
+                links.append((ancestor.item_id, Status.COMMIT, self._assume(ancestor, rollup, aborted, None)))
         if inputs is None:
             inputs = select_outputs(get_inputs(entry.bundle, rollup) if entry.bundle else (), entry.outputs)
         return compute_assumption(links, inputs)

@@ -234,7 +234,11 @@ class _Answers:
         if (entry := find_undecided(self._state, from_hex(item_id))) is None:
             return {"deadline": None, "rollups": [], "final": []}
         deadline = entry.deadline + self._state.height - self._state.tick
-        return {"deadline": deadline, "rollups": entry.rollups if entry.bundle else [], "final": sorted(entry.ready)}
+        return {
+            "deadline": deadline,
+            "rollups": entry.rollups if entry.bundle else [],
+            "final": sorted(entry.assumption_known_since),
+        }
 
     def answer_rollup(self, rollup: RollupId) -> Json:
         state = self._state
