@@ -1,4 +1,4 @@
-"""Install a wheel where no compiler can be found, and run the README's cross-chain calls with it.
+"""Install a wheel where no compiler can be found, and run the guide's cross-chain calls with it.
 
     python scripts/check_wheel.py WHEEL
 
@@ -18,18 +18,18 @@ import tempfile
 import time
 from pathlib import Path
 
-README = Path(__file__).resolve().parents[1] / "README.md"
+GUIDE = Path(__file__).resolve().parents[1] / "docs/guides/cross-chain-calls.md"
 TIMEOUT_SECONDS = 300
 PURE_SOURCE_PACKAGES = ("python-baseconv", "varint")
 """The dependencies that have no wheel and need no compiler."""
 
 
 def read_commands() -> tuple[str, list[str]]:
-    """Return the commands that use the EVM engine as a script, and the lines of output that the README shows.
+    """Return the commands that use the EVM engine as a script, and the lines of output that the guide shows.
 
     The script leaves out the devnet, which `run_on_devnet` starts on a free port.
     """
-    section = README.read_text(encoding="utf-8").partition("## Cross-chain calls")[2].partition("\n## ")[0]
+    section = GUIDE.read_text(encoding="utf-8").partition("## Try it")[2].partition("\n## ")[0]
     lines = "".join(re.findall(r"```console\n(.*?)```", section, re.DOTALL)).replace("\\\n", "").splitlines()
     commands = (line.removeprefix("$ ").removeprefix("uv run ") for line in lines if line.startswith("$ "))
     script = "\n".join(command for command in commands if not command.startswith("sequencer devnet"))
@@ -72,7 +72,7 @@ def run_on_devnet(bash: str, script: str, directory: Path, environment: dict[str
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        description="Run the README's cross-chain calls from a wheel, without any compiler."
+        description="Run the guide's cross-chain calls from a wheel, without any compiler."
     )
     parser.add_argument("wheel", type=Path)
     wheel = parser.parse_args().wheel.resolve()
