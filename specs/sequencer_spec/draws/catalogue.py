@@ -101,7 +101,7 @@ DRAWS = [
         rules="K1 K2 K3 K4 K5",
         features=Feature.STAKING | Feature.REPETITION,
         optional=Feature.NONE,
-        weight=3,
+        weight=4,
         is_default=True,
     ),
     _log(
