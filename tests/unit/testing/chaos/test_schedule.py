@@ -96,6 +96,12 @@ def test_every_executor_is_killed_but_only_those_with_geth_lose_it() -> None:
         assert {fault.steps[0].arguments[0] for fault in list_faults(NETWORK) if fault.kind == kind} == nodes
 
 
+def test_executors_pause_before_all_validators_are_killed() -> None:
+    episodes = [episode for episode in draw_schedule(0, 900, NETWORK) if episode.faults[-1].kind == "kill_all"]
+    pauses = {(str(episode.faults[-2]), episode.faults[-2].lead_seconds > 0) for episode in episodes}
+    assert pauses == {("pause('g-0'); pause('g-1'); pause('o-0')", True)}
+
+
 def test_single_validator_without_executors_gets_only_the_faults_that_it_can_have() -> None:
     kinds = {fault.kind for fault in list_faults(ChaosNetwork(1, "alpha"))}
     assert kinds.isdisjoint({*BEHAVIOURS, "long_outage", "kill_executor", "kill_client", "partition_one"})
