@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
+from sequencer.api.encoding import to_hex
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.testing.chaos.node_reader import NodeReader
 
 
@@ -25,11 +27,16 @@ def check_block(node: NodeReader, rollup: str, transaction_hash: str) -> None:
 
     expect(block, "eth_getBlockByHash", receipt["blockHash"], True)
     expect(hex(len(receipts)), "eth_getBlockTransactionCountByNumber", number)
+    node.compare(
+        f"the raw header of block {number} of {rollup}", block["hash"], _hash(ask("debug_getRawHeader", number))
+    )
     gas = 0
     for index, (transaction, listed) in enumerate(zip(block["transactions"], receipts, strict=False)):
         expect(transaction, "eth_getTransactionByHash", listed["transactionHash"])
         expect(transaction, "eth_getTransactionByBlockNumberAndIndex", number, hex(index))
         expect(listed, "eth_getTransactionReceipt", transaction["hash"])
+        raw = ask("eth_getRawTransactionByHash", transaction["hash"])
+        node.compare(f"the raw form of a transaction on {rollup}", transaction["hash"], _hash(raw))
         gas += int(listed["gasUsed"], 16)
         node.compare(f"the cumulative gas of {transaction['hash']}", hex(gas), listed["cumulativeGasUsed"])
     node.compare(f"the gas of block {number} of {rollup}", hex(gas), block["gasUsed"])
@@ -45,3 +52,17 @@ def check_block(node: NodeReader, rollup: str, transaction_hash: str) -> None:
         matches = [log for log in logs if (log["address"], log["topics"][: len(topics)]) == (wanted["address"], topics)]
         criteria = {"fromBlock": number, "toBlock": number, "address": wanted["address"], "topics": topics}
         expect(matches, "eth_getLogs", criteria)
+
+
+def check_trace(archive: NodeReader, rollup: str, transaction_hash: str) -> None:
+    """Require that a replay of a transaction on its earlier state has the gas and the logs of its receipt."""
+    receipt = archive.ask("eth_getTransactionReceipt", transaction_hash, rollup=rollup) or {}
+    logs = [[log["topics"], log["data"]] for log in receipt.get("logs", ())]
+    options = {"tracer": "callTracer", "tracerConfig": {"withLog": True}}
+    trace = archive.ask("debug_traceTransaction", transaction_hash, options, rollup=rollup)
+    traced = [trace["gasUsed"], [[log["topics"], log["data"]] for log in trace.get("logs", ())]]
+    archive.compare(f"the trace of {transaction_hash}", [receipt.get("gasUsed"), logs], traced)
+
+
+def _hash(data: str | None) -> str | None:
+    return data and to_hex(keccak(bytes.fromhex(data[2:])))

@@ -13,7 +13,7 @@ import trio
 from sequencer.api.keys import read_key
 from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.builder import Account
-from sequencer.testing.chaos.block_audit import check_block
+from sequencer.testing.chaos.block_audit import check_block, check_trace
 from sequencer.testing.chaos.checker import POLL_SECONDS, Checker
 from sequencer.testing.chaos.filter_audit import FilterAudit
 from sequencer.testing.chaos.log_workload import LogWorkload
@@ -42,9 +42,9 @@ class ClientAudits:
         urls = devnet.list_urls()
         keys = {entry["name"]: Path(entry["key_file"]) for entry in devnet.ready["accounts"]}
         payer, recipient, busy = (Account(read_key(keys[name])) for name in ("dave", "carol", HOT_ACCOUNT))
-        # An upgrade keeps an executor down for longer, and a slow machine can starve it for any time.
-        self._forbids_timeouts = devnet.seed is not None and not has_upgrades
-        self._outcomes = OutcomeAudit(checker, generator, self._forbids_timeouts)
+        self.has_bounded_delays = devnet.seed is not None and not has_upgrades
+        """Whether delays can be violations. A slow machine can starve a real process, and an upgrade stops nodes."""
+        self._outcomes = OutcomeAudit(checker, generator, self.has_bounded_delays)
         self._states = StateAudit(checker, Path(devnet.ready["genesis"]), busy.address, generator)
         self._stream = StreamAudit(checker, urls, random.Random(f"{seed} stream"), has_upgrades)
         self._submissions = SubmissionAudit(checker, urls, payer, recipient)
@@ -97,11 +97,16 @@ class ClientAudits:
         self._stream.run()
 
     def _check_block(self, node: NodeReader) -> None:
-        status = node.ask("seq_status")
-        known = [commit for commit in self._logs.commits if status["oldest_height"] < commit[0] <= status["height"]]
-        if known:
-            check_block(node, self._evm_rollup, known[-1][1])
+        if recent := self._list_commits(node):
+            check_block(node, self._evm_rollup, recent[-1])
             self._checked_blocks += 1
+        if self._archive is not None and (archived := self._list_commits(self._archive)):
+            check_trace(self._archive, self._evm_rollup, archived[len(archived) // 2])
+
+    def _list_commits(self, node: NodeReader) -> list[str]:
+        """Return the hashes of the log workload's transactions whose blocks a node has."""
+        status = node.ask("seq_status")
+        return [digest for height, digest in self._logs.commits if status["oldest_height"] < height <= status["height"]]
 
     def _summarize(self) -> None:
         events = self._filters.checked_events
@@ -117,5 +122,5 @@ class ClientAudits:
         }
         self._devnet.checked += [f"{subject} ({count})" for subject, count in counts.items() if count]
         self._devnet.unchecked += [subject for subject, count in counts.items() if not count]
-        summary = self._devnet.checked if self._forbids_timeouts else self._devnet.unchecked
+        summary = self._devnet.checked if self.has_bounded_delays else self._devnet.unchecked
         summary.append("that no bundle times out while its executors run")

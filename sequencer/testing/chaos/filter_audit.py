@@ -18,7 +18,7 @@ from sequencer.testing.chaos.node_reader import NodeReader
 
 POLLS_PER_WATCH = 2
 MAX_OPENING_ATTEMPTS = 3
-_FILTER_METHODS = {"logs": ("eth_newFilter", {}), "newHeads": ("eth_newBlockFilter",)}
+_KINDS = ("logs", "newHeads")
 
 
 class _Filter:
@@ -26,7 +26,7 @@ class _Filter:
 
     def __init__(self, node: NodeReader, rollup: str, kind: str) -> None:
         self._ask = partial(node.ask, rollup=rollup)
-        self._id = self._ask(*_FILTER_METHODS[kind])
+        self._id = self._ask("eth_newFilter", {}) if kind == "logs" else self._ask("eth_newBlockFilter")
         self._events: list[Any] = []
 
     def read(self, count: int) -> list[Any]:
@@ -139,7 +139,7 @@ class FilterAudit:
             if watch.polls == POLLS_PER_WATCH:
                 self._watches.remove(watch)
                 watch.source.close()
-        for kind in _FILTER_METHODS:
+        for kind in _KINDS:
             self._open(node, kind, _Filter)
             self._open(node, kind, _Subscription)
 

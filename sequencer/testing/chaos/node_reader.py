@@ -25,7 +25,7 @@ class NodeReader:
 
     def ask(self, method: str, *positional: object, rollup: str = "", **named: object) -> Any:
         """Return the result of a call, or raise `CallError`. An Ethereum method goes to the endpoint of `rollup`."""
-        if method.startswith("eth_"):
+        if method.startswith(("eth_", "debug_")):
             return self._call(f"{self.url}/evm/{rollup}", method, positional)
         return self._call(self.url, method, {"rollup": rollup, **named} if rollup else named)
 

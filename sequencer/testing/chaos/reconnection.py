@@ -27,9 +27,15 @@ def list_links(devnet: Devnet, checker: Checker) -> set[tuple[str, str]]:
 def check_reconnection(devnet: Devnet, checker: Checker, links: set[tuple[str, str]]) -> None:
     """Wait until each of the links has been restored, in a devnet in virtual time that has just been healed."""
     deadline = time.monotonic() + MAX_RECONNECTION_SECONDS
-    while links := links - list_links(devnet, checker):
-        if time.monotonic() > deadline:
-            follower, validator = min(links)
-            checker.fail("progress", f"{follower} did not reconnect to {validator} in {MAX_RECONNECTION_SECONDS:g} s")
-            return
+    while (links := links - list_links(devnet, checker)) and time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
+    for follower, validator in sorted(links):
+        if validator in _list_recent_members(devnet, follower):
+            checker.fail("progress", f"{follower} did not reconnect to {validator} in {MAX_RECONNECTION_SECONDS:g} s")
+
+
+def _list_recent_members(devnet: Devnet, follower: str) -> set[str]:
+    """Return the validators of a follower's current and previous epoch. It disconnects from earlier ones (E6)."""
+    current = devnet.call(follower, "seq_validators")
+    previous = devnet.call(follower, "seq_validators", epoch=max(0, current["epoch"] - 1))
+    return {validator["name"] for validator in (*current["validators"], *previous["validators"])}

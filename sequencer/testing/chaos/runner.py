@@ -177,8 +177,7 @@ def _run_episodes(
         state = f"height {checker.chain.height}, {len(checker.workload.submissions)} bundles"
         on_progress(f"{start:>5.0f} s  {number}/{len(episodes)}  {state}: {'; '.join(map(str, episode.faults))}")
         kinds = {fault.kind for fault in episode.faults}
-        # Real time allows no bound, an upgrade restarts nodes after the healing, and an attacker may be banned.
-        is_bounded = devnet.seed is not None and kinds.isdisjoint(("upgrade", *BEHAVIOURS))
+        is_bounded = client_audits.has_bounded_delays and kinds.isdisjoint(BEHAVIOURS)  # An attacker may be banned.
         links = list_links(devnet, checker) if is_bounded else set()
         for fault in episode.faults:
             _run_steps(devnet, checker, fault.steps)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 import trio
 
@@ -27,6 +27,9 @@ from sequencer.sdk.sender import open_sender
 from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.chaos.relay import pipe, start_relays
 from sequencer.testing.invariants import ObservedDecision
+
+if TYPE_CHECKING:
+    from trio_typing import TaskStatus
 
 WAIT_SECONDS = 3.0
 PAUSE_SECONDS = 2.0
@@ -80,7 +83,7 @@ class SubmissionAudit:
 
             await pipe(client, node, on_request, count_allowed)
 
-        async def run_relays(task_status: trio.TaskStatus[list[str]]) -> None:
+        async def run_relays(*, task_status: TaskStatus[Sequence[str]]) -> None:
             with relays:
                 async with trio.open_nursery() as listeners:
                     task_status.started(await start_relays(listeners, urls, forward))
