@@ -24,6 +24,12 @@ def rule(value):
     return min(value, 5)
 """
 CORE = ("protocol", "ordering", "execution", "vm", "replica")
+CRITICAL_HANDLERS = (
+    *("signing_permissions", "finalized_chain", "vote_steps", "proposal_steps", "epoch_steps", "certificate_steps"),
+    *("execution_external", "execution_certificates", "execution_timeouts", "execution_blocking", "execution_legs"),
+    *("execution_failure_order", "execution_embedded", "execution_wrappers", "block_queries", "timer_steps"),
+)
+"""These suffice for the voting and commit rules. Most of the time would go to running the others without a mutant."""
 
 
 def run_mutation(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -80,5 +86,6 @@ def test_survivor_is_listed_and_fails_the_run_only_in_a_critical_rule(module: st
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_vectors_catch_every_mutant_of_the_voting_and_commit_rules_that_is_not_equivalent() -> None:
-    result = run_mutation(*CRITICAL_MODULES)
+    """If a survivor is caught without `--handlers`, add the handler of that vector to `CRITICAL_HANDLERS`."""
+    result = run_mutation("--handlers", ",".join(CRITICAL_HANDLERS), *CRITICAL_MODULES)
     assert result.returncode == 0, result.stdout + result.stderr
