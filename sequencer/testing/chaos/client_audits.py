@@ -12,7 +12,7 @@ import trio
 
 from sequencer.api.keys import read_key
 from sequencer.protocol.errors import SequencerError
-from sequencer.sdk.builder import Account
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account
 from sequencer.testing.chaos.block_audit import check_block, check_trace
 from sequencer.testing.chaos.checker import POLL_SECONDS, Checker
 from sequencer.testing.chaos.filter_audit import FilterAudit
@@ -44,7 +44,9 @@ class ClientAudits:
         payer, recipient, busy = (Account(read_key(keys[name])) for name in ("dave", "carol", HOT_ACCOUNT))
         self.has_bounded_delays = devnet.seed is not None and not has_upgrades
         """Whether delays can be violations. A slow machine can starve a real process, and an upgrade stops nodes."""
-        self._outcomes = OutcomeAudit(checker, generator, self.has_bounded_delays)
+        has_long_deadlines = checker.workload.genesis.blocking_ticks >= DEFAULT_DECIDE_WITHIN
+        self._forbids_timeouts = self.has_bounded_delays and has_long_deadlines
+        self._outcomes = OutcomeAudit(checker, generator, self._forbids_timeouts)
         self._states = StateAudit(checker, Path(devnet.ready["genesis"]), busy.address, generator)
         self._stream = StreamAudit(checker, urls, random.Random(f"{seed} stream"), has_upgrades)
         self._submissions = SubmissionAudit(checker, urls, payer, recipient)
@@ -122,5 +124,5 @@ class ClientAudits:
         }
         self._devnet.checked += [f"{subject} ({count})" for subject, count in counts.items() if count]
         self._devnet.unchecked += [subject for subject, count in counts.items() if not count]
-        summary = self._devnet.checked if self.has_bounded_delays else self._devnet.unchecked
+        summary = self._devnet.checked if self._forbids_timeouts else self._devnet.unchecked
         summary.append("that no bundle times out while its executors run")

@@ -11,6 +11,7 @@ from functools import partial
 
 from sequencer.node.executor.geth.process import find_geth
 from sequencer.protocol.chain.kinds import GETH_VM
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN
 from sequencer.testing import ledger
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.client_audits import ClientAudits
@@ -42,6 +43,8 @@ SHORT_HISTORY_OPTIONS = (
     *("--param", "snapshot_interval_heights=50"),
 )
 """In virtual time, nodes prune after half a minute, so that those that join or return late need state sync."""
+LONG_DEADLINE_OPTIONS = ("--param", f"max_blocking_ticks={DEFAULT_DECIDE_WITHIN}")
+"""A bundle keeps its deadline although others queue behind it (A25), so that no fault explains a timeout."""
 VIRTUAL_RATE = 4
 """The bundles per second in virtual time, where one core runs all nodes and is better spent on further faults."""
 
@@ -98,6 +101,8 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
     options += ["--l1", "anvil"] * network.has_l1
     if network.is_virtual:
         options += SHORT_HISTORY_OPTIONS
+    if network.is_virtual and not network.has_upgrades:
+        options += LONG_DEADLINE_OPTIONS
     devnet = Devnet(
         validators=network.validators,
         rollups=network.rollups,

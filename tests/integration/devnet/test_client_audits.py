@@ -19,6 +19,7 @@ from sequencer.testing import Devnet
 from sequencer.testing.chaos import reconnection
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.client_audits import ClientAudits
+from sequencer.testing.chaos.runner import LONG_DEADLINE_OPTIONS
 from sequencer.testing.invariants import ObservedDecision
 
 pytestmark = pytest.mark.slow
@@ -34,7 +35,8 @@ def short_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def devnet() -> Iterator[Devnet]:
-    with Devnet(validators=1, rollups="alpha,e:evm", options=["--archive"], time="virtual", seed=1) as devnet:
+    options = ["--archive", *LONG_DEADLINE_OPTIONS]
+    with Devnet(validators=1, rollups="alpha,e:evm", options=options, time="virtual", seed=1) as devnet:
         yield devnet
 
 
