@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -18,6 +19,8 @@ from sequencer.testing.chaos.node_reader import NodeReader
 
 POLLS_PER_WATCH = 2
 MAX_OPENING_ATTEMPTS = 3
+MAX_LOG_WAIT_SECONDS = 2.0
+LOG_POLL_SECONDS = 0.1
 _KINDS = ("logs", "newHeads")
 
 
@@ -139,6 +142,7 @@ class FilterAudit:
             if watch.polls == POLLS_PER_WATCH:
                 self._watches.remove(watch)
                 watch.source.close()
+        self._wait_for_logs(node)
         for kind in _KINDS:
             self._open(node, kind, _Filter)
             self._open(node, kind, _Subscription)
@@ -148,6 +152,13 @@ class FilterAudit:
         for watch in self._watches:
             if isinstance(watch.source, _Subscription):
                 watch.source.close()
+
+    def _wait_for_logs(self, node: NodeReader) -> None:
+        """Wait briefly for a head block with logs. Only then does it show whether a watch starts at the right block."""
+        deadline = time.monotonic() + MAX_LOG_WAIT_SECONDS
+        with suppress(OSError):  # A node lacks the head block of a snapshot that it has installed.
+            while not node.ask("eth_getLogs", {}, rollup=self._rollup) and time.monotonic() < deadline:
+                time.sleep(LOG_POLL_SECONDS)
 
     def _open(self, node: NodeReader, kind: str, source_type: type[_Filter | _Subscription]) -> None:
         """Open a watch. Its first block is known only if the head is the same before and afterwards."""

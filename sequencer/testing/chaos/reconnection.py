@@ -13,6 +13,8 @@ from sequencer.testing.devnet.api import Devnet
 
 MAX_RECONNECTION_SECONDS = 6.0
 """The four seconds after which a silent connection is closed, the longest pause between two dials, and a margin."""
+MAX_REDIAL_SECONDS = 2.0
+"""The limit after a kill, which closes the connections at once."""
 
 
 def list_links(devnet: Devnet, checker: Checker) -> set[tuple[str, str]]:
@@ -25,13 +27,19 @@ def list_links(devnet: Devnet, checker: Checker) -> set[tuple[str, str]]:
 
 
 def check_reconnection(devnet: Devnet, checker: Checker, links: set[tuple[str, str]]) -> None:
-    """Wait until each of the links has been restored, in a devnet in virtual time that has just been healed."""
-    deadline = time.monotonic() + MAX_RECONNECTION_SECONDS
-    while (links := links - list_links(devnet, checker)) and time.monotonic() < deadline:
+    """Heal a devnet in virtual time, and wait until each of the links has been restored."""
+    killed = {fault["nodes"][0] for fault in devnet.faults if fault["kind"] == "kill"}
+    devnet.heal()
+    healed_at = time.monotonic()
+    while links := links - list_links(devnet, checker):
+        for follower, validator in sorted(links):
+            seconds = MAX_REDIAL_SECONDS if validator in killed else MAX_RECONNECTION_SECONDS
+            if validator not in _list_recent_members(devnet, follower):
+                links.remove((follower, validator))
+            elif time.monotonic() > healed_at + seconds:
+                checker.fail("progress", f"{follower} did not reconnect to {validator} within {seconds:g} s")
+                return
         time.sleep(POLL_SECONDS)
-    for follower, validator in sorted(links):
-        if validator in _list_recent_members(devnet, follower):
-            checker.fail("progress", f"{follower} did not reconnect to {validator} in {MAX_RECONNECTION_SECONDS:g} s")
 
 
 def _list_recent_members(devnet: Devnet, follower: str) -> set[str]:

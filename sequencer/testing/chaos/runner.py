@@ -191,7 +191,6 @@ def _run_episodes(
         result.faults += episode.faults
         _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
         if links:
-            checker.inject(devnet.heal)
             checker.inject(partial(check_reconnection, devnet, checker, links))
             devnet.checked.append("the time in which followers reconnect")
         checker.heal()

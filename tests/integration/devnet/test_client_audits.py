@@ -87,11 +87,12 @@ def test_audits_report_bugs_in_the_archive_the_ethereum_methods_and_the_sdk(
         assert expected in "\n".join(details)
 
 
-def test_follower_that_does_not_reconnect_is_a_violation() -> None:
+def test_follower_that_waits_long_to_redial_is_a_violation(monkeypatch: pytest.MonkeyPatch) -> None:
     with Devnet(validators=1, rollups="alpha", full_nodes=1, time="virtual", seed=1) as devnet:
         checker = Checker(devnet, rate=1)
         with pytest.raises(ViolationError, match="full0 did not reconnect to val0"), checker:  # noqa: PT012
             links = reconnection.list_links(devnet, checker)
+            monkeypatch.setattr("p2p.dialer.compute_backoff", lambda *_: 10.0)
             devnet.kill("val0")
             time.sleep(1)
             reconnection.check_reconnection(devnet, checker, links)
