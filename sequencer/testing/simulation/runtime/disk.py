@@ -95,16 +95,15 @@ class SimulatedDisk(Disk):
             if self._durable.get(path) is not content:
                 self._durable[path] = content
                 self.changes.append(DurableChange(path, bytes(content)))
-        for path in self.list_durable(directory):
-            if path not in present:
-                del self._durable[path]
-                self._synced.pop(path, None)
-                self.changes.append(DurableChange(path, None))
+        for path in sorted(set(self.list_durable(directory)).difference(present)):
+            del self._durable[path]
+            self._synced.pop(path, None)
+            self.changes.append(DurableChange(path, None))
 
     def list_durable(self, directory: Path) -> list[Path]:
         """Return the files of a directory that are certain to exist after a power loss, unless they were deleted."""
         name = str(directory)
-        return sorted(path for path in self._durable if str(path).rpartition(os.sep)[0] == name)
+        return sorted((path for path in self._durable if str(path).rpartition(os.sep)[0] == name), key=str)
 
     def read_durable(self, path: Path) -> bytes:
         """Return the synced content of one of those files."""
