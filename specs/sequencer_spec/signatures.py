@@ -2,6 +2,7 @@
 
 import enum
 from collections.abc import Iterable
+from functools import lru_cache
 
 from nacl.bindings import crypto_core_ed25519_is_valid_point
 from nacl.exceptions import BadSignatureError
@@ -49,6 +50,7 @@ def check_digest_order(rule: int, first: tuple[bytes, bytes], second: tuple[byte
         require(first_digest < second_digest, "the first digest must be less than the second")
 
 
+@lru_cache(maxsize=4_096)
 def get_public_key(seed: bytes) -> bytes:
     """Return the public key of a 32-byte seed (RFC 8032)."""
     return bytes(SigningKey(seed).verify_key)
@@ -59,6 +61,7 @@ def sign(seed: bytes, message: bytes) -> bytes:
     return SigningKey(seed).sign(message).signature
 
 
+@lru_cache(maxsize=4_096)
 def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
     """Return whether libsodium accepts the signature (G3)."""
     try:
@@ -68,6 +71,7 @@ def verify(public_key: bytes, message: bytes, signature: bytes) -> bool:
     return True
 
 
+@lru_cache(maxsize=4_096)
 def is_valid_public_key(public_key: bytes) -> bool:
     """Return whether the key canonically encodes a point of prime order, as those in a genesis must (G3)."""
     return crypto_core_ed25519_is_valid_point(public_key)
