@@ -6,12 +6,8 @@ import pytest
 
 from sequencer.testing.simulation import scenarios
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
-from sequencer.testing.simulation.mutants.runner import run_mutant_scenario
-from sequencer.testing.simulation.scenarios import (
-    PASSED,
-    DirectedScenario,
-    run_scenario,
-)
+from sequencer.testing.simulation.mutants.runner import run_mutant_scenario, scenario_passes
+from sequencer.testing.simulation.scenarios import DirectedScenario, run_scenario
 
 pytestmark = pytest.mark.slow
 
@@ -42,7 +38,7 @@ pytestmark = pytest.mark.slow
     ],
 )
 def test_scenario_completes_without_violations(scenario: DirectedScenario) -> None:
-    assert run_scenario(scenario) == PASSED
+    assert scenario_passes(scenario), run_scenario(scenario)
 
 
 @pytest.mark.parametrize("name", [name for name, mutant in MUTANTS.items() if mutant.scenario])

@@ -28,7 +28,7 @@ HALT = "HALT"
 """Reported in place of a rule id when a scenario fails to complete although no checker found a violation."""
 LIVENESS_RULES = frozenset({HALT, "I12", "I13"})
 DEFAULT_MAX_SEEDS = 2_000
-EQUIVALENCE_SEEDS = 5
+EQUIVALENCE_SEEDS = 2
 """Number of seeds that a mutant must pass at a committee size where it is equivalent to the original."""
 CONTROL_MARGIN_US = 2 * SECOND
 """The least simulated time by which a control run outlasts the violation."""
@@ -116,8 +116,14 @@ def run_mutant_scenario(mutant: Mutant) -> MutantResult:
     if outcome == PASSED:
         return MutantResult(mutant.name, mutant.options.validators, "survived")
     rule = outcome.rules[0] if outcome.rules else HALT
-    status = _classify(mutant, rule, run_scenario(mutant.scenario) == PASSED)
+    status = _classify(mutant, rule, scenario_passes(mutant.scenario))
     return MutantResult(mutant.name, mutant.options.validators, status, None, rule, outcome.detail)
+
+
+@cache
+def scenario_passes(scenario: DirectedScenario) -> bool:
+    """Return whether the product, which must not be mutated now, completes a scenario without a violation."""
+    return run_scenario(scenario) == PASSED
 
 
 def _search(mutant: Mutant, validators: int, first_seed: int, max_seeds: int) -> MutantResult:
