@@ -4,15 +4,26 @@ from __future__ import annotations
 
 import pytest
 
+from sequencer.ordering.consensus import block_tree, state
 from sequencer.replica.certification import certifier
 from sequencer.testing.simulation.checkers.bounds import BoundsChecker
 from sequencer.testing.simulation.floods.registry import FLOODS, Flood, run_flood
 from tests.support.core.checkers import CheckerHarness
 
 
+@pytest.fixture
+def short_history(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lower the bounds of the tables with one entry per height, which a chain needs minutes to fill."""
+    monkeypatch.setattr(certifier, "MAX_OWN_DIGESTS", 256)
+    monkeypatch.setattr(block_tree, "MAX_FINALIZED_HEADERS", 128)
+    monkeypatch.setattr(state, "MAX_FINALIZED_HEADERS", 128)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("name", FLOODS)
-def test_I11_flood_fills_its_tables_without_exceeding_a_bound(name: str) -> None:
+def test_I11_flood_fills_its_tables_without_exceeding_a_bound(name: str, request: pytest.FixtureRequest) -> None:
+    if name == "long_chain":
+        request.getfixturevalue("short_history")
     result = run_flood(FLOODS[name])
     assert (result.violations, result.unfilled) == ([], {})
 

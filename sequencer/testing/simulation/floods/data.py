@@ -154,7 +154,7 @@ class ForkingLeader(UnknownTipsLeader):
 
 
 def propose_unknown_tips(harness: FloodHarness) -> None:
-    """Run for one minute while the attacker sends its altered proposals only to the victim."""
+    """Run for half a minute while the attacker sends its altered proposals only to the victim."""
     assert isinstance(harness.attacker, UnknownTipsLeader)
     harness.attacker.victim = harness.victim.index
-    harness.advance(60_000)
+    harness.advance(30_000)

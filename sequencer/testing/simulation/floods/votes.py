@@ -13,6 +13,7 @@ from sequencer.protocol.items.attestation import BundleVerdict, Verdict, Verdict
 from sequencer.protocol.primitives import Digest, Height, RollupId
 from sequencer.protocol.signing import SignatureKind
 from sequencer.replica.attestation.early_votes import EARLY_HEIGHTS, MAX_EARLY_WEIGHT
+from sequencer.replica.certification import certifier
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.floods.harness import FloodHarness
 
@@ -79,8 +80,8 @@ def _sign_random_digest(harness: FloodHarness, kind: SignatureKind, number: int)
 
 def build_long_chain(harness: FloodHarness) -> None:
     """Run until the tables with one entry per height have to evict their oldest entries."""
-    while harness.head.height < 2_300:
-        harness.advance(5_000)
+    while harness.head.height < 1.1 * certifier.MAX_OWN_DIGESTS:
+        harness.advance(1_000)
 
 
 def attest_unknown_bundles(harness: FloodHarness) -> None:
