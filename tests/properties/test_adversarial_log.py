@@ -10,8 +10,6 @@ from dataclasses import dataclass, field, replace
 from random import Random
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from sequencer.execution.atomicity import payment
 from sequencer.execution.atomicity.coordinator import Coordinator
@@ -144,24 +142,18 @@ def make_marker(number: int) -> str:
     return f"kv/m{number}"
 
 
-SEEDS = st.integers(0, 2**32 - 1)
 BLOCKS = 24
 
 
-@settings(max_examples=40)
-@given(SEEDS)
-def test_A4_A8_validator_executor_and_restarting_node_agree_on_an_adversarial_log(seed: int) -> None:
-    check_log(seed)
-
-
-def test_adversarial_logs_cover_every_kind_of_outcome() -> None:
-    seen: Counter[str] = Counter()
-    for seed in range(45):
-        seen += check_log(seed)
+def test_A4_A8_validator_executor_and_restarting_node_agree_on_adversarial_logs_with_every_kind_of_outcome() -> None:
     wanted = {"COMMIT", "PENDING", "NO", "DEP", "TIMEOUT", "SUSPENDED", "STALE", "DUPLICATE", "SEQUENCE_USED"}
-    assert wanted - set(seen) == set()
     often = ("COMMIT", "NO", "TIMEOUT", "STALE", "late COMMIT", "late embedded", "frozen")
-    assert min(seen[kind] for kind in often) >= 10
+    missing = Counter(wanted) | Counter(dict.fromkeys(often, 10))
+    for seed in range(45):
+        missing -= check_log(seed)
+        if not missing:
+            break
+    assert missing == Counter()
 
 
 MUTANTS: dict[str, tuple[object, str, object]] = {

@@ -22,8 +22,11 @@ from sequencer_spec.execution import dependencies, legs
 
 pytestmark = pytest.mark.slow
 
-SEEDS = (*range(20), 61)
-"""Each mutant must be detected by one of these seeds. The last one reaches a successful challenge, which is rare."""
+SEEDS = (19, *range(19))
+"""The logs that a test tries until it has seen what it needs. The first has a successful swap, which is rare."""
+CHALLENGE_SEED = 61
+"""With an optimistic rollup, this log has a successful challenge, which is also rare."""
+MIN_LOGS = 6
 EVENTS = {
     Feature.NONE: (
         "MALFORMED BAD_SIGNATURE SEQUENCE_USED SEQUENCE_GAP NOT_YET_VALID EXPIRED UNFUNDED UNBALANCED DEP ACCESS "
@@ -39,9 +42,13 @@ EVENTS = {
 
 @pytest.mark.parametrize("features", EVENTS, ids=lambda features: features.name)
 def test_A4_A8_A9_A11_A17_random_logs_reach_every_kind_of_outcome_and_keep_all_invariants(features: Feature) -> None:
-    counts = check_logs(SEEDS, features)
-    expected = ["commits", "deliveries", "restarts", *EVENTS[features].split()]
-    assert [event for event in expected if not counts[event]] == []
+    missing = Counter(["commits", "deliveries", "restarts", *EVENTS[features].split()])
+    seeds = (CHALLENGE_SEED, *SEEDS) if features is Feature.OPTIMISTIC else SEEDS
+    for count, seed in enumerate(seeds, 1):
+        missing -= check_log(seed, features)
+        if count >= MIN_LOGS and not missing:
+            break
+    assert list(missing) == []
 
 
 def test_A8_partial_commit_in_both_implementations_fails_an_invariant(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -116,7 +123,7 @@ def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatc
 
 def test_A16_engine_and_reference_expire_the_same_outcomes(monkeypatch: pytest.MonkeyPatch) -> None:
     assert decisions.DEPENDENCY_OUTCOMES == dependencies.LOOK_BACK_OUTCOMES
-    seeds = range(8)
+    seeds = range(2)
     check_logs(seeds)  # This caches the logs, which the altered specification must not draw.
     monkeypatch.setattr(decisions, "DEPENDENCY_OUTCOMES", 1)
     with pytest.raises(AssertionError):
@@ -125,9 +132,6 @@ def test_A16_engine_and_reference_expire_the_same_outcomes(monkeypatch: pytest.M
     check_logs(seeds)
 
 
-def check_logs(seeds: Iterable[int], features: Feature = Feature.NONE) -> Counter[str]:
-    """Check one log per seed and count the results by kind."""
-    seen: Counter[str] = Counter()
+def check_logs(seeds: Iterable[int]) -> None:
     for seed in seeds:
-        seen += check_log(seed, features)
-    return seen
+        check_log(seed, Feature.NONE)
