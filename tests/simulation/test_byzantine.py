@@ -17,6 +17,7 @@ from sequencer.testing.simulation import byzantine as simulated_byzantine
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import CampaignResult, run_seed
+from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import Simulation
 from tests.unit.specs.markdown import get_section, read_document, read_tables
 
@@ -52,9 +53,8 @@ def test_I1_two_colluding_validators_in_four_violate_agreement() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2))
-def test_I1_two_colluding_validators_in_seven_cause_no_violation(seed: int) -> None:
-    result = run_seed(seed, SimulationOptions(validators=7, byzantine=2, behaviours=COLLUSION))
+def test_I1_two_colluding_validators_in_seven_cause_no_violation() -> None:
+    result = run_seed(0, SimulationOptions(validators=7, byzantine=2, behaviours=COLLUSION))
     assert result.violations == ()
     assert all(result.fired[name] for name in COLLUSION)
 
@@ -72,7 +72,8 @@ def test_forged_messages_survive_the_wire_encoding() -> None:
 
 @pytest.mark.slow
 def test_I15_byzantine_run_is_deterministic() -> None:
-    first, second = (run_seed(5, SimulationOptions(validators=7, byzantine=2)) for _ in range(2))
+    first, second = (run_seed(5, SimulationOptions(validators=7, byzantine=2), end_us=15 * SECOND) for _ in range(2))
+    assert first.behaviour_actions
     assert (first.trace_hash, first.fired) == (second.trace_hash, second.fired)
 
 

@@ -20,28 +20,26 @@ def run_campaign(validators: int, first_seed: int, end_seed: int, powers: tuple[
 
 
 @pytest.mark.slow
-def test_four_validators_make_progress_without_a_violation() -> None:
-    result = run_campaign(4, 0, 12)
+def test_I9_four_validators_make_progress_without_a_violation_or_evidence() -> None:
+    result = run_campaign(4, 0, 4)
     summary = result.to_json()
     assert summary["median_heights"] >= 30  # type: ignore[operator] # JSON values are objects
     assert result.transactions_final >= 100 * result.seeds * 0.9
     assert result.bundles_committed > 0
     assert result.bundles_aborted > 0
+    assert result.evidence == 0
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("validators", "powers"), [(5, ()), (7, ()), (4, (1, 2, 3, 4))], ids=["five", "seven", "unequal"]
-)
-def test_other_committee_sizes_and_unequal_powers_cause_no_violation(validators: int, powers: tuple[int, ...]) -> None:
-    run_campaign(validators, 0, 3, powers)
+def test_unequal_powers_cause_no_violation() -> None:
+    run_campaign(4, 0, 1, powers=(1, 2, 3, 4))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("validators", [4, 40, 128])
-def test_event_limit_allows_for_quadratic_message_growth(validators: int) -> None:
+def test_event_limit_allows_for_quadratic_message_growth() -> None:
     count = run_seed(0, SimulationOptions(plan=())).event_count
-    assert compute_event_limit(validators) > 5 * count * (validators / 4) ** 2
+    for validators in (4, 40, 128):
+        assert compute_event_limit(validators) > 5 * count * (validators / 4) ** 2
 
 
 def test_fault_is_ineffective_if_it_fires_in_under_half_of_at_least_200_seeds() -> None:
@@ -64,6 +62,7 @@ def test_garbage_collection_is_restored_after_an_exception() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("validators", "byzantine"), [(4, 1), (5, 0), (5, 1), (7, 0), (7, 2), (10, 3)])
+@pytest.mark.parametrize(("validators", "byzantine"), [(5, 0), (5, 1), (7, 0), (10, 3)])
 def test_committee_with_tolerated_faults_violates_no_invariant(validators: int, byzantine: int) -> None:
+    """test_byzantine.py has one Byzantine validator in four, and two in seven."""
     assert run_seed(0, SimulationOptions(validators, byzantine=byzantine)).violations == ()

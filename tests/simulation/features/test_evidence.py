@@ -100,17 +100,9 @@ def test_conflicting_votes_with_invalid_signatures_require_no_evidence() -> None
     ("behaviour", "rule"), [("equivocating_leader", "X4"), ("conflicting_voter", "X1"), ("forking_lane", "X5")]
 )
 def test_X1_X4_X5_equivocation_produces_evidence_in_one_of_three_seeds(behaviour: str, rule: str) -> None:
-    found: list[str] = []
     for seed in range(3):
         simulation = Simulation(seed, SimulationOptions(byzantine=1, behaviours=(behaviour,)))
-        result = simulation.run()
-        assert result.violations == ()
-        found.extend(simulation.evidence.rules)
-    assert rule in found
-
-
-@pytest.mark.slow
-def test_I9_faults_without_byzantine_validators_produce_no_evidence() -> None:
-    for seed in range(3):
-        result = Simulation(seed, SimulationOptions()).run()
-        assert (result.violations, result.evidence) == ((), 0)
+        assert simulation.run().violations == ()
+        if rule in simulation.evidence.rules:
+            return
+    pytest.fail(f"{behaviour} never produced evidence under {rule}")

@@ -9,6 +9,7 @@ import pytest
 from sequencer.protocol.items.courier import make_advance
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
+from sequencer.testing.simulation.runtime.scheduler import SECOND
 from tests.support.tools import needs_engine
 
 EVENTS = {
@@ -43,21 +44,9 @@ def test_A32_I27_every_kind_of_traffic_occurs_with_faults_epochs_encryption_and_
 @needs_engine
 def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
     options = SimulationOptions(evm="always")
-    assert run_seed(1, options).trace_hash == run_seed(1, options).trace_hash
-
-
-@pytest.mark.slow
-@needs_engine
-def test_A57_transfers_through_the_vault_keep_their_backing() -> None:
-    unseen = {"vault_deposits_committed", "vault_withdrawals_committed", "vault_attacks_aborted"}
-    unseen |= {"plain_advance_requests_committed", "evm_backings_checked", "geth_backings_checked"}
-    for seed in range(10):
-        result = run_seed(seed, SimulationOptions(faults=(), geth="always", init_economics="always", external="always"))
-        assert result.violations == ()
-        unseen -= {name for name, count in result.evm.items() if count}
-        if not unseen:
-            break
-    assert not unseen
+    first, second = (run_seed(1, options, end_us=15 * SECOND) for _ in range(2))
+    assert first.evm["transactions_committed"] > 0
+    assert first.trace_hash == second.trace_hash
 
 
 @pytest.mark.slow

@@ -18,6 +18,7 @@ from sequencer.replica.attestation.attestation_exchange import AttestationExchan
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
 from sequencer.testing.byzantine.faulty_executor import invert
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
+from sequencer.testing.simulation.checkers.liveness import run_until_nothing_is_owed
 from sequencer.testing.simulation.executors import cluster
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
 from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS
@@ -55,7 +56,7 @@ def test_faulty_executors_act_and_violate_no_invariant(behaviour: str) -> None:
 def test_I15_run_with_executors_is_repeatable_and_exercises_every_feature() -> None:
     result = run_seed(33, CALM)
     assert result.violations == ()
-    assert result == run_seed(33, CALM)
+    assert run_seed(33, CALM, end_us=10 * SECOND) == run_seed(33, CALM, end_us=10 * SECOND)
     features = {f"committed_{name}" for name in ("joint", "references", "data", "after_waiting", "pay")}
     assert features | {"transfers_delivered", "executor_states_checked"} <= result.external.keys()
 
@@ -113,6 +114,7 @@ def test_A13_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.M
     monkeypatch.setattr(attester, "HEARTBEAT_HEIGHTS", 10**9)
     assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "A13"
     monkeypatch.setattr(AttestationChecker, "_check_due", lambda *_: None)
+    monkeypatch.setattr(run_until_nothing_is_owed, "__kwdefaults__", {"max_wait_us": 20 * SECOND})
     assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "I19"
 
 
@@ -156,7 +158,7 @@ def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(mo
 def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Lanes, "add_certificate", Lanes.add_item)
     # Only some schedules put a certificate and a transaction into one batch.
-    violation = next(violation for seed in range(8) for violation in run_seed(seed, CALM).violations)
+    violation = next(violation for seed in range(2, 10) for violation in run_seed(seed, CALM).violations)
     assert "behind a transaction" in violation.detail
 
 

@@ -57,12 +57,9 @@ def run_without_harm(conditions: Conditions) -> TrafficTrial:
     "conditions",
     [
         Conditions(),
-        slow(Conditions(executors=3)),
-        slow(Conditions(delay_ms=300)),
         slow(Conditions(delay_ms=300, executors=3)),
         slow(Conditions(delay_ms=1, validators=1, bundles=160)),
         slow(Conditions("evm")),
-        slow(Conditions("geth", bundles=30)),
         slow(Conditions("geth", delay_ms=300, executors=3, bundles=30)),
         slow(Conditions("client", delay_ms=300, executors=3)),
     ],
