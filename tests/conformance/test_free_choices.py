@@ -39,7 +39,8 @@ def test_variant_changes_the_exact_outputs_but_no_binding_one(name: str, monkeyp
     variant = VARIANTS[name]
     variant.apply(monkeypatch)
     assert find_failure(variant.handler, is_regression=True) is not None
-    assert find_failure(variant.handler) is None
+    if not variant.handler.endswith("_steps"):  # The next test runs the binding steps with all variants at once.
+        assert find_failure(variant.handler) is None
 
 
 @needs_engine

@@ -100,7 +100,8 @@ def test_program_that_does_not_speak_libp2p_fails_with_the_dial_error(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sequencer.testing.conformance.peer.session.START_SECONDS", 3)
-    assert "the last dial failed: " in run([sys.executable, "-c", CLOSING_SERVER])["failures"][0]["message"]
+    report = run([sys.executable, "-c", CLOSING_SERVER], "--timeout", "5")
+    assert "the last dial failed: " in report["failures"][0]["message"]
 
 
 def test_cases_cite_only_rules_of_the_specification() -> None:

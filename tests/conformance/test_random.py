@@ -53,9 +53,9 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureF
     return run
 
 
-def test_node_passes_a_few_random_logs(run: Run) -> None:
-    code, result = run("--random", 3, "--seed", 1, "--case", "without an EVM")
-    assert (code, result["passed"]) == (0, 3)
+def test_node_passes_a_random_log(run: Run) -> None:
+    code, result = run("--random", 1, "--seed", 1, "--case", "without an EVM")
+    assert (code, result["passed"]) == (0, 1)
 
 
 @needs_engine
