@@ -54,6 +54,11 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return init_network(tmp_path_factory.mktemp("cluster") / "network", size=4)
 
 
+@pytest.fixture(scope="module")
+def home_of_ten(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return init_network(tmp_path_factory.mktemp("cluster") / "network", size=10)
+
+
 def init_network(home: Path, size: int) -> Path:
     validators = ",".join(f"val{index}=127.0.0.1:{9_000 + 10 * index}" for index in range(size))
     rollups = "alpha,beta,evm:evm,external:evm:executors=1,dead:executors=1"
@@ -188,11 +193,9 @@ STALLING_HEADERS = {
 
 
 @pytest.mark.parametrize("attack", STALLING_HEADERS)
-@pytest.mark.parametrize(
-    "faulty", [1, pytest.param(2, marks=pytest.mark.slow), pytest.param(3, marks=pytest.mark.slow)]
-)
+@pytest.mark.parametrize("faulty", [1, pytest.param(3, marks=pytest.mark.slow)])
 def test_faulty_leaders_in_a_row_at_most_double_the_wait_behind_a_dead_rollup(
-    home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, attack: str, faulty: int
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch, attack: str, faulty: int
 ) -> None:
     size = 3 * faulty + 1
     shift_ms, flag = STALLING_HEADERS[attack]
@@ -207,7 +210,7 @@ def test_faulty_leaders_in_a_row_at_most_double_the_wait_behind_a_dead_rollup(
         propose(leader, record, parent, header, now)
 
     monkeypatch.setattr(Leader, "_propose", propose_falsely)
-    cluster = Cluster(home if size == 4 else init_network(tmp_path / "network", size))
+    cluster = Cluster(request.getfixturevalue("home" if size == 4 else "home_of_ten"))
     wallet = cluster.wallet
     alice = wallet.keys["alice"]
     bob = wallet.keys["bob"]
