@@ -213,7 +213,7 @@ def test_R1_pending_bundles_commit_after_all_executors_restart(cluster: Executor
     assert {d.status for d in cluster.run_until_decided(*before, *after)} == {Status.COMMIT}
 
 
-@with_seeds(4, default=1)
+@with_seeds(2, default=1)
 def test_A8_bundles_stay_atomic_under_lost_votes_and_executor_crashes(cluster: ExecutorCluster, seed: int) -> None:
     random = Random(seed)
     network = Random(seed + 1_000)

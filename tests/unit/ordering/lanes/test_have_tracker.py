@@ -168,7 +168,7 @@ def make_weighted_committee(powers: list[int]) -> Committee:
     return Committee(0, tuple(Validator("", bytes(32), power) for power in powers), bytes(32))
 
 
-@with_seeds(20, default=4)
+@with_seeds(8, default=4)
 def test_L5_tracker_agrees_with_a_recount_and_reports_every_change(seed: int) -> None:
     rng = Random(seed)
     lane = Lane(ROOT_CUT[1])

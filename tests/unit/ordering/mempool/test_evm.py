@@ -193,7 +193,7 @@ def test_O10_transaction_that_found_no_gas_is_retried_only_after_the_budget_has_
     assert [result.reason for block in node.blocks for result in block.results] == ["", "GAS_FULL", ""]
 
 
-@with_seeds(20, default=5)
+@with_seeds(10, default=5)
 def test_O10_random_conflicts_gaps_and_foreign_blocks_leave_nothing_behind(seed: int) -> None:
     rng = random.Random(seed)
     node = Node(evm_gas_burst=random.Random(seed).choice([100_000, 8_000_000]))

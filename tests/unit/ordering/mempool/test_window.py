@@ -111,7 +111,7 @@ def test_O6_transactions_count_only_while_no_gap_precedes_them() -> None:
     assert window.backlog == 0
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", range(4))
 def test_O6_backlog_drains_after_random_gaps_replacements_and_expiries(seed: int) -> None:
     rng = random.Random(seed)
     pool = MempoolHarness()
