@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
+import trio
 
 from sequencer.execution.engine import history
 from sequencer.node.rpc.eth.filters import LogCursor
@@ -21,6 +21,7 @@ from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.client_audits import ClientAudits
 from sequencer.testing.chaos.runner import LONG_DEADLINE_OPTIONS
 from sequencer.testing.invariants import ObservedDecision
+from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.slow
 AUDIT_PERIOD_SECONDS = 4
@@ -43,7 +44,7 @@ def devnet() -> Iterator[Devnet]:
 def audit_twice(devnet: Devnet, checker: Checker) -> None:
     with ClientAudits(devnet, checker, seed=1, archive="val0") as audits:
         for _ in range(2):
-            time.sleep(AUDIT_PERIOD_SECONDS)
+            trio.run(pass_virtual_time, AUDIT_PERIOD_SECONDS)
             audits.run()
 
 
@@ -94,5 +95,5 @@ def test_follower_that_waits_long_to_redial_is_a_violation(monkeypatch: pytest.M
             links = reconnection.list_links(devnet, checker)
             monkeypatch.setattr("p2p.dialer.compute_backoff", lambda *_: 10.0)
             devnet.kill("val0")
-            time.sleep(1)
+            trio.run(pass_virtual_time, 1)
             reconnection.check_reconnection(devnet, checker, links)
