@@ -88,6 +88,8 @@ class BlockSync:
         """The delivered height at the time of the last request."""
         self._oldest: dict[ValidatorId, Height] = {}
         """The lowest stored height of each peer whose latest response said that it has pruned the next block (L7)."""
+        self._unsupplied: dict[ValidatorId, Height] = {}
+        """The block that each peer last failed to supply, by an empty response or by none."""
         self.backward_sync = BackwardSync()
         self.proven_height: Height = 0
         """The highest block that backward sync has shown to be final, long before it is passed on (A13)."""
@@ -144,6 +146,7 @@ class BlockSync:
         self._probe_candidates = [other for other in self._probe_candidates if other != peer]
         self._late.discard(peer)
         self._oldest.pop(peer, None)
+        self._unsupplied.pop(peer, None)
         if self._pending is not None and self._pending.peer == peer:
             self._pending = None
 
@@ -207,6 +210,7 @@ class BlockSync:
         """Return a full node's next request, unless downloaded blocks are still queued for execution."""
         if self._pending is not None:
             rotation.on_failure(self._pending.peer)  # The request timed out.
+            self._unsupplied[self._pending.peer] = self._pending.from_height
             self._pending = None
         if self._lacks_shares and rotation.peer is not None:
             rotation.on_failure(rotation.peer)  # It has omitted the shares.
@@ -260,6 +264,7 @@ class BlockSync:
         if not blocks:
             self._heights[peer] = min(self._heights.get(peer, 0), head.height)
             needed_height = head.height if lacks_shares else head.height + 1
+            self._unsupplied[peer] = needed_height
             if response.oldest > needed_height:
                 self._oldest[peer] = response.oldest
             if self.rotation is not None:
@@ -360,10 +365,11 @@ class BlockSync:
         if not pruned:
             return False
         if self.rotation is None:
-            heights = self._heights
+            sources = [peer for peer, height in self._heights.items() if height > delivered]
         else:
-            heights = dict.fromkeys(self.rotation.connected, delivered + 1)
-        return not any(height > delivered and peer not in pruned for peer, height in heights.items())
+            # These peers announce no heights, so each counts until it has failed to supply the block.
+            sources = [peer for peer in self.rotation.connected if self._unsupplied.get(peer) != delivered + 1]
+        return all(peer in pruned for peer in sources)
 
     def _request_from_next_peer(self, delivered: Height, is_blocked: bool, now: Instant) -> Send | None:
         # A valid response need not contain the shares, so it does not guarantee progress (I14).

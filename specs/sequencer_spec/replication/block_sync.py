@@ -40,6 +40,7 @@ def request_blocks(node: Node) -> None:
         sync.deadline_ms = None
         sync.switch_ms = 0
         sync.late.add(sync.last)
+        sync.unsupplied[sync.last] = sync.start
 
     is_blocked = has_waited_for_data(node)
     peers = list_sources(node, is_blocked)
@@ -130,6 +131,7 @@ def verify_response(node: Node, peer: int, response: SyncResponse) -> list[Final
 
     if not blocks:
         sync.oldest[peer] = response.oldest
+        sync.unsupplied[peer] = node.head.height + 1
         pass_over(node, peer, parent.height)
         return []
     sync.oldest[peer] = 0

@@ -77,6 +77,8 @@ class BlockSync(Rotation):
     """The first height of the latest request."""
     oldest: dict[int, Height] = field(default_factory=dict)
     """The lowest stored height of each peer whose latest response was empty."""
+    unsupplied: dict[int, Height] = field(default_factory=dict)
+    """The block that each peer last failed to supply, by an empty response or by none."""
     late: set[int] = field(default_factory=set)
     """The peers from which one late response is accepted."""
     proven: dict[Height, Digest] = field(default_factory=dict)
@@ -358,6 +360,7 @@ class Node:
         """Forget a disconnected peer, and abandon the requests for blocks, snapshots and epoch changes (R2, E6)."""
         self.peers.pop(peer, None)
         self.newest_epochs.pop(peer, None)
+        self.block_sync.unsupplied.pop(peer, None)
         self.heights.pop(peer, None)
         self.block_sync.oldest.pop(peer, None)
         self.block_sync.late.discard(peer)

@@ -73,7 +73,11 @@ def is_pruned(node: Node) -> bool:
     if not pruned:
         return False
 
-    sources = {peer for peer in node.peers if node.is_following or node.heights.get(peer, 0) > node.head.height}
+    next_height = node.head.height + 1
+    if node.is_following:
+        sources = {peer for peer in node.peers if node.block_sync.unsupplied.get(peer) != next_height}
+    else:
+        sources = {peer for peer in node.peers if node.heights.get(peer, 0) >= next_height}
     if sources.issubset(pruned):
         return True
 

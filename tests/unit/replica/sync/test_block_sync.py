@@ -379,6 +379,21 @@ def test_R2_peers_that_have_pruned_the_next_block_are_skipped_while_another_may_
     assert sync.lacks_source(3)
 
 
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_R2_follower_turns_to_state_sync_when_its_only_unpruned_peer_is_behind_or_silent(is_silent: bool) -> None:
+    sync = make_sync()
+    sync.set_continuous(True, (1, 2))
+    report_pruned(sync, 1)
+    assert poll(sync, now_ms=RESPONSE_TIMEOUT_MS) == 2
+    assert get_need(sync) is SnapshotNeed.NONE
+    if is_silent:
+        poll(sync, now_ms=2 * RESPONSE_TIMEOUT_MS)
+    else:
+        sync.verify_response(2, SyncResponse((), None, 1, 0), GROUP.root)
+    assert get_need(sync) is SnapshotNeed.BLOCKS_PRUNED
+    assert get_need(sync, delivered=1) is SnapshotNeed.NONE
+
+
 def test_R2_empty_response_from_unpruned_peer_does_not_start_state_sync() -> None:
     sync = make_sync(60, 60)
     report_pruned(sync, 1, 2, oldest=1)
