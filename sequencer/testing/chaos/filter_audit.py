@@ -123,7 +123,7 @@ class _Watch:
 
 
 class FilterAudit:
-    """Requires that each reports every later block or log of an embedded EVM rollup once and in order."""
+    """Requires that filters and subscriptions report each later block or log of a rollup once and in order."""
 
     def __init__(self, rollup: str) -> None:
         self.checked_events = {"filter": 0, "subscription": 0}

@@ -45,6 +45,8 @@ SHORT_HISTORY_OPTIONS = (
 """In virtual time, nodes prune after half a minute, so that those that join or return late need state sync."""
 LONG_DEADLINE_OPTIONS = ("--param", f"max_blocking_ticks={DEFAULT_DECIDE_WITHIN}")
 """A bundle keeps its deadline although others queue behind it (A25), so that no fault explains a timeout."""
+RECONNECTION_CHECK = "the time in which followers reconnect"
+"""The phrase for the run's summary, which names it once for all episodes."""
 VIRTUAL_RATE = 4
 """The bundles per second in virtual time, where one core runs all nodes and is better spent on further faults."""
 
@@ -192,7 +194,8 @@ def _run_episodes(
         _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
         if links:
             checker.inject(partial(check_reconnection, devnet, checker, links))
-            devnet.checked.append("the time in which followers reconnect")
+            if RECONNECTION_CHECK not in devnet.checked:
+                devnet.checked.append(RECONNECTION_CHECK)
         checker.heal()
         for fault in episode.faults:
             if fault.kind in BEHAVIOURS:

@@ -39,7 +39,10 @@ _Send: TypeAlias = Callable[[Client, SignedBundle], Awaitable[None]]
 
 
 class SubmissionAudit:
-    """Sends payments through `Client.send_and_wait` and `Sender` in turn. After half of the losses, no node answers."""
+    """Sends payments through `Client.send_and_wait` and `Sender` in turn, and loses the first response to each.
+
+    In half of the cases the nodes then stay unreachable, so that the SDK must report without knowing the outcome.
+    """
 
     def __init__(self, checker: Checker, urls: Sequence[str], payer: Account, recipient: Account) -> None:
         self.lost_responses = 0

@@ -156,7 +156,8 @@ def _find_violation(
 
 def _compute_control_end(violation: RuleViolation) -> int | None:
     """Return when the control run may end, or None if it must be complete. Rounding lets mutants share the run."""
-    end_us = (violation.time_ms * MILLISECOND // CONTROL_MARGIN_US + 2) * CONTROL_MARGIN_US
+    earliest_us = violation.time_ms * MILLISECOND + CONTROL_MARGIN_US
+    end_us = (earliest_us // CONTROL_MARGIN_US + 1) * CONTROL_MARGIN_US
     return end_us if end_us <= HEAL_US else None
 
 
