@@ -172,6 +172,7 @@ class BlockSync:
             return self._end_deferral(self._pending)
         if self._pending is not None:
             self._late.add(self._pending.peer)
+            self._unsupplied[self._pending.peer] = self._pending.from_height
         is_blocked = blocked_since_ms is not None and now.mono_ms - blocked_since_ms >= MIN_BLOCKED_MS
         if self.rotation is not None:
             return self._follow(self.rotation, delivered, finalized > delivered, is_blocked, now)
@@ -210,7 +211,6 @@ class BlockSync:
         """Return a full node's next request, unless downloaded blocks are still queued for execution."""
         if self._pending is not None:
             rotation.on_failure(self._pending.peer)  # The request timed out.
-            self._unsupplied[self._pending.peer] = self._pending.from_height
             self._pending = None
         if self._lacks_shares and rotation.peer is not None:
             rotation.on_failure(rotation.peer)  # It has omitted the shares.
@@ -367,9 +367,8 @@ class BlockSync:
         if self.rotation is None:
             sources = [peer for peer, height in self._heights.items() if height > delivered]
         else:
-            # These peers announce no heights, so each counts until it has failed to supply the block.
-            sources = [peer for peer in self.rotation.connected if self._unsupplied.get(peer) != delivered + 1]
-        return all(peer in pruned for peer in sources)
+            sources = list(self.rotation.connected)  # A follower's peers announce no heights.
+        return all(peer in pruned or self._unsupplied.get(peer) == delivered + 1 for peer in sources)
 
     def _request_from_next_peer(self, delivered: Height, is_blocked: bool, now: Instant) -> Send | None:
         # A valid response need not contain the shares, so it does not guarantee progress (I14).

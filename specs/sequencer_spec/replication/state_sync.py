@@ -75,9 +75,10 @@ def is_pruned(node: Node) -> bool:
 
     next_height = node.head.height + 1
     if node.is_following:
-        sources = {peer for peer in node.peers if node.block_sync.unsupplied.get(peer) != next_height}
+        candidates = set(node.peers)
     else:
-        sources = {peer for peer in node.peers if node.heights.get(peer, 0) >= next_height}
+        candidates = {peer for peer in node.peers if node.heights.get(peer, 0) >= next_height}
+    sources = {peer for peer in candidates if node.block_sync.unsupplied.get(peer) != next_height}
     if sources.issubset(pruned):
         return True
 

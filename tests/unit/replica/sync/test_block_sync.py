@@ -380,9 +380,12 @@ def test_R2_peers_that_have_pruned_the_next_block_are_skipped_while_another_may_
 
 
 @pytest.mark.parametrize("is_silent", [False, True])
-def test_R2_follower_turns_to_state_sync_when_its_only_unpruned_peer_is_behind_or_silent(is_silent: bool) -> None:
-    sync = make_sync()
-    sync.set_continuous(True, (1, 2))
+@pytest.mark.parametrize("is_follower", [False, True])
+def test_R2_node_turns_to_state_sync_when_its_only_unpruned_peer_is_behind_or_silent(
+    is_follower: bool, is_silent: bool
+) -> None:
+    sync = make_sync() if is_follower else make_sync(20, 20)
+    sync.set_continuous(is_follower, (1, 2))
     report_pruned(sync, 1)
     assert poll(sync, now_ms=RESPONSE_TIMEOUT_MS) == 2
     assert get_need(sync) is SnapshotNeed.NONE
@@ -391,6 +394,7 @@ def test_R2_follower_turns_to_state_sync_when_its_only_unpruned_peer_is_behind_o
     else:
         sync.verify_response(2, SyncResponse((), None, 1, 0), GROUP.root)
     assert get_need(sync) is SnapshotNeed.BLOCKS_PRUNED
+    sync.on_peer_height(2, 20)
     assert get_need(sync, delivered=1) is SnapshotNeed.NONE
 
 
