@@ -5,6 +5,8 @@ injects the faults of `schedule`, and `explanation` reports the result. `vote_au
 equivocation, and `committees` follows the validator set. With an L1, `bridge_workload` uses the bridge, and
 `settlement` compares the contract with the network.
 
-After each episode, `reconnection` bounds the time to restore connections, `service_audit` compares the nodes' answers,
-and `client_audits` runs the audits of states, outcomes, Ethereum blocks, filters, the SDK's stream and its submissions.
+After each episode, `reconnection` bounds the time to restore connections, `service_audit` checks the nodes' health and
+streams, and `client_audits` runs the other audits. Among those, `read_audit` asks the questions that `native_reads` and
+`ethereum_reads` draw from the blocks. Meanwhile `round_trip_audit` and `contract_workload` send transactions whose
+outcomes they have predicted.
 """

@@ -3,37 +3,44 @@
 from __future__ import annotations
 
 import json
+import random
 import socket
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, TypeAlias
 from urllib.parse import urlsplit
 
 from wsproto import ConnectionType, WSConnection, events
 from wsproto.utilities import ProtocolError
 
+from sequencer.testing.chaos.log_criteria import draw_criteria, select_logs
 from sequencer.testing.chaos.node_reader import NodeReader
 
 POLLS_PER_WATCH = 2
 MAX_OPENING_ATTEMPTS = 3
-MAX_LOG_WAIT_SECONDS = 2.0
-LOG_POLL_SECONDS = 0.1
-_KINDS = ("logs", "newHeads")
+LOGS = "logs"
+HEADS = "newHeads"
+PENDING = "newPendingTransactions"
+_FILTER_METHODS = {LOGS: "eth_newFilter", HEADS: "eth_newBlockFilter", PENDING: "eth_newPendingTransactionFilter"}
+
+_Events: TypeAlias = dict[tuple[str, str], dict[int, list[Any]]]
+"""The events of blocks by rollup and kind, and then by number."""
 
 
-class _Filter:
+class Filter:
     """A filter that is polled over HTTP."""
 
-    def __init__(self, node: NodeReader, rollup: str, kind: str) -> None:
+    name = "filter"
+
+    def __init__(self, node: NodeReader, rollup: str, kind: str, criteria: dict[str, Any]) -> None:
         self._ask = partial(node.ask, rollup=rollup)
-        self._id = self._ask("eth_newFilter", {}) if kind == "logs" else self._ask("eth_newBlockFilter")
+        self._id = self._ask(_FILTER_METHODS[kind], *[criteria] * (kind == LOGS))
         self._events: list[Any] = []
 
-    def read(self, count: int) -> list[Any]:
-        """Return all events so far. A single poll must bring all `count` that are due."""
+    def read(self, is_complete: Callable[[list[Any]], bool]) -> list[Any]:
+        """Return all events so far. A single poll must bring all that are due."""
         self._events += self._ask("eth_getFilterChanges", self._id)
         return self._events
 
@@ -42,10 +49,12 @@ class _Filter:
             self._ask("eth_uninstallFilter", self._id)
 
 
-class _Subscription:
+class Subscription:
     """A subscription on a WebSocket of its own. Its events wait in the connection's buffers until they are read."""
 
-    def __init__(self, node: NodeReader, rollup: str, kind: str) -> None:
+    name = "subscription"
+
+    def __init__(self, node: NodeReader, rollup: str, kind: str, criteria: dict[str, Any]) -> None:
         address = urlsplit(node.url)
         self._socket = socket.create_connection((address.hostname, address.port or 0), node.checker.recovery_seconds)
         self._protocol = WSConnection(ConnectionType.CLIENT)
@@ -55,16 +64,16 @@ class _Subscription:
         try:
             self._send(events.Request(address.netloc, f"/evm/{rollup}"))
             self._receive_until(lambda: self._responses == 1)
-            self._call("eth_subscribe", kind)
+            self._call("eth_subscribe", kind, *[criteria] * (kind == LOGS))
         except OSError:
             self.close()
             raise
 
-    def read(self, count: int) -> list[Any]:
-        """Return all events so far, after waiting for `count` of them."""
+    def read(self, is_complete: Callable[[list[Any]], bool]) -> list[Any]:
+        """Return all events so far, after waiting until they are complete."""
         self._call("eth_chainId")  # A connection to a node that has lost its power fails only when it is used.
         with suppress(TimeoutError):
-            self._receive_until(lambda: len(self._events) >= count)
+            self._receive_until(lambda: is_complete(self._events))
         return self._events
 
     def close(self) -> None:
@@ -107,7 +116,8 @@ class _Subscription:
             self._responses += 1
         else:
             result = message["params"]["result"]
-            self._events.append(result.get("hash", result))  # A filter reports only the hash of a block.
+            is_header = isinstance(result, dict) and "hash" in result
+            self._events.append(result["hash"] if is_header else result)  # A filter reports only the hash of a block.
 
 
 @dataclass(slots=True)
@@ -115,24 +125,26 @@ class _Watch:
     """A filter or subscription, and the events that the blocks up to `number` call for."""
 
     node: NodeReader
+    rollup: str
     kind: str
-    source: _Filter | _Subscription
+    criteria: dict[str, Any]
+    source: Filter | Subscription
     number: int
     expected: list[Any] = field(default_factory=list)
     polls: int = 0
 
 
 class FilterAudit:
-    """Requires that filters and subscriptions report each later block or log of a rollup once and in order."""
+    """Requires that filters and subscriptions report each later block or matching log once and in order."""
 
-    def __init__(self, rollup: str) -> None:
-        self.checked_events = {"filter": 0, "subscription": 0}
-        self._rollup = rollup
+    def __init__(self, generator: random.Random) -> None:
+        self.checked_events = {Filter.name: 0, Subscription.name: 0}
+        self._generator = generator
         self._watches: list[_Watch] = []
 
-    def run(self, node: NodeReader) -> None:
-        """Check the open filters and subscriptions, and open new ones on `node`."""
-        blocks: dict[tuple[str, int], list[Any]] = {}
+    def check(self) -> None:
+        """Check the open filters and subscriptions, and close the oldest."""
+        blocks: _Events = {}
         for watch in list(self._watches):
             try:
                 self._check(watch, blocks)
@@ -142,55 +154,64 @@ class FilterAudit:
             if watch.polls == POLLS_PER_WATCH:
                 self._watches.remove(watch)
                 watch.source.close()
-        self._wait_for_logs(node)
-        for kind in _KINDS:
-            self._open(node, kind, _Filter)
-            self._open(node, kind, _Subscription)
+
+    def open(self, node: NodeReader, rollup: str) -> None:
+        """Open filters and subscriptions. Only if the head has logs does it show whether they start after it."""
+        everything: dict[str, Any] = {"address": None, "topics": []}
+        all_criteria = self._generator.sample([everything, draw_criteria(self._generator)], 2)
+        source_types: list[type[Filter | Subscription]] = [Filter, Subscription]
+        for source_type, criteria in zip(source_types, all_criteria, strict=True):
+            self._open(node, rollup, LOGS, criteria, source_type)
+            self._open(node, rollup, HEADS, {}, source_type)
 
     def close(self) -> None:
         """Close the WebSockets. The filters expire by themselves."""
         for watch in self._watches:
-            if isinstance(watch.source, _Subscription):
+            if isinstance(watch.source, Subscription):
                 watch.source.close()
 
-    def _wait_for_logs(self, node: NodeReader) -> None:
-        """Wait briefly for a head block with logs. Only then does it show whether a watch starts at the right block."""
-        deadline = time.monotonic() + MAX_LOG_WAIT_SECONDS
-        with suppress(OSError):  # A node lacks the head block of a snapshot that it has installed.
-            while not node.ask("eth_getLogs", {}, rollup=self._rollup) and time.monotonic() < deadline:
-                time.sleep(LOG_POLL_SECONDS)
-
-    def _open(self, node: NodeReader, kind: str, source_type: type[_Filter | _Subscription]) -> None:
+    def _open(
+        self,
+        node: NodeReader,
+        rollup: str,
+        kind: str,
+        criteria: dict[str, Any],
+        source_type: type[Filter | Subscription],
+    ) -> None:
         """Open a watch. Its first block is known only if the head is the same before and afterwards."""
         for _ in range(MAX_OPENING_ATTEMPTS):
-            head = self._read_head(node)
-            watch = _Watch(node, kind, source_type(node, self._rollup, kind), head)
-            self._watches.append(watch)
-            if self._read_head(node) == head:
+            head = _read_head(node, rollup)
+            self._watches.append(_Watch(node, rollup, kind, criteria, source_type(node, rollup, kind, criteria), head))
+            if _read_head(node, rollup) == head:
                 return
             self._watches.pop().source.close()
 
-    def _check(self, watch: _Watch, blocks: dict[tuple[str, int], list[Any]]) -> None:
+    def _check(self, watch: _Watch, blocks: _Events) -> None:
         earlier = len(watch.expected)
-        head = self._read_head(watch.node)
-        for number in range(watch.number + 1, head + 1):
-            if (watch.kind, number) not in blocks:
-                blocks[watch.kind, number] = self._list_events(watch.node, watch.kind, number)
-            watch.expected += blocks[watch.kind, number]
+        head = _read_head(watch.node, watch.rollup)
+        events = _list_events(watch, range(watch.number + 1, head + 1), blocks)
+        watch.expected += select_logs(events, watch.criteria) if watch.kind == LOGS else events
         watch.number = head
         count = len(watch.expected)
-        name = "filter" if isinstance(watch.source, _Filter) else "subscription"
-        subject = f"the events of a {name} for {watch.kind} on {self._rollup}"
-        watch.node.compare(subject, watch.expected, watch.source.read(count)[:count])
-        self.checked_events[name] += count - earlier
+        subject = f"the events of a {watch.source.name} for {watch.kind} on {watch.rollup}"
+        watch.node.compare(subject, watch.expected, watch.source.read(lambda events: len(events) >= count)[:count])
+        self.checked_events[watch.source.name] += count - earlier
 
-    def _list_events(self, node: NodeReader, kind: str, number: int) -> list[Any]:
-        if kind == "logs":
-            if (receipts := node.ask("eth_getBlockReceipts", hex(number), rollup=self._rollup)) is not None:
-                return [log for receipt in receipts for log in receipt["logs"]]
-        elif (block := node.ask("eth_getBlockByNumber", hex(number), False, rollup=self._rollup)) is not None:
-            return [block["hash"]]
-        raise ConnectionError(f"{node.name} lacks block {number}")
 
-    def _read_head(self, node: NodeReader) -> int:
-        return int(node.ask("eth_blockNumber", rollup=self._rollup), 16)
+def _list_events(watch: _Watch, numbers: range, blocks: _Events) -> list[Any]:
+    """Return the hashes or all logs of some blocks. Those that are not in `blocks` are read and added to it."""
+    known = blocks.setdefault((watch.rollup, watch.kind), {})
+    missing = [number for number in numbers if number not in known]
+    method = "eth_getBlockReceipts" if watch.kind == LOGS else "eth_getBlockByNumber"
+    results = watch.node.ask_all([(method, [hex(number)]) for number in missing], watch.rollup)
+    for number, result in zip(missing, results, strict=True):
+        if result is None:
+            raise ConnectionError(f"{watch.node.name} lacks block {number}")
+        known[number] = (
+            [log for receipt in result for log in receipt["logs"]] if watch.kind == LOGS else [result["hash"]]
+        )
+    return [event for number in numbers for event in known[number]]
+
+
+def _read_head(node: NodeReader, rollup: str) -> int:
+    return int(node.ask("eth_blockNumber", rollup=rollup), 16)

@@ -18,11 +18,17 @@ Forward: TypeAlias = Callable[[trio.SocketStream, trio.SocketStream], Awaitable[
 _BROKEN = (OSError, trio.BrokenResourceError)
 
 
-async def start_relays(nursery: trio.Nursery, urls: Sequence[str], forward: Forward) -> list[str]:
-    """Start a relay for each URL, and return the relays' URLs. They refuse connections once the nursery has ended."""
+async def start_relays(
+    nursery: trio.Nursery, urls: Sequence[str], forward: Forward, earlier: Sequence[str] = ()
+) -> list[str]:
+    """Start a relay for each URL, and return the relays' URLs. They refuse connections once the nursery has ended.
+
+    Pass the result as `earlier` to start the relays again at the same URLs. That raises `OSError` if a port is taken.
+    """
     relayed = []
-    for url in urls:
-        listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    for index, url in enumerate(urls):
+        port = urlsplit(earlier[index]).port or 0 if earlier else 0
+        listeners = await trio.open_tcp_listeners(port, host="127.0.0.1")
         await nursery.start(trio.serve_listeners, partial(_serve, url, forward), listeners)
         relayed.append(f"http://127.0.0.1:{listeners[0].socket.getsockname()[1]}")
     return relayed

@@ -177,7 +177,7 @@ def _run_episodes(
     on_progress: Callable[[str], None],
 ) -> None:
     audit = VoteAudit(checker.workload.genesis)
-    service_audit = ServiceAudit(devnet, checker, result.seed)
+    service_audit = ServiceAudit(devnet, checker)
     for number, episode in enumerate(episodes, start=1):
         time.sleep(max(0.0, started + episode.start - time.monotonic()))
         start = time.monotonic() - started

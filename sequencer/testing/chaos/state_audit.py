@@ -7,9 +7,10 @@ height is recent. An archive node must later give the same answers from its disk
 from __future__ import annotations
 
 import random
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import trio
 
@@ -17,10 +18,12 @@ from sequencer.api.encoding import state_value_to_json, to_hex
 from sequencer.api.genesis_file import read_genesis
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.items.assets import make_balance_key, make_fee_balance_key, make_sequence_key
+from sequencer.protocol.items.bundle import MAX_NONCE_KEY
 from sequencer.protocol.primitives import SYSTEM_NAME, Address
 from sequencer.sdk.client import Client
+from sequencer.sdk.errors import ResponseError
 from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.chaos.log_workload import CONTRACT
+from sequencer.testing.chaos.contract_workload import CONTRACT, SENDERS
 from sequencer.testing.chaos.node_reader import NodeReader
 from sequencer.testing.devnet.accounts import LOAD_ASSET
 from sequencer.testing.invariants import State
@@ -91,10 +94,11 @@ class StateAudit:
         number = hex(Header.from_bytes(bytes.fromhex(state["head"][2:])).number)
         sender = self._generator.choice(self._workload.evm_senders)
         account = state.get(f"a/{sender[2:]}", "")  # It begins with the nonce and the balance (A33).
+        slot = self._generator.choice(SENDERS).hex()
         expected = {
             ("eth_getTransactionCount", sender): account[2:18],
             ("eth_getBalance", sender): account[18:82],
-            ("eth_getStorageAt", to_hex(CONTRACT), "0x0"): state.get(f"s/{CONTRACT.hex()}/{0:064x}", "")[2:],
+            ("eth_getStorageAt", to_hex(CONTRACT), f"0x{slot}"): state.get(f"s/{CONTRACT.hex()}/{slot:0>64}", "")[2:],
         }
         for (method, *parameters), digits in expected.items():
             value = int(node.ask(method, *parameters, number, rollup=rollup), 16)
@@ -102,14 +106,29 @@ class StateAudit:
 
     def _check_proofs(self, node: NodeReader, record: _Record) -> None:
         name = self._generator.choice(list(record.states))
-        expected = {key: record.states[name].get(key) for key in self._draw_keys(name, record.states[name])}
+        system = record.states[SYSTEM_NAME]
+        nonce_key = self._generator.randint(0, MAX_NONCE_KEY)
+        requests: dict[str, dict[str, Any]] = {
+            make_fee_balance_key(self._payer): {"kind": "fee_balance", "address": self._payer},
+            make_sequence_key(self._payer, nonce_key): {
+                "kind": "sequence",
+                "address": self._payer,
+                "nonce_key": nonce_key,
+            },
+        }
+        expected = {key: system.get(key) for key in requests}
+        for key in self._draw_keys(name, record.states[name]):
+            requests[key] = {"kind": "state", "rollup": name, "key": key}
+            expected[key] = record.states[name].get(key)
 
         async def prove() -> dict[str, str | None]:
             values = {}
             async with Client(node.url, read_genesis(self._genesis_file)) as client:
-                for key in expected:
-                    proof = await client.get_state_proof("state", rollup=name, key=key, height=record.height)
+                for key, request in requests.items():
+                    proof = await client.get_state_proof(**request, height=record.height)
                     values[key] = state_value_to_json(proof.value)
+                with suppress(ResponseError):  # The node may have no claims yet, but what it has must be provable.
+                    await client.get_proof_file("solvency", address=self._payer, asset=LOAD_ASSET)
             return values
 
         node.compare(f"the proven values of {name} at height {record.height}", expected, trio.run(prove))

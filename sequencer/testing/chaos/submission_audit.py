@@ -7,24 +7,32 @@ must never be decided.
 from __future__ import annotations
 
 import itertools
+import math
+import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING, TypeAlias
 
 import trio
 
-from sequencer.api import methods
 from sequencer.api.encoding import to_hex
+from sequencer.api.errors import ErrorCode
+from sequencer.api.genesis_condition import SUBMITTING_METHODS
+from sequencer.api.mnemonic import derive_key
 from sequencer.api.stream import SUBMIT_PATH
 from sequencer.protocol.errors import SequencerError
+from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import Account, BundleBuilder, choose_valid_until, make_unique, sign_bundle
 from sequencer.sdk.client import Client
-from sequencer.sdk.errors import NotFinalError
+from sequencer.sdk.errors import NotFinalError, ResponseError
+from sequencer.sdk.evm import Call, EvmClient
 from sequencer.sdk.send_queue import Completion, Fate
 from sequencer.sdk.sender import open_sender
 from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.chaos.contract_workload import CALL_GAS, MAX_FEE
 from sequencer.testing.chaos.relay import pipe, start_relays
 from sequencer.testing.invariants import ObservedDecision
 
@@ -34,14 +42,17 @@ if TYPE_CHECKING:
 WAIT_SECONDS = 3.0
 PAUSE_SECONDS = 2.0
 NODES_PER_CLIENT = 2
+OUTAGE_SECONDS = (math.inf, 1.0, 0.0)
+"""For how long the nodes refuse connections after a response is lost."""
+KEY = derive_key(4)
 
-_Send: TypeAlias = Callable[[Client, SignedBundle], Awaitable[None]]
+_Send: TypeAlias = Callable[[Client], Awaitable[None]]
 
 
 class SubmissionAudit:
-    """Sends payments through `Client.send_and_wait` and `Sender` in turn, and loses the first response to each.
+    """Sends through `Client.send_and_wait`, `Sender` and `EvmClient` in turn, and loses the first response each time.
 
-    In half of the cases the nodes then stay unreachable, so that the SDK must report without knowing the outcome.
+    The nodes then stay reachable, return as after a restart, or stay away so that the SDK cannot learn the outcome.
     """
 
     def __init__(self, checker: Checker, urls: Sequence[str], payer: Account, recipient: Account) -> None:
@@ -57,12 +68,13 @@ class SubmissionAudit:
     async def submit(self) -> None:
         """Send one payment after another until cancelled."""
         urls = itertools.cycle(self._urls)
-        cases = itertools.product((True, False), (self._send_and_wait, self._send_pipelined))
-        for stays_down, send in itertools.cycle(cases):
-            await self._lose_response(list(dict.fromkeys(itertools.islice(urls, NODES_PER_CLIENT))), send, stays_down)
+        senders: list[_Send] = [self._send_and_wait, self._send_pipelined]
+        senders += [self._send_ethereum] * bool(self._checker.workload.evm_rollups)
+        for seconds, send in itertools.cycle(itertools.product(OUTAGE_SECONDS, senders)):
+            await self._lose_response(list(dict.fromkeys(itertools.islice(urls, NODES_PER_CLIENT))), send, seconds)
             await trio.sleep(PAUSE_SECONDS)
 
-    async def _lose_response(self, urls: Sequence[str], send: _Send, stays_down: bool) -> None:
+    async def _lose_response(self, urls: Sequence[str], send: _Send, outage_seconds: float) -> None:
         """Let a new client send a payment, and break the connection on which a node first answers that submission."""
         earlier_losses = self.lost_responses
         relays = trio.CancelScope()
@@ -73,14 +85,14 @@ class SubmissionAudit:
 
             def on_request(data: bytes) -> None:
                 nonlocal is_pipeline, has_submitted
-                has_submitted |= is_pipeline or methods.SEND_TRANSACTION.name.encode() in data
+                has_submitted |= is_pipeline or any(name.encode() in data for name in SUBMITTING_METHODS)
                 is_pipeline |= data.startswith(b"GET ") and SUBMIT_PATH.encode() in data
 
             def count_allowed(data: bytes) -> int:
                 if not has_submitted or self.lost_responses > earlier_losses:
                     return len(data)
                 self.lost_responses += 1
-                if stays_down:
+                if outage_seconds:
                     relays.cancel()
                 return 0
 
@@ -89,13 +101,18 @@ class SubmissionAudit:
         async def run_relays(*, task_status: TaskStatus[Sequence[str]]) -> None:
             with relays:
                 async with trio.open_nursery() as listeners:
-                    task_status.started(await start_relays(listeners, urls, forward))
+                    relayed = await start_relays(listeners, urls, forward)
+                    task_status.started(relayed)
+            await trio.sleep(outage_seconds)
+            async with trio.open_nursery() as listeners:
+                with suppress(OSError):  # Another program may have taken a port.
+                    await start_relays(listeners, urls, forward, relayed)
 
         async with trio.open_nursery() as nursery:
             async with Client(await nursery.start(run_relays), self._checker.workload.genesis) as client:
                 with suppress(SequencerError):  # A fault can prevent the preparations.
-                    await send(client, await self._sign(client))
-            relays.cancel()
+                    await send(client)
+            nursery.cancel_scope.cancel()
 
     async def _sign(self, client: Client) -> SignedBundle:
         account = await client.get_account(self._payer)
@@ -104,7 +121,8 @@ class SubmissionAudit:
         bundle = builder.build(self._payer, account.pending_sequences[0], account.height, valid_until=valid_until)
         return sign_bundle(make_unique(bundle), [self._payer])
 
-    async def _send_and_wait(self, client: Client, signed: SignedBundle) -> None:
+    async def _send_and_wait(self, client: Client) -> None:
+        signed = await self._sign(client)
         try:
             receipt = await client.send_and_wait(signed, WAIT_SECONDS)
         except NotFinalError:
@@ -115,7 +133,9 @@ class SubmissionAudit:
         is_committed = receipt.status is Status.COMMIT
         self._outcomes[to_hex(signed.id)] = ObservedDecision(receipt.decided_height, is_committed, receipt.reason)
 
-    async def _send_pipelined(self, client: Client, signed: SignedBundle) -> None:
+    async def _send_pipelined(self, client: Client) -> None:
+        signed = await self._sign(client)
+
         def on_done(completion: Completion) -> None:
             if completion.fate is Fate.REJECTED:
                 self._refusals[to_hex(signed.id)] = f"the Sender reported it as rejected with {completion.reason}"
@@ -126,6 +146,22 @@ class SubmissionAudit:
         async with open_sender(client, on_done, accept_seconds=WAIT_SECONDS / 2, final_seconds=WAIT_SECONDS) as sender:
             await sender.send(signed)
             await sender.drain()
+
+    async def _send_ethereum(self, client: Client) -> None:
+        evm = EvmClient(client)
+        call = Call(
+            evm.rollups[0].name, secrets.token_bytes(ADDRESS_BYTES), key=KEY, gas=CALL_GAS, max_fee_per_gas=MAX_FEE
+        )
+        call = replace(call, nonce=await evm.get_nonce(call.rollup, call.sender))
+        digest = to_hex((await evm.sign_transaction(call)).id)  # `transact` signs a complete call in the same way.
+        try:
+            outcome = await evm.transact(call, seconds=WAIT_SECONDS)
+        except ResponseError as error:
+            if error.code in (ErrorCode.REJECTED, ErrorCode.SERVER_ERROR):
+                self._refusals[digest] = f"EvmClient.transact raised {type(error).__name__}: {error}"
+            return
+        assert outcome.height is not None
+        self._outcomes[digest] = ObservedDecision(outcome.height, outcome.is_committed, outcome.reason)
 
     def run(self) -> None:
         """Compare all of the SDK's reports so far with the checker's blocks."""

@@ -7,11 +7,17 @@ from typing import Any
 
 import pytest
 import trio
+from msgspec import structs
 
+from sequencer.api import transactions
+from sequencer.api.genesis_condition import SUBMITTING_METHODS
 from sequencer.execution.engine import history
+from sequencer.execution.engine.evm_history import EvmHistory
+from sequencer.node.rpc.dispatch import RpcDispatcher
 from sequencer.node.rpc.eth.filters import LogCursor
 from sequencer.node.rpc.eth.logs import LogMatcher
 from sequencer.node.store.archive import ArchivedState
+from sequencer.ordering.mempool.evm_index import EvmIndex
 from sequencer.sdk import submission
 from sequencer.sdk.errors import UnreachableError
 from sequencer.sdk.finality import FinalityVerifier
@@ -25,6 +31,21 @@ from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.slow
 AUDIT_PERIOD_SECONDS = 4
+MAX_AUDITS = 10
+UNAUDITED_METHODS = {
+    "are constant": """
+        rpc.discover seq_subscribe seq_networkId dev_accounts web3_clientVersion web3_sha3 net_version net_listening
+        eth_chainId eth_accounts eth_coinbase eth_blobBaseFee debug_getBadBlocks ots_getApiLevel""",
+    "describe the present, about which nodes may differ": """
+        seq_votes seq_getDirectory net_peerCount eth_syncing eth_gasPrice eth_baseFee eth_maxPriorityFeePerGas
+        eth_getFilterLogs""",
+    "have nothing to report unless a node equivocates": "seq_getEvidence seq_getSlashings",
+    "need an L1, or a secured or external rollup": """
+        seq_bridgeStatus seq_getSecurity seq_getBacklog seq_getProvenBalances seq_getRollupState seq_getClientBlocks""",
+    "are left to the conformance checks, which the service audit runs": "seq_genesis seq_rollups",
+    "is not needed, because the audits close their WebSockets": "eth_unsubscribe",
+}
+"""The methods whose answers neither the checker nor an audit of the clients checks, by the reason."""
 
 
 @pytest.fixture(autouse=True)
@@ -36,21 +57,37 @@ def short_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def devnet() -> Iterator[Devnet]:
-    options = ["--archive", *LONG_DEADLINE_OPTIONS]
+    options = ["--archive", "--epoch-seconds", "5", *LONG_DEADLINE_OPTIONS]
     with Devnet(validators=1, rollups="alpha,e:evm", options=options, time="virtual", seed=1) as devnet:
         yield devnet
 
 
-def audit_twice(devnet: Devnet, checker: Checker) -> None:
-    with ClientAudits(devnet, checker, seed=1, archive="val0") as audits:
-        for _ in range(2):
+def test_audits_pass_on_a_correct_devnet_and_call_every_method_that_is_not_exempt(
+    devnet: Devnet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    served: set[str] = set()
+    called: set[str] = set()
+    invoke = RpcDispatcher.invoke
+
+    async def record(dispatcher: RpcDispatcher, charge: Any, method: str, parameters: Any) -> object:
+        served.update(dispatcher._handlers)
+        called.add(method)
+        return await invoke(dispatcher, charge, method, parameters)
+
+    def list_missing() -> set[str]:
+        # The clients draw the method for each submission, so a short run may lack one.
+        return {method for method in served - called - exempt if not method.startswith(SUBMITTING_METHODS)}
+
+    exempt = {method for names in UNAUDITED_METHODS.values() for method in names.split()}
+    monkeypatch.setattr(RpcDispatcher, "invoke", record)
+    with Checker(devnet, rate=2) as checker, ClientAudits(devnet, checker, seed=1, archive="val0") as audits:
+        for number in range(MAX_AUDITS):
             trio.run(pass_virtual_time, AUDIT_PERIOD_SECONDS)
             audits.run()
-
-
-def test_audits_pass_on_a_correct_devnet_and_each_has_checked_something(devnet: Devnet) -> None:
-    with Checker(devnet, rate=2) as checker:
-        audit_twice(devnet, checker)
+            if number and not list_missing():
+                break
+    assert list_missing() == set()
+    assert exempt <= served
     assert devnet.unchecked == []
 
 
@@ -58,15 +95,24 @@ def test_audits_report_bugs_in_the_archive_the_ethereum_methods_and_the_sdk(
     devnet: Devnet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     open_cursor = LogCursor.__init__
+    list_arrivals = EvmIndex.list_arrivals
+    to_bundle = transactions._to_bundle
+    get_state = EvmHistory.get
 
     def open_cursor_at_genesis(cursor: LogCursor, source: Any, head: int, criteria: Any) -> None:
         open_cursor(cursor, source, 0, criteria)
+
+    def get_next_state(states: EvmHistory, number: int) -> Any:
+        return get_state(states, number + (number + 1 in states.numbers))
 
     def skip_a_block(verifier: FinalityVerifier) -> None:
         verifier.next_height += 1
 
     monkeypatch.setattr(LogCursor, "__init__", open_cursor_at_genesis)
     monkeypatch.setattr(LogMatcher, "may_match", lambda matcher, bloom: not matcher.size)
+    monkeypatch.setattr(EvmHistory, "get", get_next_state)
+    monkeypatch.setattr(EvmIndex, "list_arrivals", lambda index, rollup, seen: 2 * list_arrivals(index, rollup, seen))
+    monkeypatch.setattr(transactions, "_to_bundle", lambda *given: structs.replace(to_bundle(*given), max_price=99))
     monkeypatch.setattr(ArchivedState, "list_entries", lambda state, prefix: ())
     monkeypatch.setattr(FinalityVerifier, "reset", skip_a_block)
     monkeypatch.setattr(submission, "make_timeout", lambda *_: UnreachableError("nothing was sent"))
@@ -74,12 +120,17 @@ def test_audits_report_bugs_in_the_archive_the_ethereum_methods_and_the_sdk(
     details: list[str] = []
     monkeypatch.setattr(checker, "fail", lambda invariant, detail: details.append(detail))
     checker.chain.decisions["0x01"] = ObservedDecision(0, False, "TIMEOUT:gamma")
-    with checker:
-        audit_twice(devnet, checker)
+    with checker, ClientAudits(devnet, checker, seed=1, archive="val0") as audits:
+        for _ in range(2):
+            trio.run(pass_virtual_time, AUDIT_PERIOD_SECONDS)
+            audits.run()
     for expected in (
         "misreports the events of a filter for logs",
         "misreports the events of a subscription for logs",
+        "misreports the events of a filter for pending transactions",
         "misreports eth_getLogs",
+        "misreports eth_call",
+        "refused a valid bundle",
         "misreports alpha at height",
         "the SDK's stream delivered block",
         "was executed, although send_and_wait raised UnreachableError",

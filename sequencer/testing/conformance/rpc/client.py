@@ -202,12 +202,13 @@ def to_json(value: int | bytes | None) -> Json:
 
 def require_fields(subject: str, expected: Json, actual: Json) -> None:
     """Fail the check unless a result matches, ignoring further members of objects as a client must."""
-    require_equal(subject, expected, _project(actual, expected))
+    require_equal(subject, expected, project(actual, expected))
 
 
-def _project(value: Json, shape: Json) -> Json:
+def project(value: Json, shape: Json) -> Json:
+    """Return a value without the members of its objects that `shape` does not have."""
     if isinstance(value, dict) and isinstance(shape, dict):
-        return {key: _project(value[key], shape[key]) for key in shape if key in value}
+        return {key: project(value[key], shape[key]) for key in shape if key in value}
     if isinstance(value, list) and isinstance(shape, list) and len(value) == len(shape):
-        return list(map(_project, value, shape))
+        return list(map(project, value, shape))
     return value
