@@ -18,6 +18,7 @@ import trio
 
 from sequencer.api.errors import ErrorCode
 from sequencer.api.genesis_file import read_genesis
+from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.client import Client
 from sequencer.testing.chaos.checker import Checker
@@ -96,8 +97,10 @@ class ReadAudit:
                 head = min(int(reader.ask("eth_blockNumber", rollup=rollup), 16) for reader in (node, second))
                 sealed = read_blocks(node, rollup, head, after_seconds=blocks[0]["time_ms"] // 1_000)
                 rounds += self._draw_ethereum_rounds(first, rollup, sealed)
-            requests = draw_proof_requests(self._generator, self._checker.workload, blocks, sealed)
-            trio.run(self._verify_proofs, node, [reader.url for reader in (node, second)], requests)
+            genesis = read_genesis(self._genesis_file)
+            if provable := [block for block in blocks if block["epoch"] >= genesis.first_epoch]:
+                requests = draw_proof_requests(self._generator, self._checker.workload, provable, sealed)
+                trio.run(self._verify_proofs, [node, second], genesis, requests)
         except CallError:
             if node.ask("seq_status")["oldest_height"] > first:
                 return []
@@ -115,14 +118,14 @@ class ReadAudit:
             else:
                 yield _Round(height, other.name, draw_foreign_reads(self._generator, blocks))
 
-    async def _verify_proofs(self, node: NodeReader, urls: list[str], requests: list[dict[str, Any]]) -> None:
+    async def _verify_proofs(self, nodes: list[NodeReader], genesis: Genesis, requests: list[dict[str, Any]]) -> None:
         """Let the SDK fetch and verify proofs, which includes that each answers its request."""
-        async with Client(urls, read_genesis(self._genesis_file)) as client:
+        async with Client([node.url for node in nodes], genesis) as client:
             for request in requests:
                 try:
                     await client.get_proof_file(**request)
                 except SequencerError as error:
-                    raise CallError(f"{node.name} has no valid proof for {request}: {error}") from error
+                    raise CallError(f"{nodes[0].name} has no valid proof for {request}: {error}") from error
                 self.answers["proofs"] += 1
 
     def _check(self, node: NodeReader, drawn: _Round) -> None:

@@ -16,6 +16,7 @@ import trio
 
 from sequencer.api.encoding import state_value_to_json, to_hex
 from sequencer.api.genesis_file import read_genesis
+from sequencer.protocol.errors import UnknownEpochError
 from sequencer.protocol.ethereum.block import Header
 from sequencer.protocol.items.assets import make_balance_key, make_fee_balance_key, make_sequence_key
 from sequencer.protocol.items.bundle import MAX_NONCE_KEY
@@ -127,7 +128,8 @@ class StateAudit:
                 for key, request in requests.items():
                     proof = await client.get_state_proof(**request, height=record.height)
                     values[key] = state_value_to_json(proof.value)
-                with suppress(ResponseError):  # The node may have no claims yet, but what it has must be provable.
+                # The node may have no claims yet, or only those from before an upgrade.
+                with suppress(ResponseError, UnknownEpochError):
                     await client.get_proof_file("solvency", address=self._payer, asset=LOAD_ASSET)
             return values
 
