@@ -50,7 +50,7 @@ class ClientAudits:
         """Whether delays can be violations. A slow machine can starve a real process, and an upgrade stops nodes."""
         has_long_deadlines = checker.workload.genesis.blocking_ticks >= DEFAULT_DECIDE_WITHIN
         self._forbids_timeouts = self.has_bounded_delays and has_long_deadlines
-        self._reads = ReadAudit(checker, Path(devnet.ready["genesis"]), generator)
+        self._reads = ReadAudit(checker, Path(devnet.ready["genesis"]), generator, is_virtual=devnet.seed is not None)
         self._states = StateAudit(checker, Path(devnet.ready["genesis"]), busy.address, generator)
         self._stream = StreamAudit(checker, urls, random.Random(f"{seed} stream"), has_upgrades)
         self._submissions = SubmissionAudit(checker, urls, dave, carol)

@@ -34,6 +34,8 @@ MAX_AUDITS = 12
 REPEATED_READS = 10
 REPEATING_NODES = 3
 """So many nodes repeat `REPEATED_READS` reads of each round of the latest audits."""
+MAX_REAL_TIME_READS = 16
+"""The length of a round in real time, where a node gives its clients only a share of a core that may be busy."""
 _PARTIAL_METHODS = ("eth_feeHistory",)
 _MISSING_STATE = ("historical state", "precedes an upgrade")
 
@@ -51,21 +53,21 @@ class _Round(NamedTuple):
 class ReadAudit:
     """Compares the answers of all nodes with the blocks and with each other."""
 
-    def __init__(self, checker: Checker, genesis_file: Path, generator: random.Random) -> None:
+    def __init__(self, checker: Checker, genesis_file: Path, generator: random.Random, is_virtual: bool) -> None:
         self.answers: Counter[str] = Counter()
         """How many "native" and "Ethereum" answers were checked, and how many "proofs"."""
         self._checker = checker
         self._genesis_file = genesis_file
         self._generator = generator
+        self._is_virtual = is_virtual
         self._audits: list[list[_Round]] = []
         self._audited_height = checker.chain.height
 
     def run(self, node: NodeReader, nodes: Sequence[NodeReader], archive: NodeReader | None, rollup: str) -> None:
         """Repeat earlier reads on some `nodes`, and ask new ones of `node` and another. `rollup` may be empty."""
         for earlier in itertools.chain(*self._audits[-2:]):
-            start = self._generator.randrange(len(earlier.reads))
             for other in self._generator.sample(nodes, min(len(nodes), REPEATING_NODES)):
-                self._check(other, earlier._replace(reads=earlier.reads[start : start + REPEATED_READS]))
+                self._check(other, self._draw_part(earlier, REPEATED_READS))
         if self._audits:
             # The archive node has every answer. Another may have pruned a part of what its answers need.
             for earlier in self._generator.choice(self._audits):
@@ -108,7 +110,14 @@ class ReadAudit:
         for block in blocks:
             expected = self._checker.chain.get_commitment(block["height"])
             node.compare(f"the commitment of block {block['height']}", expected, block["commitment"]["digest"])
+        if not self._is_virtual:
+            rounds = [self._draw_part(drawn, MAX_REAL_TIME_READS) for drawn in rounds]
         return [drawn for drawn in rounds if drawn.reads]
+
+    def _draw_part(self, whole: _Round, count: int) -> _Round:
+        """Return up to `count` consecutive reads of a round."""
+        start = self._generator.randint(0, max(0, len(whole.reads) - count))
+        return whole._replace(reads=whole.reads[start : start + count])
 
     def _draw_ethereum_rounds(self, height: int, rollup: str, blocks: list[SealedBlock]) -> Iterator[_Round]:
         yield _Round(height, "", draw_hash_lookups(self._generator, blocks))
