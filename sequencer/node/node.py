@@ -16,7 +16,7 @@ from __future__ import annotations
 import time
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, TextIO, TypeAlias
 
@@ -49,6 +49,7 @@ from sequencer.node.home.replica_config import make_replica_config
 from sequencer.node.home.storage import open_store
 from sequencer.node.home.upgrades import read_predecessors
 from sequencer.node.http.config import RpcConfig
+from sequencer.node.limits import Limits, replace_limits
 from sequencer.node.logs import EVENT_LOG_FILE, WIRE_LOG_FILE, WireRecorder, open_log
 from sequencer.node.metrics import NodeCollector
 from sequencer.node.peers.discovery import MAX_DISCOVERED_PEERS
@@ -123,6 +124,8 @@ class NodeHooks:
     """Returns the time for which the event loop has worked so far."""
     has_writer_thread: bool = True
     """Whether the store has a thread of its own for writes. Otherwise they are jobs for trio's worker threads."""
+    limits: Limits = field(default_factory=dict)
+    """Replaces the sizes of some queues, caches and files."""
     console: TextIO | None = None
     """Receives warnings and errors in place of standard error."""
     wrap_replica: Callable[[Replica, CollectorRegistry], DrivenReplica] | None = None
@@ -168,7 +171,7 @@ async def run_node(
             hooks.on_restarted()
         addresses = bound
 
-    with reserve_home(home.path):
+    with reserve_home(home.path), replace_limits(hooks.limits):
         check_formats(home.path)
         home = await trio.to_thread.run_sync(prepare_start, home)
         while True:

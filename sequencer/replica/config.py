@@ -16,6 +16,7 @@ from sequencer.protocol.primitives import Epoch, RollupId, ValidatorIndex
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.replica.attestation.attester import ExecutorIdentity
+from sequencer.replica.pipeline import MAX_WORK_PER_SLICE
 from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.vm.definition import VMDefinition
 from sequencer.vm.registry import BUILTIN_VMS
@@ -52,6 +53,8 @@ class ReplicaConfig:
     """The VM definitions by name, including the plug-ins of the rollups that this node executes."""
     is_archive: bool = False
     """Whether the node stores the state after every block, and so must not skip blocks with state sync (R2)."""
+    max_work_per_slice: int = MAX_WORK_PER_SLICE
+    """The work after which execution pauses for other events."""
 
     @property
     def retain_heights(self) -> int:

@@ -261,7 +261,9 @@ class EpochComponents:
         add_to_lane = None if self.lanes.own is None else self.lanes.add_item
         self.accuser = Accuser(self.engine, get_staking_rules(genesis), committee, index, add_to_lane)
         services.bind(self.engine, committee, index, self.lanes)
-        self.pipeline = ExecutionPipeline(self.engine, self.delivery, services.checks, head, config.verifier)
+        self.pipeline = ExecutionPipeline(
+            self.engine, self.delivery, services.checks, head, config.verifier, config.max_work_per_slice
+        )
         self.guard.start(self.stored.vote_log_epoch, None if previous is None else previous.guard)
 
     def _find_final_without_certificate(

@@ -6,9 +6,11 @@ from collections.abc import Collection
 
 from sequencer.node.home.home import Home
 from sequencer.node.home.identity import find_executor_identity
+from sequencer.node.limits import get_limit
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.version import PROTOCOL_VERSION, ProtocolVersionError
 from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.pipeline import MAX_WORK_PER_SLICE
 from sequencer.replica.snapshot_schedule import SnapshotLimits
 from sequencer.vm.discovery import load_node_vms
 from sequencer.vm.evm.upstream import Upstream
@@ -39,4 +41,5 @@ def make_replica_config(home: Home, upstreams: Collection[Upstream] = ()) -> Rep
         local_retain_heights=home.config.storage.retain_heights,
         vms=load_node_vms(home.genesis, () if executor is None else (executor.rollup,), upstreams),
         is_archive=home.config.storage.archive,
+        max_work_per_slice=get_limit("work_per_slice", MAX_WORK_PER_SLICE),
     )

@@ -6,11 +6,15 @@ from sequencer.execution.engine.commitments import matches_commitment
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
 from sequencer.node.home.upgrades import EXPORT_FILE, get_upgrade_directory
+from sequencer.node.limits import get_limit
 from sequencer.node.store.archive import ARCHIVE_FILE
 from sequencer.node.store.disk import Disk, Durability, SyncFile
 from sequencer.node.store.export_file import HomeExport
+from sequencer.node.store.files import MAX_FILE_BYTES
 from sequencer.node.store.node_store import NodeStore, StoreOptions
 from sequencer.node.store.scratch_copy import ScratchCopy
+from sequencer.node.store.vote_log import MAX_FILE_RECORDS
+from sequencer.protocol.state.storage import MAX_INLINE_STATE_BYTES
 
 
 def open_store(home: Home, sync_file: SyncFile | None = None, *, read_only: bool = False) -> NodeStore:
@@ -52,5 +56,8 @@ def make_store_options(home: Home) -> StoreOptions:
         retain_seconds=storage.retain_seconds,
         retain_bytes=storage.retain_bytes,
         is_archive=storage.archive,
-        state_cache_bytes=storage.state_cache_bytes,
+        state_cache_bytes=get_limit("state_cache_bytes", storage.state_cache_bytes),
+        max_file_bytes=get_limit("block_file_bytes", MAX_FILE_BYTES),
+        max_inline_bytes=get_limit("inline_state_bytes", MAX_INLINE_STATE_BYTES),
+        max_vote_log_records=get_limit("vote_log_records", MAX_FILE_RECORDS),
     )

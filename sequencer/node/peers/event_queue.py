@@ -19,6 +19,7 @@ from typing import NamedTuple, TypeVar
 
 import trio
 
+from sequencer.node.limits import get_limit
 from sequencer.protocol.host.events import (
     Event,
     ExecutorVotesReceived,
@@ -64,21 +65,25 @@ def _classify(event: Event) -> tuple[_Priority, int]:
     return _Priority.CONTROL, size
 
 
+def _get_entries_per_event() -> int:
+    return get_limit("entries_per_event", MAX_ENTRIES_PER_EVENT)
+
+
 def divide_entries(entries: Sequence[_T]) -> list[tuple[_T, ...]]:
     """Divide transactions or votes into consecutive parts, each of which is small enough for one event."""
-    starts = range(0, len(entries), MAX_ENTRIES_PER_EVENT)
-    return [tuple(entries[start : start + MAX_ENTRIES_PER_EVENT]) for start in starts]
+    size = _get_entries_per_event()
+    return [tuple(entries[start : start + size]) for start in range(0, len(entries), size)]
 
 
 def _divide_gossip(event: Event) -> Sequence[Event]:
     """Return the parts of a large gossip message, or else the event itself."""
     match event:
-        case ItemsGossiped(items, checked) if len(items) > MAX_ENTRIES_PER_EVENT:
+        case ItemsGossiped(items, checked) if len(items) > _get_entries_per_event():
             return [
                 ItemsGossiped(part, {item: checked[item] for item in part if item in checked})
                 for part in divide_entries(items)
             ]
-        case ExecutorVotesReceived(votes) if len(votes) > MAX_ENTRIES_PER_EVENT:
+        case ExecutorVotesReceived(votes) if len(votes) > _get_entries_per_event():
             return [replace(event, votes=part) for part in divide_entries(votes)]
         case _:
             return (event,)
@@ -90,6 +95,7 @@ class EventQueue:
     def __init__(self) -> None:
         self.waits = 0
         """The number of times that a producer waited for capacity."""
+        self._max_events = get_limit("queued_events", MAX_QUEUED_EVENTS)
         self._queues: list[deque[_Queued]] = [deque() for _ in _Priority]
         self._bytes = [0 for _ in _Priority]
         self._arrivals = count()
@@ -115,7 +121,7 @@ class EventQueue:
         return not (is_bulk and self._is_full(_Priority.DATA))
 
     def _is_full(self, priority: _Priority) -> bool:
-        return len(self._queues[priority]) >= MAX_QUEUED_EVENTS or self._bytes[priority] >= MAX_QUEUED_EVENT_BYTES
+        return len(self._queues[priority]) >= self._max_events or self._bytes[priority] >= MAX_QUEUED_EVENT_BYTES
 
     def put_nowait(self, event: Event) -> None:
         """Queue an event even if the queue is full, except that excess gossip is dropped."""

@@ -24,6 +24,7 @@ from msgspec import Meta
 from p2p.network import Network
 from p2p.protocols import GOSSIP_MESSAGE_COST_BYTES, GOSSIP_ORIGIN_BYTES_PER_SECOND, MAX_GOSSIP_BYTES, TopicName
 from p2p.rate_limit import TokenBucket
+from sequencer.node.limits import get_limit
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import verify_ed25519
@@ -129,7 +130,7 @@ class GossipBatcher:
         """Remove and return as many of the oldest entries as fit into one message."""
         size = 0
         count = 0
-        for item in self._waiting[: MAX_GOSSIP_ENTRIES - 1]:
+        for item in self._waiting[: get_limit("gossip_entries", MAX_GOSSIP_ENTRIES) - 1]:
             if size + len(item) + ITEM_OVERHEAD_BYTES > MAX_ENTRIES_BYTES:
                 break
             size += len(item) + ITEM_OVERHEAD_BYTES

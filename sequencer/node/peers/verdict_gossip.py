@@ -13,6 +13,7 @@ from secrets import choice
 from typing import NamedTuple, TypeAlias
 
 from p2p.network import Network
+from sequencer.node.limits import get_limit
 from sequencer.node.peers.gossip import GossipBatcher, decode_gossip_message
 from sequencer.protocol.chain.genesis import Genesis, ItemRules
 from sequencer.protocol.codec import decode, encode
@@ -57,7 +58,7 @@ class PaidVotes:
         if key in self._claimed:
             return False
         self._claimed[key] = None
-        if len(self._claimed) > MAX_SEEN_VOTES:
+        if len(self._claimed) > get_limit("seen_votes", MAX_SEEN_VOTES):
             self._claimed.popitem(last=False)
         return True
 
@@ -85,7 +86,7 @@ class VerdictValidator:
             verified.verify(genesis, verify_ed25519)
         votes = tuple(decode(entry, ExecutorVote, "vote") for entry in entries)
         self._seen.update(dict.fromkeys(map(hash, new)))
-        while len(self._seen) > MAX_SEEN_VOTES:
+        while len(self._seen) > get_limit("seen_votes", MAX_SEEN_VOTES):
             self._seen.popitem(last=False)
         return ReceivedVotes(votes, verified)
 

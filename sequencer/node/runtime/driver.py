@@ -22,6 +22,7 @@ from typing import Protocol, TypeVar
 import trio
 from prometheus_client import CollectorRegistry, Histogram
 
+from sequencer.node.limits import get_limit
 from sequencer.node.peers.event_queue import EventQueue, divide_entries
 from sequencer.node.runtime.clock import Clock
 from sequencer.node.runtime.group_commit import DURATION_BUCKETS, GroupCommit
@@ -179,6 +180,7 @@ class Driver:
         self.clock = clock
         self._pending: dict[int, trio.Event] = {}
         self._results: dict[int, tuple[SubmissionResult, ...]] = {}
+        self._max_turn_events = get_limit("turn_events", MAX_TURN_EVENTS)
         self._last_request = 0
         self._pending_submissions = 0
         self._pending_bytes = 0
@@ -286,7 +288,7 @@ class Driver:
         now = self.clock.read()
         started = now
         effects: list[Effect] = []
-        for _ in range(MAX_TURN_EVENTS):
+        for _ in range(self._max_turn_events):
             event = self.event_queue.pop()
             if event is None:
                 break

@@ -21,6 +21,7 @@ from queue import SimpleQueue
 import trio
 from prometheus_client import CollectorRegistry, Histogram
 
+from sequencer.node.limits import get_limit
 from sequencer.node.runtime.effect_queue import MAX_DEFERRED_BYTES, EffectQueue
 from sequencer.node.store.interface import Store, StoreEffect
 from sequencer.protocol.errors import StoreError
@@ -73,6 +74,7 @@ class GroupCommit:
         self._release = release
         self._coalesce = coalesce
         self._effects = EffectQueue()
+        self._max_effects = get_limit("pending_effects", MAX_PENDING_EFFECTS)
         self._recent_seconds = deque([SLOW_WRITE_SECONDS] * RECENT_WRITES, RECENT_WRITES)
         self._queue: SimpleQueue[list[StoreEffect]] = SimpleQueue()
         self._writer_task = trio.lowlevel.ParkingLot()
@@ -119,7 +121,7 @@ class GroupCommit:
 
     async def wait_for_capacity(self) -> None:
         """Wait until the queued effects are below their limits. If they already are, no other task runs meanwhile."""
-        while len(self._effects) >= MAX_PENDING_EFFECTS or self._effects.payload_bytes >= MAX_PENDING_BYTES:
+        while len(self._effects) >= self._max_effects or self._effects.payload_bytes >= MAX_PENDING_BYTES:
             self.waits += 1
             await self._drained.park()
         if self._failure is not None:

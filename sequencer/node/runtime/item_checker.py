@@ -21,6 +21,7 @@ from itertools import pairwise, zip_longest
 import trio
 
 from sequencer.node.http.cpu_budget import Stopwatch, charge_cpu
+from sequencer.node.limits import get_limit
 from sequencer.protocol import native
 from sequencer.protocol.chain.genesis import ItemRules
 from sequencer.protocol.crypto.signatures import BatchVerifier
@@ -166,11 +167,12 @@ class ItemChecker:
         deferred = DeferredChecks(self._get_rules(), self._verify_batch)
         items = check.effect.items
         stopwatch = Stopwatch()
+        max_signatures = get_limit("chunk_signatures", CHUNK_SIGNATURES)
         times = [time.perf_counter()]
         for item in items[check.decoded :]:
             deferred.add(item, is_from_client=check.effect.is_from_client)
             times.append(time.perf_counter())
-            if deferred.signature_count >= CHUNK_SIGNATURES or times[-1] - times[0] >= CHECK_SLICE_SECONDS:
+            if deferred.signature_count >= max_signatures or times[-1] - times[0] >= CHECK_SLICE_SECONDS:
                 break
         check.decoded += len(deferred.items)
         if check.decoded == len(items):
@@ -178,7 +180,7 @@ class ItemChecker:
         costs = [end - start for start, end in pairwise(times)]
         chunk = _Chunk(check, deferred, costs, stopwatch.read())
         self._chunks.append(chunk)
-        if deferred.signature_count <= MAX_INLINE_SIGNATURES:
+        if deferred.signature_count <= get_limit("inline_signatures", MAX_INLINE_SIGNATURES):
             chunk.results = chunk.verify()
         else:
             self._to_worker.send_nowait(chunk)

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
 
+from sequencer.node.limits import get_limit
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.items.outcome import ItemResult, Status
@@ -44,7 +45,7 @@ class RecentBlocks:
     def add_block(self, block: ExecutedBlock) -> None:
         self._blocks[block.header.height] = block
         self._leaves += _count_leaves(block)
-        while len(self._blocks) > MAX_BLOCKS or self._leaves > MAX_LEAVES:
+        while len(self._blocks) > MAX_BLOCKS or self._leaves > get_limit("recent_leaves", MAX_LEAVES):
             self._leaves -= _count_leaves(self._blocks.popitem(last=False)[1])
 
     def add_certificate(self, certificate: CommitmentCertificate) -> None:

@@ -17,6 +17,7 @@ from typing import TypeAlias
 
 import trio
 
+from sequencer.node.limits import get_limit
 from sequencer.node.runtime.driver import Driver, TooManyRequests
 from sequencer.node.runtime.group_commit import GroupCommit
 from sequencer.node.store.disk import AppendFile, Disk
@@ -128,9 +129,10 @@ class TransactionJournal:
 
     async def _replay(self) -> None:
         delay = RETRY_SECONDS
+        size = get_limit("replayed_items", REPLAY_ITEMS)
         while items := list(self._unsent):
-            for start in range(0, len(items), REPLAY_ITEMS):
-                part = items[start : start + REPLAY_ITEMS]
+            for start in range(0, len(items), size):
+                part = items[start : start + size]
                 for item in set(part).difference(await self._resubmit(part)):
                     del self._unsent[item]
             delay = RETRY_SECONDS if len(self._unsent) < len(items) else min(2 * delay, MAX_RETRY_SECONDS)

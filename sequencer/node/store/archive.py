@@ -28,6 +28,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
+from sequencer.node.limits import get_limit
 from sequencer.node.store.disk import Durability
 from sequencer.node.store.index import is_corruption
 from sequencer.node.store.schema_version import check_schema_version, create_schema
@@ -193,7 +194,8 @@ class Archive:
         self._queue.append(states)
         if earlier is not None and _rewrites_evm_block(earlier, states):
             self._rewritten_height = commitment.height
-        if len(self._queue) > MAX_QUEUED_HEIGHTS or self._added_bytes - self._flushed_bytes > MAX_QUEUED_BYTES:
+        max_heights = get_limit("archive_queued_heights", MAX_QUEUED_HEIGHTS)
+        if len(self._queue) > max_heights or self._added_bytes - self._flushed_bytes > MAX_QUEUED_BYTES:
             self.flush()
 
     def flush(self) -> None:
@@ -281,7 +283,7 @@ class Archive:
 
     def _insert(self, table: str, rows: Iterable[tuple[object, ...]]) -> None:
         remaining = iter(rows)
-        while part := list(islice(remaining, ROWS_PER_INSERT)):
+        while part := list(islice(remaining, get_limit("archive_rows_per_insert", ROWS_PER_INSERT))):
             placeholders = ",".join("?" * len(part[0]))
             values = ",".join([f"({placeholders})"] * len(part))
             self._db.execute(f"INSERT OR IGNORE INTO {table} VALUES {values}", list(chain.from_iterable(part)))

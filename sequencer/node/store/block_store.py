@@ -16,6 +16,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import TypeAlias
 
+from sequencer.node.limits import get_limit
 from sequencer.node.store.disk import Disk, remove_file
 from sequencer.node.store.encoding import (
     ContinuationRecord,
@@ -279,7 +280,8 @@ class BlockStore:
     def write(self, values: Iterable[StoredValue], position: VoteLogPosition, *, sync: bool) -> None:
         """Append the values, and make the store durable if `sync` is set. `position` is the vote log's durable end."""
         self._append([frame for value in values for frame in self._encode(value, position)], sync=sync)
-        if len(self._queue) > MAX_QUEUED_FRAMES or self._appended_bytes - self._indexed_bytes > MAX_QUEUED_BYTES:
+        max_frames = get_limit("index_queued_frames", MAX_QUEUED_FRAMES)
+        if len(self._queue) > max_frames or self._appended_bytes - self._indexed_bytes > MAX_QUEUED_BYTES:
             self.update_index()
 
     def _encode(self, value: StoredValue, position: VoteLogPosition) -> Iterator[tuple[_IndexedValue, bytes]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from sequencer.node.limits import get_limit
 from sequencer.node.store.block_reader import BlockReader
 from sequencer.node.store.lineage import GenesisStart
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
@@ -53,7 +54,7 @@ class ChainView:
     def _get_blocks(self, request: SyncRequest) -> tuple[FinalizedBlock, ...]:
         if not self.genesis_height < request.from_height <= self._last_height:
             return ()
-        blocks = self._reader.get_blocks(request.from_height, request.count, MAX_LOAD_BYTES)
+        blocks = self._reader.get_blocks(request.from_height, request.count, get_limit("loaded_bytes", MAX_LOAD_BYTES))
         return tuple(block for block in blocks if block.header.height <= self._last_height)
 
     def _prove_head(self, first: BlockHeader) -> HeadProof | None:
@@ -71,7 +72,8 @@ class ChainView:
         if request.first not in self._epochs:
             return EpochChanges(())
         count = min(MAX_EPOCH_CHANGES_PER_RESPONSE, self._epochs.stop - request.first)
-        return EpochChanges(self._reader.epoch_changes.get_range(request.first, count, MAX_LOAD_BYTES))
+        max_bytes = get_limit("loaded_bytes", MAX_LOAD_BYTES)
+        return EpochChanges(self._reader.epoch_changes.get_range(request.first, count, max_bytes))
 
     def get_newest_epoch_changes(self, count: int) -> tuple[EpochChange, ...]:
         """Return those among the store's newest `count` proofs that belong to this genesis, in order of epoch."""

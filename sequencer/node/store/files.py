@@ -11,6 +11,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import NamedTuple
 
+from sequencer.node.limits import get_limit
 from sequencer.node.store.disk import (
     PADDING_BYTES,
     AppendFile,
@@ -159,7 +160,7 @@ class FileReader:
 
     def _open(self, number: int) -> int | None:
         if number not in self._descriptors:
-            if len(self._descriptors) >= MAX_OPEN_FILES:
+            if len(self._descriptors) >= get_limit("open_files", MAX_OPEN_FILES):
                 os.close(self._descriptors.pop(next(iter(self._descriptors))))
             path = get_file_path(self._directory, number)
             with wrap_os_errors("open", path):

@@ -24,6 +24,7 @@ from struct import Struct
 from typing import TypeVar
 from weakref import WeakSet
 
+from sequencer.node.limits import get_limit
 from sequencer.node.store.database import Database, Record
 from sequencer.protocol.chain.snapshot import MAX_STATE_NODES_BYTES
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
@@ -228,7 +229,7 @@ class StateStore:
             live_roots = {digest for live_namespace, digest in live if live_namespace == namespace}
             keys = self._find_garbage(namespace, b"", root, live_roots)
             while True:
-                part = [(key, None) for key in islice(keys, RECORDS_PER_WRITE)]
+                part = [(key, None) for key in islice(keys, get_limit("database_records_per_write", RECORDS_PER_WRITE))]
                 with self._lock:
                     if self._import_count != import_count:  # The download may rely on these nodes.
                         return
@@ -317,5 +318,5 @@ def _make_key(namespace: RollupId, path: bytes, digest: Digest) -> bytes:
 
 
 def _split(values: Iterator[_T]) -> Iterator[list[_T]]:
-    while part := list(islice(values, RECORDS_PER_WRITE)):
+    while part := list(islice(values, get_limit("database_records_per_write", RECORDS_PER_WRITE))):
         yield part

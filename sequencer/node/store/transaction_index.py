@@ -13,6 +13,7 @@ import enum
 import sqlite3
 from collections import defaultdict
 
+from sequencer.node.limits import get_limit
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Digest, Height
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -81,10 +82,8 @@ def put_transactions(db: sqlite3.Connection, block: ExecutedBlock) -> None:
         return
     height = block.header.height
     run, size, top_height = db.execute("SELECT * FROM runs ORDER BY number DESC LIMIT 1").fetchone() or (0, 0, 0)
-    if (
-        size >= RUN_ROWS
-        and size >= RUN_ROWS << db.execute("SELECT COUNT(*) FROM runs").fetchone()[0] // RUNS_PER_DOUBLING
-    ):
+    rows = get_limit("index_run_rows", RUN_ROWS)
+    if size >= rows and size >= rows << db.execute("SELECT COUNT(*) FROM runs").fetchone()[0] // RUNS_PER_DOUBLING:
         run += 1
         size = 0
         top_height = 0
