@@ -50,7 +50,7 @@ FIELDS = {
 }
 
 
-def read_options(arguments: list[str], defaults: SimulationOptions) -> SimulationOptions:
+def read_options(arguments: list[str], defaults: SimulationOptions | None) -> SimulationOptions:
     parameters = parse_arguments(arguments)
     features = {name: parameters[name] for name in FEATURES}
     return NetworkFlags(*(parameters[field.name] for field in fields(NetworkFlags))).to_options(defaults, features)
@@ -95,6 +95,22 @@ def test_printed_command_reproduces_overridden_mutant_options(overrides: str) ->
     assert read_options(command, defaults) == options
     parameters = parse_arguments(command)
     assert (parameters["seeds"], parameters["mutant"]) == ("7:8", "fee_not_burned")
+
+
+@needs_engine
+@pytest.mark.parametrize(
+    ("flags", "count"), [("", 1), ("--byzantine 0", 0), ("--faults all", 0), ("--validators 3", 0)]
+)
+def test_campaign_has_a_byzantine_validator_unless_it_chooses_faults_or_tolerates_none(flags: str, count: int) -> None:
+    options = read_options(["simulate", *flags.split()], None)
+    assert options.byzantine == count
+    assert read_options(format_command(7, options).split()[1:], None) == options
+
+
+@needs_engine
+def test_default_seeds_have_every_feature() -> None:
+    options = read_options(["simulate"], None)
+    assert {feature for seed in range(20) for feature in options.list_features(seed)} == set(FEATURES)
 
 
 @needs_engine

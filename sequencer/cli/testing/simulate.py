@@ -15,6 +15,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias
 
+from msgspec.structs import replace
 from typer import Context, Exit, Option
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag, reject_options
@@ -43,7 +44,9 @@ def simulate(
     validators: Annotated[int | None, Option(metavar="N", help="Number of validators (default 4).")] = None,
     powers: Annotated[str | None, Option(metavar="LIST", help="Voting power of each validator (default 1).")] = None,
     faults: Annotated[str | None, Option(metavar="all|none|LIST", help="Faults to inject (default all).")] = None,
-    byzantine: Annotated[int | None, Option(metavar="N", help="Number of Byzantine validators (default 0).")] = None,
+    byzantine: Annotated[
+        int | None, Option(metavar="N", help="Number of Byzantine validators (default 1, or 0 with --faults).")
+    ] = None,
     behaviours: Annotated[
         str | None, Option(metavar="all|LIST", help="Byzantine behaviours, by name or as module:Class (default all).")
     ] = None,
@@ -171,6 +174,9 @@ class NetworkFlags:
             **self._select(defaults, features),
         )
         options.verify()
+        is_unspecified = (defaults, self.faults, self.byzantine, self.behaviours) == (None,) * 4
+        if is_unspecified and features["unreliable"] != "always" and options.allows_unreliable():
+            return replace(options, byzantine=1)  # The committee tolerates one faulty validator.
         if self.behaviours is not None and not options.byzantine:
             raise CommandError("--behaviours requires --byzantine")
         if features["unreliable"] == "always":
