@@ -9,4 +9,7 @@ After each episode, `reconnection` bounds the time to restore connections, `serv
 streams, and `client_audits` runs the other audits. Among those, `read_audit` asks the questions that `native_reads` and
 `ethereum_reads` draw from the blocks. Meanwhile `round_trip_audit` and `contract_workload` send transactions whose
 outcomes they have predicted.
+
+In virtual time, `procedures` does what operators do, `large_states` pads the genesis, and `node_audit` reads the nodes'
+counters and files.
 """

@@ -39,9 +39,9 @@ import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
 from traceback import format_exception
 from typing import Self
@@ -194,6 +194,7 @@ class Checker:
         self._sample_lock = threading.Lock()
         self._reported: set[str] = set()
         self._draining = threading.Event()
+        self._is_load_paused = False
         self._stopped = threading.Event()
         self._pool = ThreadPoolExecutor(MAX_THREADS, "checker")
         self._tasks: list[Future[None]] = []
@@ -203,7 +204,7 @@ class Checker:
         self._signals.enter_context(interrupt_on_termination())
         self._tasks += [self._pool.submit(self._follow, node) for node in self._urls]
         try:
-            if not self._wait(lambda: self._check_state(0)):  # This sample sets the expected totals.
+            if not self.wait(lambda: self._check_state(0)):  # This sample sets the expected totals.
                 raise TimeoutError("the checker cannot read the state; enter it before injecting faults")
         except BaseException as error:
             self._finish(error)
@@ -292,7 +293,7 @@ class Checker:
             return [submission for submission in self.workload.pending if submission.sent_at < sent_before]
 
         self.workload.hurry()
-        if self._wait(lambda: not list_undecided()) or self.violations:
+        if self.wait(lambda: not list_undecided()) or self.violations:
             return
         for submission in list_undecided():
             bundle = f"bundle {submission.marker.bundle_id}"
@@ -438,7 +439,7 @@ class Checker:
                 problems[:] = [("progress", f"the vaults were unreadable: {error}")]
             return not problems
 
-        if not self._wait(is_backed) and not self.violations:
+        if not self.wait(is_backed) and not self.violations:
             for invariant, detail in problems:
                 self.fail(invariant, detail)
 
@@ -482,8 +483,23 @@ class Checker:
             return [f"{list(self._urls)[turn]} ({self._sample_error})" for turn in unread]
 
         self.require(find_unread, "the state of some rollups was unreadable through")
-        for node in list(self._urls):
-            self._check_queues(node)
+        self.check_queues()
+
+    @contextmanager
+    def pause_load(self) -> Iterator[None]:
+        """Wait until the workload's bundles are decided, and send no new ones within the context."""
+        self._is_load_paused = True
+        try:
+            self._wait_for_decisions(math.inf)
+            yield
+        finally:
+            self._is_load_paused = False
+
+    def check_queues(self) -> None:
+        """Look for leaks in a healed network. Call this before a restart, which would reset a node's counts."""
+        with self.pause_load():
+            for node in list(self._urls):
+                self._check_queues(node)
 
     def _check_queues(self, node: str) -> None:
         """Wait until each of a node's queues has been empty once. Nothing is owed now, so any other has leaked."""
@@ -527,10 +543,11 @@ class Checker:
 
     def require(self, find_missing: Callable[[], list[str]], problem: str) -> None:
         """Wait until `find_missing` returns nothing, or record `problem` and its result as a violation of progress."""
-        if not self._wait(lambda: not find_missing()) and not self.violations and (missing := find_missing()):
+        if not self.wait(lambda: not find_missing()) and not self.violations and (missing := find_missing()):
             self.fail("progress", f"{problem} {', '.join(missing)} within {self.recovery_seconds:g} s")
 
-    def _wait(self, condition: Callable[[], bool]) -> bool:
+    def wait(self, condition: Callable[[], bool]) -> bool:
+        """Return whether a condition comes true within `recovery_seconds`, and before any violation."""
         deadline = time.monotonic() + self.recovery_seconds
         while not condition():
             for task in self._tasks:
@@ -586,7 +603,7 @@ class Checker:
         while not self._stopped.wait(delay):
             started = time.monotonic()
             try:
-                if not self._draining.is_set():
+                if not (self._draining.is_set() or self._is_load_paused):
                     self.workload.send_next(node, url)
                 self.workload.resend(node, url)
                 delay = started + interval - time.monotonic()

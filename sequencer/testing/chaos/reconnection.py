@@ -1,4 +1,4 @@
-"""Bound the time in which executors and full nodes reconnect to a validator, however long it was unreachable.
+"""Require that validators reconnect, and bound the time in which executors and full nodes reconnect to them.
 
 A validator that returns dials the other validators itself. Only its followers depend on their own redialing, and they
 would conceal a late connection by following another validator.
@@ -7,6 +7,7 @@ would conceal a late connection by following another validator.
 from __future__ import annotations
 
 import time
+from collections.abc import Collection
 
 from sequencer.testing.chaos.checker import POLL_SECONDS, Checker
 from sequencer.testing.devnet.api import Devnet
@@ -40,6 +41,21 @@ def check_reconnection(devnet: Devnet, checker: Checker, links: set[tuple[str, s
                 checker.fail("progress", f"{follower} did not reconnect to {validator} within {seconds:g} s")
                 return
         time.sleep(POLL_SECONDS)
+
+
+def check_mesh(devnet: Devnet, checker: Checker, attackers: Collection[str]) -> None:
+    """Wait until all validators of the committee are connected to each other. A quorum would conceal a missing link."""
+
+    def list_missing_links() -> list[str]:
+        missing = []
+        members = [name for name in devnet.get_committee() if name not in attackers]  # An attacker may be banned.
+        for member in members:
+            peers = devnet.call(member, "seq_status", checker.recovery_seconds)["connected"]
+            reached = {member, *(peer.partition("#")[0] for peer in peers)}
+            missing += [f"{member} to {other}" for other in members if other not in reached]
+        return missing
+
+    checker.require(list_missing_links, "there was no connection from")
 
 
 def _list_recent_members(devnet: Devnet, follower: str) -> set[str]:

@@ -8,6 +8,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from sequencer.node.executor.geth.process import find_geth
 from sequencer.protocol.chain.kinds import GETH_VM
@@ -16,12 +18,16 @@ from sequencer.testing import ledger
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.client_audits import ClientAudits
 from sequencer.testing.chaos.explanation import explain
-from sequencer.testing.chaos.reconnection import check_reconnection, list_links
+from sequencer.testing.chaos.large_states import write_padding
+from sequencer.testing.chaos.node_audit import NodeAudit
+from sequencer.testing.chaos.procedures import Operator
+from sequencer.testing.chaos.reconnection import check_mesh, check_reconnection, list_links
 from sequencer.testing.chaos.schedule import (
     BEHAVIOURS,
     EPOCH_SECONDS,
     FULL_NODES,
     JAIL_MIN_VIEWS,
+    PROCEDURES,
     ChaosNetwork,
     DevnetCall,
     Episode,
@@ -37,8 +43,9 @@ from sequencer.testing.interrupts import describe_error, ignore_interrupts
 from sequencer.testing.invariants import Violation
 from sequencer.testing.reports.model import Finding, Report
 
+RETAIN_HEIGHTS = 250
 SHORT_HISTORY_OPTIONS = (
-    *("--retain", "250"),
+    *("--retain", str(RETAIN_HEIGHTS)),
     *("--set", "storage.retain_empty_heights=0"),
     *("--param", "snapshot_interval_heights=50"),
 )
@@ -103,8 +110,10 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
     options += ["--l1", "anvil"] * network.has_l1
     if network.is_virtual:
         options += SHORT_HISTORY_OPTIONS
+    inputs = TemporaryDirectory()
     if network.is_virtual and not network.has_upgrades:
         options += LONG_DEADLINE_OPTIONS
+        options += write_padding(genesis, Path(inputs.name))
     devnet = Devnet(
         validators=network.validators,
         rollups=network.rollups,
@@ -118,9 +127,10 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
     if network.is_virtual:
         devnet.replay_command = command
         devnet.allows_missed_power_cuts = True
+        devnet.has_small_limits = not network.has_upgrades  # An export presumes the real limit on inline states.
     checker = None
     try:
-        with devnet:
+        with inputs, devnet:
             archive = _start_archive(devnet, network)
             checker = Checker(devnet, rate=VIRTUAL_RATE) if network.is_virtual else Checker(devnet)
             started = time.monotonic()
@@ -148,11 +158,8 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
 
 
 def _start_archive(devnet: Devnet, network: ChaosNetwork) -> str | None:
-    """Make a full node an archive node and return its name, or return None in real time or with upgrades.
-
-    An archive node skips no block, so it could not return after it has missed an upgrade of peers that prune.
-    """
-    if network.has_upgrades or not network.is_virtual:
+    """Make a full node an archive node and return its name, or return None in real time or with upgrades."""
+    if not network.has_archive:
         return None
     devnet.change_setting(FULL_NODES[0], "storage.archive", True)
     devnet.restart(FULL_NODES[0])
@@ -178,6 +185,8 @@ def _run_episodes(
 ) -> None:
     audit = VoteAudit(checker.workload.genesis)
     service_audit = ServiceAudit(devnet, checker)
+    node_audit = NodeAudit(devnet, checker, RETAIN_HEIGHTS)
+    operator = Operator(devnet, checker, audit)
     for number, episode in enumerate(episodes, start=1):
         time.sleep(max(0.0, started + episode.start - time.monotonic()))
         start = time.monotonic() - started
@@ -187,12 +196,12 @@ def _run_episodes(
         is_bounded = client_audits.has_bounded_delays and kinds.isdisjoint(BEHAVIOURS)  # An attacker may be banned.
         links = list_links(devnet, checker) if is_bounded else set()
         for fault in episode.faults:
-            _run_steps(devnet, checker, fault.steps)
+            _run_steps(devnet, operator, checker, fault.steps)
             time.sleep(fault.lead_seconds)
         time.sleep(episode.seconds)
         result.faults += episode.faults
-        _run_steps(devnet, checker, [step for fault in episode.faults for step in fault.undo_steps])
-        if links:
+        _run_steps(devnet, operator, checker, [step for fault in episode.faults for step in fault.undo_steps])
+        if links := {(follower, validator) for follower, validator in links if validator not in operator.moved}:
             checker.inject(partial(check_reconnection, devnet, checker, links))
             if RECONNECTION_CHECK not in devnet.checked:
                 devnet.checked.append(RECONNECTION_CHECK)
@@ -200,15 +209,20 @@ def _run_episodes(
         for fault in episode.faults:
             if fault.kind in BEHAVIOURS:
                 service_audit.attackers.add(str(fault.steps[0].arguments[0]))
+        checker.inject(partial(check_mesh, devnet, checker, service_audit.attackers))
         checker.inject(service_audit.run)
         checker.inject(client_audits.run)
         checker.inject(lambda: devnet.unjail_validators(*devnet.get_jailed()))
         checker.audit_votes(audit)
+        if client_audits.has_bounded_delays:
+            checker.inject(node_audit.run)
+            checker.inject(checker.check_queues)
         if checker.violations:
             return
 
 
-def _run_steps(devnet: Devnet, checker: Checker, steps: Sequence[DevnetCall]) -> None:
+def _run_steps(devnet: Devnet, operator: Operator, checker: Checker, steps: Sequence[DevnetCall]) -> None:
     for step in steps:
         options = {"one_way": True} if step.is_one_way else {}
-        checker.inject(partial(getattr(devnet, step.verb), *step.arguments, **options))
+        method = getattr(operator if step.verb in PROCEDURES else devnet, step.verb)
+        checker.inject(partial(method, *step.arguments, **options))

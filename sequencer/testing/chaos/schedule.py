@@ -9,6 +9,9 @@ The other episodes begin with one of `CHANGES`, which takes effect during later 
 validators with a full stake (K1) as the genesis and never a larger stake, so it tolerates as many Byzantine ones.
 With an L1, every third episode also has a fault of its provider. Faults that a network cannot have are left out.
 
+In virtual time and without upgrades, `CHANGES_WITH_PROCEDURES` takes the place of `CHANGES`, and five minutes contain
+every kind of fault.
+
 With upgrades, the first episode and every fourth after it instead upgrade the network, and kill nodes at one of the
 upgrade's stages.
 """
@@ -72,6 +75,28 @@ CHANGES = ("join", "rotate_keys", "long_outage", "leave", "rotate_keys")
 
 These repeat in order, because a validator can leave or be jailed only while four others have proven their stake.
 """
+PROCEDURES = (
+    "stop_and_start",
+    "discard_states",
+    "damage_files",
+    "rebuild_archive",
+    "move",
+    "withhold_keys",
+    "restore_backup",
+)
+"""The methods of `procedures.Operator`."""
+CHANGES_WITH_PROCEDURES = (
+    *("join", "rebuild_archive", "rotate_keys", "long_outage", "discard_states", "withhold_keys", "damage_files"),
+    *("leave", "restore_backup", "join", "move", "discard_newcomer_states", "rotate_keys", "leave"),
+)
+"""The archive is rebuilt while it is small, and states are discarded only once the first blocks have been pruned.
+
+A validator of the genesis then syncs over its mesh connections, whereas a newcomer does so as a follower.
+"""
+STOP_PERIOD = 4
+"""One in this many episodes begins with `stop_and_start`."""
+PROCEDURE_SECONDS = {"withhold_keys": 2.5 * EPOCH_SECONDS, "restore_backup": 2.0 * EPOCH_SECONDS}
+"""The usual length of the procedures that wait for epochs. They replace their episode's disruption."""
 PROVIDER_FAULTS = ("l1_errors", "l1_log_limit", "l1_loss", "l1_lag", "l1_outage")
 OUTAGE_SECONDS = 2.5 * EPOCH_SECONDS
 """The length of `long_outage`, which replaces its episode's disruption. It covers a whole epoch."""
@@ -84,11 +109,13 @@ UPGRADE_SECONDS = 1.5 * EPOCH_SECONDS
 WARM_UP_SECONDS = 3.0
 FAULT_SECONDS = (2.0, 6.0)
 REST_SECONDS = (5.0, 7.0)
+SHORT_REST_SECONDS = (4.4, 5.0)
+"""The rest in a schedule with procedures, whose network recovers equally fast on every machine."""
 
 
 @dataclass(frozen=True, slots=True)
 class DevnetCall:
-    """A call of a `Devnet` method."""
+    """A call of a `Devnet` method, or of one of `PROCEDURES`."""
 
     verb: str
     arguments: tuple[str | float | tuple[str, ...], ...]
@@ -137,6 +164,19 @@ class ChaosNetwork:
         flags = " --l1" * self.has_l1 + " --upgrades" * self.has_upgrades + " --time virtual" * self.is_virtual
         return f"--validators {self.validators} --rollups {self.rollups}{flags}"
 
+    @property
+    def has_archive(self) -> bool:
+        """Whether the full node is an archive node.
+
+        An archive node skips no block, so it could not return after it has missed an upgrade of peers that prune.
+        """
+        return self.is_virtual and not self.has_upgrades
+
+    @property
+    def has_procedures(self) -> bool:
+        """Whether the schedule includes `PROCEDURES`, which need an archive node and may stop a validator for long."""
+        return self.has_archive and self.validators >= MIN_TOLERANT_VALIDATORS
+
     def list_executors(self, *vms: str) -> list[str]:
         """Name the executors of all rollups, or of those with these VMs. Raise `LocalError` if `rollups` is invalid."""
         rollups = (rollup for rollup in parse_rollups(self.rollups) if not vms or rollup.vm in vms)
@@ -167,7 +207,8 @@ def draw_schedule(seed: int, seconds: float, network: ChaosNetwork) -> list[Epis
     degradations = _draw_kinds(generator, list(filter(network.allows, DEGRADATIONS)))
     episodes: list[Episode] = []
     start = WARM_UP_SECONDS
-    changes = itertools.cycle(filter(network.allows, CHANGES))
+    changes = itertools.cycle(filter(network.allows, CHANGES_WITH_PROCEDURES if network.has_procedures else CHANGES))
+    rest_seconds = SHORT_REST_SECONDS if network.has_procedures else REST_SECONDS
     provider_faults = _draw_kinds(generator, PROVIDER_FAULTS)
     staked = [f"val{index}" for index in range(network.validators)]
     retired = list[str]()
@@ -185,22 +226,27 @@ def draw_schedule(seed: int, seconds: float, network: ChaosNetwork) -> list[Epis
             continue
         # The disruption comes last, because it may stop a node that the others need.
         kinds = [next(changes if len(episodes) % 2 else degradations)]
-        if "long_outage" in kinds:
+        procedure_seconds = PROCEDURE_SECONDS.get(kinds[0], 0.0)
+        if procedure_seconds:
+            duration = 0.0
+        elif "long_outage" in kinds:
             duration = OUTAGE_SECONDS
         else:
             duration = round(generator.uniform(*FAULT_SECONDS), 1)
-        if start + duration > seconds:
+        if start + procedure_seconds + duration > seconds:
             return episodes
+        if network.has_procedures and len(episodes) % STOP_PERIOD == 0:
+            kinds.insert(0, "stop_and_start")
         if network.has_l1 and len(episodes) % 3 == 0:
             kinds.append(next(provider_faults))
-        if "long_outage" not in kinds:
+        if "long_outage" not in kinds and not procedure_seconds:
             kinds.append(next(disruptions))
         faults = tuple(_draw_fault(generator, kind, network, staked, retired) for kind in kinds)
         if kinds[-1] in TOTAL_RESTARTS and (executors := network.list_executors()):
             pauses = tuple(DevnetCall("pause", (executor,)) for executor in executors)
             faults = (*faults[:-1], ScheduledFault("pause_executor", pauses, lead_seconds=BACKLOG_SECONDS), faults[-1])
         episodes.append(Episode(start, duration, faults))
-        start = round(start + duration + generator.uniform(*REST_SECONDS), 1)
+        start = round(start + procedure_seconds + duration + generator.uniform(*rest_seconds), 1)
 
 
 def _draw_upgrade(
@@ -241,6 +287,12 @@ def _draw_fault(
         staked.remove(victim)
         retired.append(victim)
         return ScheduledFault(kind, (DevnetCall("retire_validators", (victim,)),))
+    if kind in PROCEDURE_SECONDS:
+        return ScheduledFault(kind, (DevnetCall(kind, (order[: len(staked)],)),))
+    if kind in PROCEDURES:
+        return ScheduledFault(kind, (DevnetCall(kind, (_draw_subject(generator, kind, network, order),)),))
+    if kind == "discard_newcomer_states":
+        return ScheduledFault(kind, (DevnetCall("discard_states", (f"val{network.validators}",)),))
     if kind in BEHAVIOURS:
         return ScheduledFault(kind, _restart_with(victim, (kind,)), _restart_with(victim, ()))
     if kind in EXECUTOR_FAULTS:
@@ -283,6 +335,19 @@ def _draw_fault(
         "l1_outage": [DevnetCall("l1_outage", ())],
     }
     return ScheduledFault(kind, tuple(steps[kind]))
+
+
+def _draw_subject(generator: random.Random, procedure: str, network: ChaosNetwork, validators: Sequence[str]) -> str:
+    """Return the node for a procedure, given the validators in random order."""
+    match procedure:
+        case "stop_and_start":
+            return generator.choice((*validators, *network.list_executors(), *FULL_NODES))
+        case "rebuild_archive":
+            return FULL_NODES[0]
+        case "discard_states":
+            return next(name for name in validators if name != f"val{network.validators}")
+        case _:
+            return validators[0]
 
 
 def _cycle_power(network: ChaosNetwork, node: str) -> tuple[DevnetCall, ...]:

@@ -152,6 +152,8 @@ class Devnet:
         self._is_strict = strict
         self.allows_missed_power_cuts = False
         """Whether a strict run passes if the sync of a `power_cut` never came, as a random schedule needs."""
+        self.has_small_limits = False
+        """Whether each start of a node in virtual time draws small queues, caches and files. Set it before entering."""
         self._thread_errors: list[str] = []
         self.checked: list[str] = []
         """Phrases for the summary of the run, to which `Checker` and scripts add what they have verified."""
@@ -793,7 +795,8 @@ class Devnet:
         from sequencer.testing.devnet.virtual.world import open_world
 
         world = self._running.enter_context(open_world(seed, self.directory))
-        self._launcher = VirtualLauncher(world, self.directory / "devnet.log", self._running)
+        log = self.directory / "devnet.log"
+        self._launcher = VirtualLauncher(world, log, self._running, has_small_limits=self.has_small_limits)
         run_command(arguments, self._launcher)
 
     def _start_process(self, arguments: Sequence[str], ready_file: Path) -> None:

@@ -118,10 +118,16 @@ class FaultController:
                 ) from None
             self._report({"kind": "kill_client", "nodes": [node]})
 
-    async def restart(self, node: str) -> None:
+    async def restart(self, node: str, is_graceful: bool = False) -> None:
+        """Kill a node, or with `is_graceful` ask it to stop, and start it again."""
         async with self._lock:
             index = self._find(node)
             self._report({"kind": "restart", "nodes": [node]})
+            if is_graceful:
+                child = self._find_alive(node)
+                await child.stop()
+                if child.exit_code:
+                    raise DevnetError(f"{node} was asked to stop, but {child.describe_exit()}", "node_failed")
             await self._kill(index)
             await self._start(index)
 

@@ -24,6 +24,10 @@ class _Node(StrictStruct, frozen=True):
     node: str
 
 
+class _Restart(_Node, frozen=True):
+    is_graceful: bool = False
+
+
 class _PowerCut(_Node, frozen=True):
     at_sync: Annotated[int, Meta(ge=1)] | None = None
 
@@ -78,7 +82,7 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
         "fault_kill": (_Node, controller.kill),
         "fault_power_cut": (_PowerCut, controller.power_cut),
         "fault_kill_client": (_Node, controller.kill_client),
-        "fault_restart": (_Node, controller.restart),
+        "fault_restart": (_Restart, controller.restart),
         "fault_pause": (_Node, controller.pause),
         "fault_resume": (_Node, controller.resume),
         "fault_partition": (_Partition, controller.partition),

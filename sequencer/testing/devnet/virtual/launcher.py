@@ -45,8 +45,9 @@ def run_command(arguments: Sequence[str], launcher: VirtualLauncher | None = Non
 class VirtualLauncher:
     """Starts the nodes and the supervisor as tasks of a world, and writes the supervisor's reports to a log."""
 
-    def __init__(self, world: World, log: Path, resources: ExitStack) -> None:
+    def __init__(self, world: World, log: Path, resources: ExitStack, *, has_small_limits: bool) -> None:
         self.world = world
+        self._has_small_limits = has_small_limits
         self.nodes: dict[str, VirtualNode] = {}
         """The latest run of each node."""
         self.resources = resources
@@ -67,7 +68,7 @@ class VirtualLauncher:
                 raise NeedsRealProcessesError(f"the execution client of the rollup {rollup.name}")
 
     def start_node(self, name: str, home: Path, faults: NodeFaults) -> VirtualNode:
-        self.nodes[name] = VirtualNode(self.world, name, home, faults)
+        self.nodes[name] = VirtualNode(self.world, name, home, faults, has_small_limits=self._has_small_limits)
         return self.nodes[name]
 
     async def start(self, supervisor: DevnetSupervisor) -> None:

@@ -28,6 +28,7 @@ from sequencer.testing.devnet.process import CRASH_EXIT_CODE, LOG_FILE, STOP_TIM
 from sequencer.testing.devnet.supervision.reports import ReportSender
 from sequencer.testing.devnet.virtual.disk import CrashImage
 from sequencer.testing.devnet.virtual.scheduler import MACHINE, Machine
+from sequencer.testing.devnet.virtual.small_limits import draw_limits
 from sequencer.testing.devnet.virtual.world import World
 
 MAX_UNREAD_REPORTS = 4_096
@@ -40,7 +41,9 @@ class VirtualNode(NodeHandle, ReportSender):
     unwind without a network, and then restores the image.
     """
 
-    def __init__(self, world: World, name: str, home: Path, faults: NodeFaults) -> None:
+    def __init__(
+        self, world: World, name: str, home: Path, faults: NodeFaults, *, has_small_limits: bool = False
+    ) -> None:
         super().__init__(name, home, pid=0, faults=faults)
         self.machine = Machine(name, on_sync=self._on_sync)
         self.addresses: NodeAddresses | None = None
@@ -49,6 +52,7 @@ class VirtualNode(NodeHandle, ReportSender):
         self._world = world
         self._seed = f"{world.scheduler.seed} {world.scheduler.tick} {name}"
         self._interface = Interface(faults, random.Random(self._seed))
+        self._limits = draw_limits(random.Random(f"{self._seed} limits")) if has_small_limits else {}
         self._scope = trio.CancelScope()
         self._startup_ended = trio.Event()
         self._exited = trio.Event()
@@ -102,10 +106,13 @@ class VirtualNode(NodeHandle, ReportSender):
 
     async def _run_node(self, output: TextIO) -> None:
         home = read_home(self.home)
+        if self._limits:
+            output.write(f"The limits of this run are {self._limits}.\n")
         hooks = NodeHooks(
             make_network=self._make_network,
             read_busy_seconds=lambda: 0.0,
             has_writer_thread=False,
+            limits=self._limits,
             console=output,
             on_block=self.on_block,
             on_console=self.on_console,

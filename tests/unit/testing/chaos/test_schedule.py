@@ -6,13 +6,15 @@ import itertools
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.cli.testing.chaos import MIN_MINUTES
+from sequencer.cli.testing.chaos import DEFAULT_ROLLUPS, MIN_MINUTES
 from sequencer.testing import Devnet
 from sequencer.testing.chaos.schedule import (
     BEHAVIOURS,
     CHANGES,
+    CHANGES_WITH_PROCEDURES,
     DEGRADATIONS,
     DISRUPTIONS,
+    PROCEDURES,
     PROVIDER_FAULTS,
     UPGRADE_KILLS,
     VIRTUAL_DISRUPTIONS,
@@ -45,14 +47,23 @@ def test_fifteen_minutes_have_at_least_100_faults_of_every_kind_together(seed: i
     assert len(set(kinds)) >= 14
 
 
+def test_five_minutes_in_virtual_time_have_every_kind_of_fault_and_every_procedure() -> None:
+    network = ChaosNetwork(4, DEFAULT_ROLLUPS, is_virtual=True)
+    expected = {*DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, *CHANGES_WITH_PROCEDURES, *PROCEDURES}
+    for seed in range(100):
+        kinds = {fault.kind for episode in draw_schedule(seed, 300, network) for fault in episode.faults}
+        assert kinds == expected - {"kill_client"}
+
+
 def test_schedule_with_an_l1_also_has_every_provider_fault() -> None:
     assert {fault.kind for episode in draw_schedule(0, 600, WITH_L1) for fault in episode.faults} > set(PROVIDER_FAULTS)
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_four_validators_stay_staked_and_at_most_one_is_byzantine(seed: int) -> None:
+@pytest.mark.parametrize("network", [WITH_L1, ChaosNetwork(4, DEFAULT_ROLLUPS, is_virtual=True)])
+def test_four_validators_stay_staked_and_at_most_one_is_byzantine(seed: int, network: ChaosNetwork) -> None:
     staked: set[object] = {"val0", "val1", "val2", "val3"}
-    for episode in draw_schedule(seed, 1_800, WITH_L1):
+    for episode in draw_schedule(seed, 1_800, network):
         assert sum(fault.kind in BEHAVIOURS for fault in episode.faults) <= 1
         for fault in episode.faults:
             arguments = set(fault.steps[0].arguments)
