@@ -105,7 +105,8 @@ class EventQueue:
 
     def get_queue_sizes(self) -> dict[str, int]:
         """Return the counts that are zero while the node owes nothing, by name."""
-        return {"events": len(self), "event_bytes": sum(map(abs, self._bytes))}
+        needless_waits = len(self._producers) if self.has_capacity(is_bulk=True) else 0
+        return {"events": len(self), "event_bytes": sum(map(abs, self._bytes)), "event_waiter_miscount": needless_waits}
 
     def __len__(self) -> int:
         return sum(map(len, self._queues))

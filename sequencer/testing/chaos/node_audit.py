@@ -65,6 +65,9 @@ class NodeAudit:
         for event in IMPOSSIBLE_EVENTS:
             if count := metrics.get(f'sequencer_events_total{{event="{event}"}}'):
                 self._checker.fail("progress", f"{node} has counted {count:g} {event}, for which no fault accounts")
+        for sample, value in metrics.items():
+            if value and sample.endswith('_miscount"}'):  # Unlike a queue, a miscount must be zero at every moment.
+                self._checker.fail("progress", f"{node} reports {value:g} for {sample}")
 
     def _check_history(self, node: str, oldest_height: int, height: int) -> None:
         log = (self._devnet.get_home(node) / EVENT_LOG_FILE).read_bytes()
