@@ -70,6 +70,11 @@ TOTAL_RESTARTS = ("kill_all", "power_cut_all")
 BACKLOG_SECONDS = 2.0
 """The executors pause this long before all validators stop, so that these restart with bundles that await verdicts."""
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
+BACKPRESSURE = "stall_writes_and_resume"
+"""A further degradation in a schedule with procedures.
+
+Computation takes no virtual time, so only a replica that waits for its disk lets its queues fill and its streams pause.
+"""
 CHANGES = ("join", "rotate_keys", "long_outage", "leave", "rotate_keys")
 """The changes to the committee.
 
@@ -186,6 +191,8 @@ class ChaosNetwork:
         """Return whether the network has the nodes for a kind of fault, and promises to survive it."""
         if kind in (*BEHAVIOURS, "long_outage"):
             return self.validators >= MIN_TOLERANT_VALIDATORS
+        if kind == BACKPRESSURE:
+            return self.has_procedures
         if kind in VIRTUAL_DISRUPTIONS:
             return self.is_virtual
         if kind in EXECUTOR_FAULTS:
@@ -204,7 +211,7 @@ def draw_schedule(seed: int, seconds: float, network: ChaosNetwork) -> list[Epis
     """
     generator = random.Random(str(seed))  # An integer seed would lose its sign.
     disruptions = _draw_kinds(generator, list(filter(network.allows, (*DISRUPTIONS, *VIRTUAL_DISRUPTIONS))))
-    degradations = _draw_kinds(generator, list(filter(network.allows, DEGRADATIONS)))
+    degradations = _draw_kinds(generator, list(filter(network.allows, (*DEGRADATIONS, BACKPRESSURE))))
     episodes: list[Episode] = []
     start = WARM_UP_SECONDS
     changes = itertools.cycle(filter(network.allows, CHANGES_WITH_PROCEDURES if network.has_procedures else CHANGES))
@@ -298,6 +305,8 @@ def _draw_fault(
     if kind in EXECUTOR_FAULTS:
         verb, vms = EXECUTOR_FAULTS[kind]
         return ScheduledFault(kind, (DevnetCall(verb, (generator.choice(network.list_executors(*vms)),)),))
+    if kind == BACKPRESSURE:
+        return ScheduledFault(kind, (DevnetCall("stall_writes", (victim,)),), lead_seconds=BACKLOG_SECONDS)
     if kind == "stall_writes":
         return ScheduledFault(kind, (DevnetCall("stall_writes", (victim,)),), (DevnetCall("power_cut", (victim,)),))
     if kind == "power_cut_at_sync":

@@ -21,7 +21,7 @@ SLOW_BLOCKS = ("--param", "pace_ms=600", "--param", "batch_interval_ms=1000")
 
 
 def test_every_limit_has_small_values() -> None:
-    assert {*SMALL_LIMITS, "inline_state_bytes"} == set(get_args(LimitName))
+    assert {*SMALL_LIMITS, "inline_state_bytes", "pending_effects"} == set(get_args(LimitName))
 
 
 def test_procedures_have_their_outcomes_on_nodes_with_small_limits() -> None:

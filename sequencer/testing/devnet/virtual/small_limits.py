@@ -9,6 +9,8 @@ from sequencer.node.runtime.effect_queue import MAX_DEFERRED_BATCHES
 
 INLINE_STATE_BYTES = 384 << 10
 """The size above which a state is in the database. All nodes need the same, because it defines their snapshots."""
+PENDING_EFFECTS = MAX_DEFERRED_BATCHES + 1
+"""A stalled disk soon pauses any replica with this limit. Deferred batches alone would pause one with less for good."""
 SMALL_LIMITS: dict[LimitName, tuple[int, ...]] = {
     "archive_queued_heights": (2,),
     "archive_rows_per_insert": (1, 3),
@@ -22,7 +24,6 @@ SMALL_LIMITS: dict[LimitName, tuple[int, ...]] = {
     "inline_signatures": (1,),
     "loaded_bytes": (1 << 10, 8 << 10),
     "open_files": (1, 2),
-    "pending_effects": (MAX_DEFERRED_BATCHES + 1,),  # Deferred batches alone must not pause the replica.
     "queued_events": (2, 4, 8),
     "recent_leaves": (8, 64),
     "replayed_items": (1, 2),
@@ -39,7 +40,7 @@ SMALL_SHARE = 0.5
 
 def draw_limits(generator: random.Random) -> Limits:
     """Return small values for a random subset of the limits."""
-    limits: dict[LimitName, int] = {"inline_state_bytes": INLINE_STATE_BYTES}
+    limits: dict[LimitName, int] = {"inline_state_bytes": INLINE_STATE_BYTES, "pending_effects": PENDING_EFFECTS}
     for name, choices in SMALL_LIMITS.items():
         if generator.random() < SMALL_SHARE:
             limits[name] = generator.choice(choices)

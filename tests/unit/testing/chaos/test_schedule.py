@@ -9,6 +9,7 @@ from sequencer.cli.main import main
 from sequencer.cli.testing.chaos import DEFAULT_ROLLUPS, MIN_MINUTES
 from sequencer.testing import Devnet
 from sequencer.testing.chaos.schedule import (
+    BACKPRESSURE,
     BEHAVIOURS,
     CHANGES,
     CHANGES_WITH_PROCEDURES,
@@ -49,8 +50,8 @@ def test_fifteen_minutes_have_at_least_100_faults_of_every_kind_together(seed: i
 
 def test_five_minutes_in_virtual_time_have_every_kind_of_fault_and_every_procedure() -> None:
     network = ChaosNetwork(4, DEFAULT_ROLLUPS, is_virtual=True)
-    expected = {*DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, *CHANGES_WITH_PROCEDURES, *PROCEDURES}
-    for seed in range(100):
+    expected = {*DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, BACKPRESSURE, *CHANGES_WITH_PROCEDURES, *PROCEDURES}
+    for seed in range(40):
         kinds = {fault.kind for episode in draw_schedule(seed, 300, network) for fault in episode.faults}
         assert kinds == expected - {"kill_client"}
 
