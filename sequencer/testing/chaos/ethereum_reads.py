@@ -30,12 +30,17 @@ _EXPLANATIONS = frozenset({"abortReason", "failedChainId"})
 """The members of a receipt that are more exact while the node has the state."""
 
 
-def draw_ethereum_reads(generator: random.Random, chain_id: int, blocks: Sequence[SealedBlock]) -> list[Read]:
+def draw_block_probes(generator: random.Random, chain_id: int, blocks: Sequence[SealedBlock]) -> list[Read]:
+    """Return two cheap reads of every block, one of its state and one by its hash."""
+    reads = [_read_environment(generator, chain_id, block) for block in blocks]
+    return reads + [Read("eth_getUncleCountByBlockHash", [block.fields["hash"]], "0x0") for block in blocks]
+
+
+def draw_ethereum_reads(generator: random.Random, blocks: Sequence[SealedBlock]) -> list[Read]:
     """Return reads of some of a rollup's blocks, transactions, logs and states."""
     if not blocks:
         return []
-    reads = [_read_environment(generator, chain_id, block) for block in blocks]
-    reads += [Read("eth_getUncleCountByBlockHash", [block.fields["hash"]], "0x0") for block in blocks]
+    reads: list[Read] = []
     for block in draw_by_shape(generator, blocks, lambda block: min(len(block.receipts), 2), SAMPLED_BLOCKS):
         reads += _read_block(generator, block)
     positions = [(block, index) for block in blocks for index in range(len(block.receipts))]

@@ -23,7 +23,12 @@ from sequencer.protocol.errors import SequencerError
 from sequencer.sdk.client import Client
 from sequencer.testing.chaos.checker import Checker
 from sequencer.testing.chaos.ethereum_blocks import SealedBlock, read_blocks
-from sequencer.testing.chaos.ethereum_reads import draw_ethereum_reads, draw_foreign_reads, draw_hash_lookups
+from sequencer.testing.chaos.ethereum_reads import (
+    draw_block_probes,
+    draw_ethereum_reads,
+    draw_foreign_reads,
+    draw_hash_lookups,
+)
 from sequencer.testing.chaos.native_reads import draw_native_reads, draw_proof_requests
 from sequencer.testing.chaos.node_reader import NodeReader
 from sequencer.testing.chaos.reads import UNKNOWN, Read, omit
@@ -64,7 +69,10 @@ class ReadAudit:
         self._audited_height = checker.chain.height
 
     def run(self, node: NodeReader, nodes: Sequence[NodeReader], archive: NodeReader | None, rollup: str) -> None:
-        """Repeat earlier reads on some `nodes`, and ask new ones of `node` and another. `rollup` may be empty."""
+        """Repeat earlier reads on some `nodes`, and ask new ones of `node` and another.
+
+        `rollup` is the EVM rollup that is read in depth, or empty if there is none.
+        """
         for earlier in itertools.chain(*self._audits[-2:]):
             for other in self._generator.sample(nodes, min(len(nodes), REPEATING_NODES)):
                 self._check(other, self._draw_part(earlier, REPEATED_READS))
@@ -95,10 +103,13 @@ class ReadAudit:
             blocks = node.ask("seq_getBlocks", **{"from": first, "until": last + 1})["blocks"]
             rounds = [_Round(first, "", draw_native_reads(self._generator, blocks))]
             sealed = []
-            if rollup:
-                head = min(int(reader.ask("eth_blockNumber", rollup=rollup), 16) for reader in (node, second))
-                sealed = read_blocks(node, rollup, head, after_seconds=blocks[0]["time_ms"] // 1_000)
-                rounds += self._draw_ethereum_rounds(first, rollup, sealed)
+            for chain in self._checker.workload.evm_rollups:
+                head = min(int(reader.ask("eth_blockNumber", rollup=chain.name), 16) for reader in (node, second))
+                found = read_blocks(node, chain.name, head, after_seconds=blocks[0]["time_ms"] // 1_000)
+                rounds.append(_Round(first, chain.name, draw_block_probes(self._generator, chain.chain_id, found)))
+                if chain.name == rollup:
+                    sealed = found
+                    rounds += self._draw_ethereum_rounds(first, rollup, sealed)
             genesis = read_genesis(self._genesis_file)
             if provable := [block for block in blocks if block["epoch"] >= genesis.first_epoch]:
                 requests = draw_proof_requests(self._generator, self._checker.workload, provable, sealed)
@@ -123,7 +134,7 @@ class ReadAudit:
         yield _Round(height, "", draw_hash_lookups(self._generator, blocks))
         for other in self._checker.workload.evm_rollups:
             if other.name == rollup:
-                yield _Round(height, rollup, draw_ethereum_reads(self._generator, other.chain_id, blocks))
+                yield _Round(height, rollup, draw_ethereum_reads(self._generator, blocks))
             else:
                 yield _Round(height, other.name, draw_foreign_reads(self._generator, blocks))
 
