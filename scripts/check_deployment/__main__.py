@@ -1,10 +1,10 @@
-"""Run the files in deploy/ under systemd, a kubelet and Docker, in a virtual machine that has no route outside.
+"""Run the files in deploy/ under systemd, a kubelet and Docker, in a system container that has no route outside.
 
-    apt-get install buildah e2fsprogs iproute2 mmdebstrap openssh-client qemu-system-x86
+    apt-get install buildah e2fsprogs iproute2 mmdebstrap systemd-container
     micromamba create -p DIR -c conda-forge kubernetes-{server,node,client,helm} etcd coredns 'docker-compose<3'
     PATH=$PATH:DIR/bin uv run --all-groups python -m scripts.check_deployment --work SCRATCH [MODE...]
 
-It needs root on Debian 12 for x86-64, geth, Rust, 8 GB of memory and 15 GB of disk, but no hardware virtualization.
+It needs root on Debian 12 for x86-64, geth, Rust, 8 GB of memory and 15 GB of disk.
 "What has been checked" in docs/operations.md describes the modes.
 """
 
@@ -29,7 +29,7 @@ MODES: dict[str, Sequence[Callable[[], None]]] = {
 }
 """The steps of each mode. Every mode starts with a new guest."""
 PROGRAMS = (
-    *("buildah", "ip", "mke2fs", "mmdebstrap", "openssl", "qemu-system-x86_64", "ssh", "strip"),
+    *("buildah", "ip", "mke2fs", "mmdebstrap", "openssl", "strip", "systemd-nspawn"),
     *("coredns", "docker-compose", "etcd", "helm", "kube-apiserver", "kubectl", "kubelet"),
     *("geth", "rustc", "sequencer"),
 )
@@ -62,7 +62,7 @@ def build(*, reuse_engine: bool) -> None:
     guest.install_system()
     if reuse_engine:
         images.reuse_compiled_engine()
-    images.build_image_disk()
+    images.build_all()
 
 
 def run_steps(mode: str, first_step: str) -> None:
@@ -89,8 +89,8 @@ def run_mode(mode: str, *, resume: str | None, keep: bool) -> None:
         if has_passed or not keep:
             namespaces.destroy()
         else:
-            report(f"the guest still runs; log in with: {' '.join(namespaces.get_entry_command())} {guest.SSH}")
-            report(f"stop it with: kill -9 {namespaces.find_first_process()}")
+            report(f"the guest still runs; enter its network with: {' '.join(namespaces.get_entry_command())} bash")
+            report("the next run in this directory stops it")
     require(has_passed, f"the mode {mode} has failed; its logs are in {Path.cwd()}")
 
 

@@ -11,19 +11,20 @@ from typing import Any
 import httpx
 from eth_account import Account
 
+from scripts.check_deployment import guest
 from scripts.check_deployment.shell import CheckError, report, require, wait_for
 
 ACCOUNT = Account.from_key("0xac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80")
 """Anvil's first account, which the guides fund."""
-SEND_INTERVAL_SECONDS = 6
+SEND_INTERVAL_SECONDS = 0.5
 TIMEOUT_SECONDS = 60
 
 
 class Node:
-    """The RPC server behind one of the guest's published ports."""
+    """The RPC server behind one of the guest's ports."""
 
     def __init__(self, port: int) -> None:
-        self.url = f"http://127.0.0.1:{port}"
+        self.url = f"http://{guest.ADDRESS}:{port}"
         # A Service chooses a pod for each connection, so an old connection would hide that it has no ready pod.
         self._http = httpx.Client(base_url=self.url, timeout=TIMEOUT_SECONDS, headers={"connection": "close"})
 

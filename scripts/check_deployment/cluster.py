@@ -1,6 +1,6 @@
 """Start a Kubernetes cluster whose only machine is the guest, and inspect its pods.
 
-The control plane and DNS need no privileges, so they run on the host at full speed.
+The control plane and DNS need no privileges, so they run on the host.
 """
 
 from __future__ import annotations
@@ -14,9 +14,6 @@ from scripts.check_deployment import guest
 from scripts.check_deployment.shell import CheckError, run, spawn, succeeds, wait_for
 
 VOLUME_COUNT = 10
-RUNNING_CPU_WEIGHT = 6
-"""The weight that the kubelet derives from a request of 0.15 CPUs."""
-STARTING_CPU_WEIGHT = 30
 
 _CONTROLLERS = (
     "statefulset,disruption,endpointslice,serviceaccount,persistentvolume-binder,pvc-protection,garbagecollector"
@@ -51,8 +48,6 @@ def start_control_plane() -> None:
     _create_credentials()
     run("rm -rf etcd")
     spawn("etcd", "etcd --data-dir etcd --unsafe-no-fsync")
-    # The API server dials the kubelet at the guest's address, and must arrive at the port that QEMU forwards.
-    run(f"ip route replace local {guest.ADDRESS} dev lo src 127.0.0.1")
     spawn(
         "apiserver",
         f"""kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address {guest.HOST_ADDRESS}
@@ -89,12 +84,11 @@ def start_kubelet() -> None:
     guest.run("systemctl enable --now containerd")
     for name in ("pause", "sequencer", "next-release", "geth"):
         guest.run(f"ctr --namespace k8s.io images import /images/{name}.tar")
-        guest.link_image(name, "/var/lib/containerd/*overlayfs/snapshots/*/fs")
     run("kubectl apply --filename -", _STORAGE_CLASS)
     for number in range(VOLUME_COUNT):
         guest.run(f"mkdir -p /volumes/{number}")
         run("kubectl apply --filename -", _VOLUME.replace("NUMBER", str(number)))
-    run(f"tar -cf - server.crt server.key kubeconfig | {guest.SSH} tar -xC /etc")
+    run(f"cp server.crt server.key kubeconfig {guest.ROOT}/etc/")
     guest.run(f"sed -i s/127.0.0.1/{guest.HOST_ADDRESS}/ /etc/kubeconfig")
     guest.run("systemctl enable --now kubelet kube-proxy; sync")
     wait_for("the kubelet", lambda: succeeds("kubectl wait node/guest --for condition=Ready"))
@@ -125,12 +119,10 @@ def has_exited_with(pod: str, exit_code: int) -> bool:
 
 def wait_until_ready() -> None:
     """Wait until every StatefulSet has finished its rollout and has all of its pods ready."""
-    weights: dict[str, int] = {}
 
     def are_all_ready() -> bool:
         stateful_sets = read("statefulsets")["items"]
         pods = [pod for pod in read("pods")["items"] if "deletionTimestamp" not in pod["metadata"]]
-        _favor_starting_pods(pods, weights)
         ready_count: int = sum(_get_statuses(pod).get("node", {}).get("ready", False) for pod in pods)
         expected_count: int = sum(stateful_set["spec"]["replicas"] for stateful_set in stateful_sets)
         return ready_count == expected_count and all(map(_is_rolled_out, stateful_sets))
@@ -144,17 +136,6 @@ def _is_rolled_out(stateful_set: Any) -> bool:
     status = stateful_set["status"]
     is_observed = status.get("observedGeneration") == stateful_set["metadata"]["generation"]
     return bool(is_observed and status.get("updatedReplicas") == stateful_set["spec"]["replicas"])
-
-
-def _favor_starting_pods(pods: list[Any], weights: dict[str, int]) -> None:
-    """Give a pod more of the CPU until its node listens. `weights` has the values already set, by the pod's id."""
-    for pod in pods:
-        pod_id = pod["metadata"]["uid"]
-        has_started = _get_statuses(pod).get("node", {}).get("started")
-        weight = RUNNING_CPU_WEIGHT if has_started else STARTING_CPU_WEIGHT
-        command = f"echo {weight} > /sys/fs/cgroup/kubepods/burstable/pod{pod_id}/cpu.weight"
-        if weights.get(pod_id) != weight and guest.succeeds(command):
-            weights[pod_id] = weight
 
 
 def wait_for_log(pod: str, container: str, text: str) -> None:

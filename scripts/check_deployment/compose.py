@@ -19,7 +19,6 @@ def load_images() -> None:
     guest.run("systemctl enable --now docker")
     for name in ("sequencer", "prometheus"):
         guest.run(f"docker load --input /images/{name}.tar")
-        guest.link_image(name, "/var/lib/docker/overlay2/*/diff")
     for name, service in yaml.safe_load(COMPOSE_FILE.read_text())["services"].items():
         if "build" in service:
             guest.run(f"docker tag {get_image_name('sequencer')} sequencer-{name}")

@@ -1,46 +1,40 @@
 """Build, start and control the guest.
 
-QEMU runs in a network namespace that has only a loopback interface. The guest reaches that interface at
-`HOST_ADDRESS`, and nothing else. The directory `etc` beside this module holds the guest's settings.
+systemd-nspawn boots the guest from a disk image, and keeps the host kernel's settings read-only for it. The guest's only
+link leads to the network namespace of the check, which has no route outside. The directory `etc` beside this module
+holds the guest's settings.
 """
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shlex
-import signal
+import struct
 from pathlib import Path
 
-from scripts.check_deployment import shell
+import psutil
+
+from scripts.check_deployment import cgroups, shell
 from scripts.check_deployment.images import DEBOOTSTRAP
 
 ADDRESS = "10.0.2.15"
 HOST_ADDRESS = "10.0.2.2"
-PUBLISHED_PORTS = range(30000, 30008)
-"""The guest's ports that the host reaches at 127.0.0.1, besides those of SSH and the kubelet."""
-SSH = (
-    "ssh -q -F none -i ssh.key -o IdentitiesOnly=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null"
-    " -o ConnectTimeout=60 -o KexAlgorithms=curve25519-sha256"
-    " -o ControlMaster=auto -o ControlPath=ssh.socket -o ControlPersist=600 root@127.0.0.1"
-)
-SLOW_PARAMETERS = (
-    "--param epoch_ms=120000 --param idle_ms=5000 --param view_timeout_base_ms=15000 --param max_view_timeout_ms=60000"
-)
-"""Options of `sequencer init` with which several emulated nodes keep up on one CPU."""
+ROOT = Path("root")
+"""The directory in which the host sees the guest's files."""
 
 _SETTINGS = shlex.quote(str(Path(__file__).with_name("etc")))
 _PACKAGES = (
-    "linux-image-cloud-amd64,zstd,systemd,systemd-sysv,dbus,udev,openssh-server,iproute2,procps,curl,ca-certificates,"
-    "python3,docker.io,containerd,runc,containernetworking-plugins,iptables,conntrack,apparmor,prometheus"
+    "systemd,systemd-sysv,dbus,iproute2,procps,curl,ca-certificates,"
+    "python3,docker.io,containerd,runc,containernetworking-plugins,iptables,conntrack,prometheus"
 )
-_UNUSED_UNITS = (
-    "getty.target timers.target ldconfig prometheus systemd-{logind,udevd,udev-trigger,networkd,networkd-wait-online}"
+_UNUSED_UNITS = "getty.target timers.target prometheus systemd-{logind,networkd,networkd-wait-online}"
+_NSPAWN = (
+    f"systemd-nspawn --boot --directory {ROOT} --register=no --keep-unit --console=read-only --resolv-conf=off"
+    " --network-veth-extra guest:eth0 --bind-ro $PWD/images:/images --system-call-filter '@keyring bpf'"
 )
-# With `norandmaps`, Python has the same addresses in every process, so QEMU translates its code only once.
-_KERNEL_OPTIONS = (
-    "root=/dev/vda rw rootflags=noinit_itable console=ttyS0 quiet net.ifnames=0"
-    " norandmaps mitigations=off cryptomgr.notests nowatchdog init_on_alloc=0"
-)
+_EXT4_IOC_SHUTDOWN = 0x8004587D
+_EXT4_GOING_FLAGS_NOLOGFLUSH = 2
 
 
 def install_system() -> None:
@@ -52,16 +46,13 @@ def install_system() -> None:
 def create_disk() -> None:
     """Write `system.disk`, on which no engine has run yet."""
     shell.run(f"""
-        test -e ssh.key || ssh-keygen -q -t ed25519 -N '' -f ssh.key
-        install -D ssh.key.pub system/root/.ssh/authorized_keys
         install -Dt system/usr/local/bin "$(command -v kubelet)" "$(command -v kube-proxy)"
         install -Dt system/usr/local/lib/docker/cli-plugins "$(command -v docker-compose)"
         cp -r {_SETTINGS} system/
         echo guest > system/etc/hostname
         echo 127.0.0.1 localhost guest > system/etc/hosts
         echo > system/etc/resolv.conf
-        echo UsePAM no > system/etc/ssh/sshd_config.d/guest.conf
-        chroot system systemctl disable docker.service docker.socket containerd apparmor
+        chroot system systemctl disable docker.service docker.socket containerd
         chroot system systemctl mask {_UNUSED_UNITS}
         chroot system systemctl enable devices
         rm -f system.disk
@@ -70,25 +61,24 @@ def create_disk() -> None:
 
 
 def boot() -> None:
-    """Start the guest, and wait until it accepts commands."""
-    (kernel,) = Path("system/boot").glob("vmlinuz-*")
-    (initrd,) = Path("system/boot").glob("initrd.img-*")
-    forwards = ",".join(f"hostfwd=::{port}-:{port}" for port in (22, 10250, *PUBLISHED_PORTS))
-    shell.spawn(
-        "qemu",
-        f"""qemu-system-x86_64 -accel tcg,tb-size=1024 -cpu Westmere -m 6144 -display none -serial file:console.log
-        -drive file=system.disk,format=raw,if=virtio,cache=unsafe -drive
-        file=images.disk,format=raw,if=virtio,readonly=on
-        -device virtio-rng-pci -nic user,model=virtio-net-pci,{forwards}
-        -kernel {kernel} -initrd {initrd} -append '{_KERNEL_OPTIONS}'""",
-    )
-    shell.wait_for("the guest to boot", lambda: succeeds("true"))
+    """Start the guest, and wait until its network is up."""
+    shell.run(f"mount --mkdir --options loop system.disk {ROOT}")
+    shell.spawn("guest", shlex.join(["bash", "-ec", f"{cgroups.create()}; exec {_NSPAWN}"]))
+    shell.wait_for("the guest to boot", lambda: succeeds("systemctl is-active devices"))
+    shell.run(f"ip address add {HOST_ADDRESS}/24 dev guest; ip link set guest up")
 
 
 def cut_power() -> None:
-    """Kill the guest. Its page cache is lost, and whatever it has passed to its disk survives."""
-    os.kill(int(Path("qemu.pid").read_text()), signal.SIGKILL)
-    shell.wait_for("QEMU to release its ports", lambda: not shell.run("ss -Hltn sport = 22"))
+    """Kill the guest, and discard whatever its file system has not yet written to the disk."""
+    descriptor = os.open(ROOT, os.O_RDONLY)
+    try:
+        fcntl.ioctl(descriptor, _EXT4_IOC_SHUTDOWN, struct.pack("I", _EXT4_GOING_FLAGS_NOLOGFLUSH))
+    finally:
+        os.close(descriptor)
+    _find_init().kill()
+    shell.wait_for("the guest's link to vanish", lambda: not shell.succeeds("ip link show guest"))
+    shell.wait_for("the guest to release its disk", lambda: shell.succeeds(f"umount {ROOT}"))
+    cgroups.destroy()
 
 
 def run(script: str) -> str:
@@ -102,10 +92,13 @@ def succeeds(script: str) -> bool:
 
 
 def _wrap(script: str) -> str:
-    return f"{SSH} 'set -e;' {shlex.quote(script)}"
+    return f"env -i /usr/bin/nsenter --target {_find_init().pid} --all --root --wd bash -lec {shlex.quote(script)}"
 
 
-def link_image(name: str, layers: str) -> None:
-    """Give an imported image its files. The glob `layers` matches the directories of the engine's unpacked layers."""
-    layer = Path(run(f"ls {layers}/marker-{name}")).parent
-    run(f"rm -r {layer}; ln -s /images/{name} {layer}")
+def _find_init() -> psutil.Process:
+    """Return the guest's first process, or raise `CheckError` if it does not run yet."""
+    nspawn = psutil.Process(int(Path("guest.pid").read_text()))
+    for child in nspawn.children():
+        if child.name() == "systemd":
+            return child
+    raise shell.CheckError("the guest has not started; see guest.log")

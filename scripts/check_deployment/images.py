@@ -1,10 +1,6 @@
-"""Build the container images on the host, without an image registry, and write them to a disk for the guest.
+"""Build the container images on the host, without an image registry.
 
 buildah builds the real Dockerfile. Debian's packages and the host's programs replace the images of Docker Hub.
-
-An emulated engine takes minutes to hash and unpack a layer. Each archive that the engines import therefore has the
-image's real configuration, but a layer with only a marker file. `guest.link_image` then replaces the unpacked layer by
-a link to the image's files on this disk.
 """
 
 from __future__ import annotations
@@ -34,10 +30,10 @@ def get_image_name(name: str) -> str:
     return f"localhost/{name}:1"
 
 
-def build_image_disk() -> None:
-    """Write `images.disk` with `deploy/` and, for each image, the directory `NAME` and the archive `NAME.tar`."""
+def build_all() -> None:
+    """Fill the directory `images` with `deploy/` and, for each image, the directory `NAME` and the archive `NAME.tar`."""
     _build_base_images()
-    run("rm -rf images images.disk && mkdir images")
+    run("rm -rf images && mkdir images")
     configuration = _build_dockerfile()
     _write_archive("sequencer", configuration)
     _copy_as_next_release()
@@ -49,7 +45,7 @@ def build_image_disk() -> None:
     _write_archive("geth", {"Env": [_PATH]})
     run("cp system/usr/bin/prometheus images/prometheus/bin/")
     _write_archive("prometheus", {"Entrypoint": ["/bin/prometheus"]})
-    run("cp -rL deploy images/ && mke2fs -q -t ext4 -O ^has_journal -d images images.disk 3G")
+    run("cp -rL deploy images/")
 
 
 def _build_base_images() -> None:
@@ -108,8 +104,9 @@ def _copy_as_next_release() -> None:
 
 
 def _write_archive(name: str, configuration: Any) -> None:
-    run(f"rm -rf archive && mkdir archive && cd archive && touch marker-{name} && tar -cf layer marker-{name}")
-    digest = hashlib.sha256(Path("archive/layer").read_bytes()).hexdigest()
+    run(f"rm -rf archive && mkdir archive && tar -C images/{name} -cf archive/layer .")
+    with Path("archive/layer").open("rb") as layer:
+        digest = hashlib.file_digest(layer, "sha256").hexdigest()
     layers = {"type": "layers", "diff_ids": [f"sha256:{digest}"]}
     image = {"architecture": "amd64", "os": "linux", "config": configuration, "rootfs": layers}
     manifest = {"Config": "config.json", "RepoTags": [get_image_name(name)], "Layers": ["layer"]}

@@ -1,6 +1,6 @@
 """Install and operate the Helm chart with the commands of the guides.
 
-One emulated CPU is too slow for the guide's whole network, so it runs in two parts: four validators with an RPC node,
+The guide's network runs in two parts, so that two cores suffice: four validators with an RPC node,
 and one validator with the geth executor and an RPC node.
 """
 
@@ -25,9 +25,10 @@ OPERATIONS = "operations.md"
 UPGRADES = "guides/upgrades.md"
 VALUES_FILE = Path("testnet.yaml")
 HELM_UPGRADE = "helm upgrade testnet deploy/helm --reuse-values"
-PORTS = dict(zip(("rpc", "a", "b", "c", "d", "mychain-0"), guest.PUBLISHED_PORTS, strict=False))
+PORTS = dict(zip(("rpc", "a", "b", "c", "d", "mychain-0"), range(30000, 30006), strict=True))
 """The port on which the host reaches the RPC server behind each node's Service."""
-IDLE_CPU_PERCENT = 8
+EPOCH_MS = 30_000
+"""An upgrade waits for the end of an epoch, so the default would take too long."""
 RECIPIENT = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8"
 """The account to which the guide's bundle pays one ether on each rollup."""
 
@@ -47,11 +48,11 @@ def _connect(name: str) -> Node:
 
 
 def _adapt_guide(page: str, text: str) -> str:
-    """Return the commands of a guide for the nodes, images and speed of the guest."""
+    """Return the commands of a guide for the nodes and images of the guest."""
     values = _read_values()
     addresses = ",".join(f"{name}=testnet-{name}:21000" for name in values["validators"])
     script = read_guide(page, text)
-    script = re.sub(r"--validators \S+", f"--validators {addresses} {guest.SLOW_PARAMETERS}", script)
+    script = re.sub(r"--validators \S+", f"--validators {addresses} --param epoch_ms={EPOCH_MS}", script)
     script = re.sub(r"registry.example.org/\S+", get_image_name("next-release"), script)
     script = script.replace("a b c d mychain-0", " ".join(_list_members()))
     if not values["executors"]:
@@ -96,7 +97,6 @@ def _install(changes: dict[str, object]) -> None:
     values["rpc"]["replicas"] = 1
     values["defaults"] = {
         "resources": {"requests": {"cpu": "150m", "memory": "256Mi"}},
-        "settings": {"health.max_lag_seconds": 60, "rpc.limits.max_request_seconds": 60, "rpc.limits.cpu_share": 0.9},
         "pod": {"spec": {"tolerations": [{"key": "dedicated", "operator": "Exists"}]}},
     }
     for name, node in {"rpc": values["rpc"], **values["validators"], **values["executors"]}.items():
@@ -115,13 +115,6 @@ def _install(changes: dict[str, object]) -> None:
     cluster.wait_until_ready()
 
 
-def _is_geth_idle() -> bool:
-    """Return whether geth has finished the work that follows its start, during which it answers too slowly here."""
-    last_row = guest.run("top -b -n 2 -d 5 -p $(pgrep -x geth) | tail -n 1")
-    cpu_percent = float(last_row.split()[8])
-    return cpu_percent < IDLE_CPU_PERCENT
-
-
 def send_bundle() -> None:
     """Send the guide's bundle through the RPC Service, and require that it pays on geth."""
     node = _connect("rpc")
@@ -129,7 +122,6 @@ def send_bundle() -> None:
     def get_balance() -> int:
         return int(node.call("eth_getBalance", RECIPIENT, "latest", rollup="mychain"), 16)
 
-    wait_for("geth to become idle", _is_geth_idle)
     node.wait_until_healthy()
     expected = get_balance() + 10**18
     run(_adapt_guide(OPERATIONS, "-c node -- sequencer bundle send"))
@@ -138,7 +130,6 @@ def send_bundle() -> None:
 
 def send_bundle_again() -> None:
     """Require that geth has kept the first payment across the upgrade, and executes a second one."""
-    wait_for("geth to become idle", _is_geth_idle)
     balance = _connect("mychain-0").call("eth_getBalance", RECIPIENT, "latest", rollup="mychain")
     require(int(balance, 16) == 10**18, f"the recipient's balance has changed to {balance}")
     send_bundle()
@@ -203,7 +194,7 @@ def upgrade_parameters() -> None:
     """Require that a plan alone changes the genesis, without any restart. The pods must run the next release."""
     old_hash = _connect("a").get_status()["genesis_hash"]
     with keep_sending(_connect("rpc")), _expect_restarts():
-        _publish_plan("--param idle_ms=6000")
+        _publish_plan("--param idle_ms=1500")
         _wait_for_new_genesis(old_hash)
 
 

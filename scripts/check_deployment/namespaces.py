@@ -1,6 +1,6 @@
-"""Isolate QEMU and the control plane in Linux namespaces.
+"""Isolate the guest and the control plane in Linux namespaces.
 
-The network namespace has only a loopback interface, so fixed ports are free and nothing has a route outside. When the
+The network namespace has no interface of the host, so fixed ports are free and nothing has a route outside. When the
 first process of the process namespace ends, the kernel kills all others.
 """
 
@@ -13,6 +13,7 @@ from pathlib import Path
 
 import psutil
 
+from scripts.check_deployment import cgroups
 from scripts.check_deployment.shell import require, spawn, wait_for
 
 _COMMAND = "unshare --net --pid --fork --kill-child --mount-proc sh -c 'ip link set lo up; sleep infinity & wait'"
@@ -30,6 +31,7 @@ def destroy() -> None:
     if process_id := find_first_process():
         os.kill(process_id, signal.SIGKILL)
         wait_for("the guest to stop", lambda: find_first_process() is None)
+    cgroups.destroy()
 
 
 def find_first_process() -> int | None:

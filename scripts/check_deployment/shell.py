@@ -10,9 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-POLL_SECONDS = 3
-WAIT_SECONDS = 1200
-"""The limit of every wait. Python runs about 15 times slower in the guest, where all nodes share one CPU."""
+POLL_SECONDS = 1
+WAIT_SECONDS = 600
 COMMAND_SECONDS = 3600
 
 _BASH = ("bash", "-e", "-o", "pipefail", "-c")

@@ -6,16 +6,16 @@ from scripts.check_deployment import guest
 from scripts.check_deployment.client import ACCOUNT, Node, keep_sending
 from scripts.check_deployment.shell import read_guide, require, run, wait_for
 
-PORT = guest.PUBLISHED_PORTS[0]
+PORT = 21003
 
 
 def install() -> None:
     """Follow the guide, except that the image's environment replaces `uv sync`, which would need a network."""
     run(f"""
         rm -rf net
-        sequencer init --home net --validators a=127.0.0.1:21000 --alloc {ACCOUNT.address} {guest.SLOW_PARAMETERS}
+        sequencer init --home net --validators a=127.0.0.1:21000 --alloc {ACCOUNT.address}
         sequencer node config set --home net/a rpc.listen 0.0.0.0:{PORT}
-        tar -cf - net/a | {guest.SSH} tar -x
+        cp -a net {guest.ROOT}/
     """)
     guest.run("""
         mkdir /opt/sequencer

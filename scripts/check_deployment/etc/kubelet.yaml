@@ -7,5 +7,5 @@ authentication: {anonymous: {enabled: true}, webhook: {enabled: false}}
 authorization: {mode: AlwaysAllow}
 tlsCertFile: /etc/server.crt
 tlsPrivateKeyFile: /etc/server.key
-runtimeRequestTimeout: 10m
+failSwapOn: false
 localStorageCapacityIsolation: false
