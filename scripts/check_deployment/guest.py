@@ -1,8 +1,8 @@
 """Build, start and control the guest.
 
-systemd-nspawn boots the guest from a disk image, and keeps the host kernel's settings read-only for it. The guest's only
-link leads to the network namespace of the check, which has no route outside. The directory `etc` beside this module
-holds the guest's settings.
+systemd-nspawn boots the guest from a disk image, and keeps the host kernel's settings read-only for it. The guest's
+only link leads to the network namespace of the check, which has no route outside. The directory `etc` beside this
+module holds the guest's settings.
 """
 
 from __future__ import annotations

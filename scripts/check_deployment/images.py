@@ -31,7 +31,7 @@ def get_image_name(name: str) -> str:
 
 
 def build_all() -> None:
-    """Fill the directory `images` with `deploy/` and, for each image, the directory `NAME` and the archive `NAME.tar`."""
+    """Fill `images` with `deploy/` and, for each image, the directory `NAME` and the archive `NAME.tar`."""
     _build_base_images()
     run("rm -rf images && mkdir images")
     configuration = _build_dockerfile()
