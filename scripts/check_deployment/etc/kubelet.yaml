@@ -8,4 +8,6 @@ authorization: {mode: AlwaysAllow}
 tlsCertFile: /etc/server.crt
 tlsPrivateKeyFile: /etc/server.key
 failSwapOn: false
+# A changed upgrade plan must reach the pods before its last epoch ends.
+syncFrequency: 5s
 localStorageCapacityIsolation: false
