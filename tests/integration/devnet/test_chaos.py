@@ -48,6 +48,7 @@ def test_short_chaos_run_injects_its_schedule_without_violations(terminal: Termi
 
 @needs_foundry
 @needs_geth
+@pytest.mark.timeout(600)  # Its many processes took four minutes on two busy cores.
 @pytest.mark.guide("fault-injection", "--l1")
 def test_short_chaos_run_with_an_l1_geth_and_an_optimistic_rollup_has_no_violations(terminal: Terminal) -> None:
     result = terminal.run("chaos", f"--seed {SEED} --json", {"--minutes 10": f"--minutes {MINUTES}"}).result
