@@ -12,8 +12,8 @@ _LIST_FILE = Path("cgroups.txt")
 """The groups that exist. A later run may start in other groups, and must still find these."""
 
 
-def create() -> str:
-    """Create a group in each hierarchy, and return a shell command that moves its own shell into them."""
+def create() -> list[Path]:
+    """Create a group in each hierarchy, and return their directories."""
     groups = [parent / _NAME for parent in _list_own_groups()]
     _LIST_FILE.write_text("\n".join(map(str, groups)))
     for group in groups:
@@ -21,7 +21,7 @@ def create() -> str:
         if (group / "cpuset.memory_migrate").exists():  # In version 1, a new cpuset has no CPUs and no memory.
             for name in ("cpuset.cpus", "cpuset.mems"):
                 (group / name).write_text((group.parent / name).read_text())
-    return "; ".join(f"echo $$ > '{group}/cgroup.procs'" for group in groups)
+    return groups
 
 
 def destroy() -> None:

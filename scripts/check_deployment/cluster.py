@@ -88,7 +88,7 @@ def start_kubelet() -> None:
     for number in range(VOLUME_COUNT):
         guest.run(f"mkdir -p /volumes/{number}")
         run("kubectl apply --filename -", _VOLUME.replace("NUMBER", str(number)))
-    run(f"cp server.crt server.key kubeconfig {guest.ROOT}/etc/")
+    run(f"cp server.crt server.key kubeconfig {guest.MOUNT_POINT}/etc/")
     guest.run(f"sed -i s/127.0.0.1/{guest.HOST_ADDRESS}/ /etc/kubeconfig")
     guest.run("systemctl enable --now kubelet kube-proxy; sync")
     wait_for("the kubelet", lambda: succeeds("kubectl wait node/guest --for condition=Ready"))

@@ -20,7 +20,7 @@ from scripts.check_deployment.images import DEBOOTSTRAP
 
 ADDRESS = "10.0.2.15"
 HOST_ADDRESS = "10.0.2.2"
-ROOT = Path("root")
+MOUNT_POINT = Path("root")
 """The directory in which the host sees the guest's files."""
 
 _SETTINGS = shlex.quote(str(Path(__file__).with_name("etc")))
@@ -30,7 +30,7 @@ _PACKAGES = (
 )
 _UNUSED_UNITS = "getty.target timers.target prometheus systemd-{logind,networkd,networkd-wait-online}"
 _NSPAWN = (
-    f"systemd-nspawn --boot --directory {ROOT} --register=no --keep-unit --console=read-only --resolv-conf=off"
+    f"systemd-nspawn --boot --directory {MOUNT_POINT} --register=no --keep-unit --console=read-only --resolv-conf=off"
     " --network-veth-extra guest:eth0 --bind-ro $PWD/images:/images --system-call-filter '@keyring bpf'"
 )
 _EXT4_IOC_SHUTDOWN = 0x8004587D
@@ -62,22 +62,25 @@ def create_disk() -> None:
 
 def boot() -> None:
     """Start the guest, and wait until its network is up."""
-    shell.run(f"mount --mkdir --options loop system.disk {ROOT}")
-    shell.spawn("guest", shlex.join(["bash", "-ec", f"{cgroups.create()}; exec {_NSPAWN}"]))
+    shell.run(f"mount --mkdir --options loop system.disk {MOUNT_POINT}")
+    groups = cgroups.create()
+    commands = [f"echo $$ > '{group}/cgroup.procs'" for group in groups]  # The guest inherits the shell's groups.
+    commands.append(f"exec {_NSPAWN}")
+    shell.spawn("guest", shlex.join(["bash", "-ec", "; ".join(commands)]))
     shell.wait_for("the guest to boot", lambda: succeeds("systemctl is-active devices"))
     shell.run(f"ip address add {HOST_ADDRESS}/24 dev guest; ip link set guest up")
 
 
 def cut_power() -> None:
     """Kill the guest, and discard whatever its file system has not yet written to the disk."""
-    descriptor = os.open(ROOT, os.O_RDONLY)
+    descriptor = os.open(MOUNT_POINT, os.O_RDONLY)
     try:
         fcntl.ioctl(descriptor, _EXT4_IOC_SHUTDOWN, struct.pack("I", _EXT4_GOING_FLAGS_NOLOGFLUSH))
     finally:
         os.close(descriptor)
     _find_init().kill()
     shell.wait_for("the guest's link to vanish", lambda: not shell.succeeds("ip link show guest"))
-    shell.wait_for("the guest to release its disk", lambda: shell.succeeds(f"umount {ROOT}"))
+    shell.wait_for("the guest to release its disk", lambda: shell.succeeds(f"umount {MOUNT_POINT}"))
     cgroups.destroy()
 
 

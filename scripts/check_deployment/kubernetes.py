@@ -166,7 +166,7 @@ def change_image_too_early() -> None:
 def _publish_plan(changes: str = "") -> None:
     """Write a plan with the program of the next release, and give it to the pods."""
     run(_adapt_guide(UPGRADES, "cat /data/home/genesis.bin"))
-    last_epoch = int(_connect("a").get_status()["epoch"]) + 2
+    last_epoch = int(_connect("a").get_status()["epoch"]) + 2  # The plan needs time to reach the pods.
     (packages,) = Path("images/next-release/opt/sequencer/lib").glob("*/site-packages")
     run(f"""
         rm -rf upgrade.toml release

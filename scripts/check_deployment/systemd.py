@@ -15,7 +15,7 @@ def install() -> None:
         rm -rf net
         sequencer init --home net --validators a=127.0.0.1:21000 --alloc {ACCOUNT.address}
         sequencer node config set --home net/a rpc.listen 0.0.0.0:{PORT}
-        cp -a net {guest.ROOT}/
+        cp -a net {guest.MOUNT_POINT}/
     """)
     guest.run("""
         mkdir /opt/sequencer

@@ -81,19 +81,24 @@ class _Pool:
         )
 
     def check_events(self, all_hashes: set[str], *, includes_subscription: bool = False) -> None:
-        """Require that of all the audit's transactions, a watch has reported those of this pool, once and in order."""
+        """Require that the filter has reported this pool's transactions once and in order, and none of another pool.
+
+        `all_hashes` has the audit's transactions in all pools. The subscription is checked only on request.
+        """
 
         def select(events: list[Any]) -> list[Any]:
             return [digest for digest in events if digest in all_hashes]
 
-        for source in self._sources[: 1 + includes_subscription]:
+        polled_filter, _ = self._sources
+        for source in self._sources if includes_subscription else [polled_filter]:
             events = source.read(lambda events: self.hashes[-1] in events)
             subject = f"the events of a {source.name} for pending transactions on {self._rollup.name}"
             self._node.compare(subject, self.hashes, select(events))
 
     def find_unexecuted(self) -> list[str]:
         """Name the rollup unless both of the sender's nonces are used."""
-        return [self._rollup.name] * (self._read_nonce("latest") < self._nonce + 2)
+        is_executed = self._read_nonce("latest") >= self._nonce + 2
+        return [] if is_executed else [self._rollup.name]
 
 
 def audit_mempool(node: NodeReader, payer: Account) -> None:
@@ -139,7 +144,8 @@ def audit_mempool(node: NodeReader, payer: Account) -> None:
     node.compare("the pending sequence number after a gap was filled", sequence + 2, read_pending_sequence())
 
     def find_unexecuted() -> list[str]:
-        return [node.name] * (node.ask("seq_getAccount", address=address)["sequences"][NONCE_KEY] < sequence + 2)
+        next_sequence = node.ask("seq_getAccount", address=address)["sequences"][NONCE_KEY]
+        return [] if next_sequence >= sequence + 2 else [node.name]
 
     node.checker.require(find_unexecuted, "a held bundle did not follow its predecessor on")
 

@@ -96,7 +96,7 @@ class Operator:
         self._devnet.rotate_keys(node)
         directory = list_key_sets(self._devnet.get_home(node) / KEY_DIRECTORY)[-1]
         public_key = read_key_set(directory, None).public_key
-        path = directory / max(KEY_SET_FILES)
+        path = directory / max(KEY_SET_FILES)  # One empty file makes the whole set unreadable.
         contents = path.read_bytes()
         Disk().replace(path, b"")
         self._devnet.resume(node)

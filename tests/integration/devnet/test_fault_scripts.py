@@ -43,7 +43,6 @@ def test_virtual_script_of_the_guide_cuts_the_power_twice(capsys: pytest.Capture
 
 
 SCRIPT_WITH_ALL_FAULTS = """
-import time
 from sequencer.testing import Checker, Devnet
 
 with Devnet(full_nodes=1, time="virtual") as devnet, Checker(devnet, rate=4) as checker:
@@ -52,7 +51,7 @@ with Devnet(full_nodes=1, time="virtual") as devnet, Checker(devnet, rate=4) as 
     devnet.partition(["full0"])
     devnet.pause("gamma-0")
     devnet.stall_writes("val3")
-    time.sleep(1)
+    devnet.wait_for_height(["val2"], devnet.get_height("val2") + 2)
     devnet.power_cut("val3")
 """
 
