@@ -189,7 +189,25 @@ def test_reports_point_at_the_first_difference(tmp_path: Path, run: Run, capsys:
     junit = ElementTree.parse(tmp_path / "junit.xml")
     assert [len(junit.findall(f".//{tag}")) for tag in ("testcase", "failure", "skipped")] == [5, 2, 2]
     assert main(["conformance", "--vectors", str(tmp_path), "--command", command]) == 1
-    assert re.search(r"A1 +1 +1 +0 +FAILED.*at \$\.legs\[1]\s+expected 1\s+actual +true", capsys.readouterr().out, re.S)
+    text = capsys.readouterr().out
+    assert re.match(r"FAILED first: .* \[A1\.2].*at \$\.legs\[1]\s+expected 1\s+actual +true", text, re.S)
+    assert text.splitlines()[-2:] == [
+        "skipped 2 in second: not supported by the implementation",
+        "1 passed, 2 failed, 2 skipped",
+    ]
+
+
+def test_passing_report_has_one_line_for_all_unsupported_handlers_and_the_totals(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for handler in "abcde":
+        write_vectors(tmp_path, handler, {"V1": 1, "V2": 2})
+    command = make_adapter("say(output=r['input']) if r['handler'] == 'a' else say(unsupported=True)")
+    assert main(["conformance", "--vectors", str(tmp_path), "--command", command]) == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "skipped 8 in 4 handlers: not supported by the implementation",
+        "2 passed, 0 failed, 8 skipped",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from sequencer.cli.output import print_diagnostic
 def build() -> None:
     """Compile the EVM engine, and print the path of its library.
 
-    Other commands do this by themselves when they first need the engine. It takes a few minutes, and needs Rust's cargo
-    and a C compiler.
+    Other commands do this by themselves when they can do nothing without the engine. It takes a few minutes, and needs
+    Rust's cargo and a C compiler.
     """
     from sequencer.node.cargo import build_engine
 

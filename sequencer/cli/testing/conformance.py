@@ -69,7 +69,7 @@ def _append_random_cases(
     yield from vectors
     from sequencer.testing.conformance.random_runner import bind_default_cases
 
-    supported = {outcome.handler for outcome in outcomes if outcome.status == "passed"}
+    supported = {outcome.handler for outcome in outcomes if outcome.status == "passed" or outcome.lacks_engine}
     yield from bind_default_cases(implementation, supported)
 
 
@@ -130,6 +130,7 @@ def conformance(
     """Check an implementation against the specification.
 
     Runs the vectors and a few random cases against this node by default. Exits with 1 if a case fails or none passes.
+    Cases that need the EVM engine are skipped and counted until `sequencer build` has compiled it.
     """
     from sequencer.testing.conformance import adapter, report, results
     from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, read_vectors
@@ -212,7 +213,7 @@ def conformance(
             problem = "unknown name" if random is None else "--random draws no cases for"
             raise CommandError(f"--handler: {problem} {unknown[0]!r}; choose from {', '.join(known)}")
         if unknown := [name for name in rule or () if not results.select_checks(checks, [], [name], "")]:
-            raise CommandError(f"--rule: no case has the rule {unknown[0]!r}; a run without --rule reports all ids")
+            raise CommandError(f"--rule: no case has the rule {unknown[0]!r}; a run with --json reports all ids")
         selected = results.select_checks(checks, handler or [], rule or [], case or "")
         unused = [f"--handler {name}" for name in handler or () if not results.select_checks(selected, [name], [], "")]
         unused += [f"--rule {name}" for name in rule or () if not results.select_checks(selected, [], [name], "")]
@@ -228,6 +229,8 @@ def conformance(
         if fail_fast:
             pending = takewhile(lambda _: not outcomes or outcomes[-1].status != "failed", pending)
         run_selected(pending, outcomes.append)
+        if all(outcome.lacks_engine for outcome in outcomes):
+            raise MissingEngineError("every selected case")
     if as_json:
         print_json(report.summarize(outcomes))
     else:

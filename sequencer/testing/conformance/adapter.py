@@ -16,7 +16,7 @@ from typing import TextIO
 import psutil
 
 from sequencer.protocol.errors import LocalError
-from sequencer.testing.conformance.results import CaseFailed, CaseSkipped, call_node_handler
+from sequencer.testing.conformance.results import UNSUPPORTED, CaseFailed, CaseSkipped, call_node_handler
 from sequencer.testing.conformance.vectors import Json
 
 MAX_RESPONSE_BYTES = 16 << 20
@@ -84,7 +84,7 @@ class CommandAdapter:
         if self._is_supported.setdefault(handler, is_supported) != is_supported:
             raise CaseFailed('the adapter answered "unsupported" to some cases of this handler but not to all')
         if not is_supported:
-            raise CaseSkipped("the handler is not supported")
+            raise CaseSkipped(UNSUPPORTED)
         if "error" in response:
             raise CaseFailed(f"the adapter reported an error: {str(response['error'])[:STDERR_TAIL_BYTES]}")
         return response["output"]

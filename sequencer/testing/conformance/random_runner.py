@@ -66,14 +66,17 @@ class RandomRunner:
         return list(self._draws)
 
     def run(self, checks: Iterable[Check], on_result: Callable[[Result], None]) -> None:
-        """Run cases of the draws to which the checks belong. An unsupported draw has one skipped result."""
+        """Run cases of the draws to which the checks belong. An unsupported draw has one skipped result.
+
+        A case that lacks the EVM engine counts towards `case_count`, so a seed draws the same cases on every machine.
+        """
         selected = [self._draws[check] for check in checks]
         self.report_progress(f"drawing {self.case_count} cases with --seed {self.seed}")
         skipped: list[Draw] = []
-        passed = 0
+        drawn = 0
         reported_at = time.monotonic()
         for draw, number in _take_turns(selected):
-            if passed == self.case_count or len(skipped) == len(selected):
+            if drawn == self.case_count or len(skipped) == len(selected):
                 return
             if draw in skipped:
                 continue
@@ -82,13 +85,13 @@ class RandomRunner:
                 on_result(self._shrink_and_save(draw, number, trial))
                 return
             on_result(trial.result)
-            if trial.result.status == "skipped":
+            if trial.result.status == "skipped" and not trial.result.lacks_engine:
                 skipped.append(draw)
             else:
-                passed += 1
+                drawn += 1
             if time.monotonic() - reported_at >= PROGRESS_SECONDS:
                 reported_at = time.monotonic()
-                self.report_progress(f"{passed} of {self.case_count} cases passed")
+                self.report_progress(f"{drawn} of {self.case_count} cases drawn, and none failed")
 
     def _run_first(self, draw: Draw) -> None:
         case, _ = _make_case(draw, self.seed, 0, frozenset())

@@ -14,6 +14,7 @@ from sequencer.testing.conformance.vectors import Json
 
 STATUSES = ("passed", "failed", "skipped")
 MAX_FAILURES_SHOWN = 20
+MAX_HANDLERS_NAMED = 3
 _UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff\ufffe\uffff]")
 
 
@@ -28,6 +29,7 @@ def summarize(results: list[Result]) -> dict[str, Json]:
     return {
         "success": is_success(results),
         **_count(results),
+        "missing_engine": _count_lacking_engine(results),
         "handlers": {name: _count(group) for name, group in _group_by_handler(results).items()},
         "rules": {rule: _count(group) for rule, group in _group_by_rule(results).items()},
         "failures": [asdict(result) for result in results if result.status == "failed"],
@@ -36,28 +38,40 @@ def summarize(results: list[Result]) -> dict[str, Json]:
 
 
 def format_text(results: list[Result]) -> Iterator[str]:
-    """Yield a table of the rules, the first failures, the reasons for skips and the totals."""
-    rules = _group_by_rule(results)
-    width = max(map(len, ["rule", *rules]))
-    yield f"{'rule':{width}}" + "".join(f"{status:>9}" for status in STATUSES)
-    for rule, group in rules.items():
-        counts = _count(group)
-        yield f"{rule:{width}}" + "".join(f"{n:9}" for n in counts.values()) + ("  FAILED" if counts["failed"] else "")
+    """Yield the first failures, one line for each reason for skips, and the totals."""
     failures: defaultdict[str, list[Result]] = defaultdict(list)
     for result in results:
         if result.status == "failed":
             failures[_explain(result)].append(result)
     for explanation, (first, *others) in list(failures.items())[:MAX_FAILURES_SHOWN]:
         more = f", and {len(others)} more cases" if others else ""
-        yield f"\nFAILED {first.handler}: {first.name} [{' '.join(first.rules)}]{more}\n{indent(explanation, '  ')}"
+        yield f"FAILED {first.handler}: {first.name} [{' '.join(first.rules)}]{more}\n{indent(explanation, '  ')}\n"
     if len(failures) > MAX_FAILURES_SHOWN:
-        yield "\nFurther failures are omitted. Use --json or --junit for all of them, or --handler, --rule or --case."
-    yield ""
-    for reason, count in _count_skip_reasons(results).items():
-        yield f"skipped {count} of {reason}"
+        yield "Further failures are omitted. Use --json or --junit for all of them, or --handler, --rule or --case.\n"
+    yield from _format_skips(results)
+    yield _format_totals(results)
+
+
+def _format_skips(results: list[Result]) -> Iterator[str]:
+    """Yield one line for each reason for skips. The totals explain those for lack of the EVM engine."""
+    by_reason: defaultdict[str, list[Result]] = defaultdict(list)
+    for result in results:
+        if result.status == "skipped" and not result.lacks_engine:
+            by_reason[result.message].append(result)
+    for reason, skipped in by_reason.items():
+        handlers = list(_group_by_handler(skipped))
+        place = ", ".join(handlers) if len(handlers) <= MAX_HANDLERS_NAMED else f"{len(handlers)} handlers"
+        yield f"skipped {len(skipped)} in {place}: {reason}"
+
+
+def _format_totals(results: list[Result]) -> str:
     totals = _count(results)
-    summary = ", ".join(f"{count} {status}" for status, count in totals.items())
-    yield summary if totals["passed"] or totals["failed"] else f"{summary}. A run in which nothing passed is a failure."
+    line = ", ".join(f"{count} {status}" for status, count in totals.items())
+    if lacking := _count_lacking_engine(results):
+        return f"{line}. Run `sequencer build` to include the {lacking} skipped for lack of the EVM engine."
+    if not totals["passed"] and not totals["failed"]:
+        return f"{line}. A run in which nothing passed is a failure."
+    return line
 
 
 def format_junit(results: list[Result]) -> bytes:
@@ -95,6 +109,10 @@ def _explain(result: Result) -> str:
 def _count(results: Iterable[Result]) -> dict[str, int]:
     counts = Counter[str](result.status for result in results)
     return {status: counts[status] for status in STATUSES}
+
+
+def _count_lacking_engine(results: list[Result]) -> int:
+    return sum(result.lacks_engine for result in results)
 
 
 def _count_skip_reasons(results: list[Result]) -> Counter[str]:

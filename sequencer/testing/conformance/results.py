@@ -22,6 +22,11 @@ Status: TypeAlias = Literal["passed", "failed", "skipped"]
 Implementation: TypeAlias = Callable[[str, Json], Json]
 """Computes the output of the named handler for an input. It may raise `CaseSkipped` or `CaseFailed`."""
 
+UNSUPPORTED = "not supported by the implementation"
+"""The reason for skipping the cases of a handler that an implementation lacks."""
+MISSING_ENGINE = "the EVM engine is missing"
+"""The reason for skipping a case that this node can run only after `sequencer build`."""
+
 
 class CaseSkipped(Exception):
     """The case does not apply to this implementation."""
@@ -57,6 +62,11 @@ class Result:
     message: str = ""
     """The reason why the check failed or was skipped."""
     difference: Difference | None = None
+
+    @property
+    def lacks_engine(self) -> bool:
+        """Whether the check was skipped because it needs the EVM engine, which this installation does not have."""
+        return self.status == "skipped" and self.message == MISSING_ENGINE
 
 
 def require_equal(subject: str, expected: Json, actual: Json) -> None:
@@ -114,7 +124,7 @@ _find_handlers = cache(find_handlers)
 def call_node_handler(handler: str, value: Json) -> Json:
     """Compute an output with this node's code. Both values pass through JSON text, as they would for an adapter."""
     if handler not in _find_handlers():
-        raise CaseSkipped("the handler is not supported")
+        raise CaseSkipped(UNSUPPORTED)
     return json.loads(json.dumps(_find_handlers()[handler](json.loads(json.dumps(value)))))
 
 
@@ -151,7 +161,8 @@ def run_check(check: Check) -> Result:
         message = str(failure)
         difference = failure.difference
     except MissingEngineError:
-        raise  # The case says nothing about the implementation until the engine is there.
+        status = "skipped"
+        message = MISSING_ENGINE
     except Exception as error:  # noqa: BLE001
         message = "".join(traceback.format_exception(error, limit=-2)).strip()
     return Result(

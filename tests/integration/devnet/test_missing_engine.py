@@ -115,7 +115,7 @@ def test_script_compiles_the_engine_before_its_devnet_starts(cargo: Cargo) -> No
 
 
 @needs_engine
-def test_conformance_run_compiles_the_engine_when_a_case_needs_it(cargo: Cargo) -> None:
+def test_conformance_run_compiles_the_engine_when_every_selected_case_needs_it(cargo: Cargo) -> None:
     cargo.install(WORKING_CARGO)
     assert run_command("conformance", "--handler", "thresholds").returncode == 0
     assert cargo.count_runs() == 0
