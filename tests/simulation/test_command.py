@@ -58,7 +58,7 @@ def read_options(arguments: list[str], defaults: SimulationOptions | None) -> Si
 
 @pytest.mark.slow
 def test_passing_run_prints_one_json_object_with_stable_fields(capsys: pytest.CaptureFixture[str]) -> None:
-    status = main(["simulate", "--external", "never", "--seeds", "3:4", "--faults", "none", "--json"])
+    status = main(["simulate", "--evm", "--external", "never", "--seeds", "3:4", "--faults", "none", "--json"])
     lines = capsys.readouterr().out.splitlines()
     result = json.loads(lines[-1])
     assert (status, len(lines), set(result), result["seeds"]) == (ExitCode.OK, 1, FIELDS, 1)
@@ -102,15 +102,46 @@ def test_printed_command_reproduces_overridden_mutant_options(overrides: str) ->
     ("flags", "count"), [("", 1), ("--byzantine 0", 0), ("--faults all", 0), ("--validators 3", 0)]
 )
 def test_campaign_has_a_byzantine_validator_unless_it_chooses_faults_or_tolerates_none(flags: str, count: int) -> None:
-    options = read_options(["simulate", *flags.split()], None)
+    options = read_options(["simulate", "--evm", *flags.split()], None)
     assert options.byzantine == count
     assert read_options(format_command(7, options).split()[1:], None) == options
 
 
 @needs_engine
-def test_default_seeds_have_every_feature() -> None:
-    options = read_options(["simulate"], None)
+def test_default_seeds_with_evm_have_every_feature() -> None:
+    options = read_options(["simulate", "--evm"], None)
     assert {feature for seed in range(20) for feature in options.list_features(seed)} == set(FEATURES)
+
+
+def test_default_seeds_have_every_feature_that_needs_no_engine() -> None:
+    options = read_options(["simulate"], None)
+    portable = {name for name, feature in FEATURES.items() if not feature.is_native}
+    assert {feature for seed in range(20) for feature in options.list_features(seed)} == portable
+
+
+@pytest.mark.parametrize(
+    ("flags", "has_evm"),
+    [
+        ("", False),
+        ("--geth never --l1 always", False),
+        ("--faults none", False),
+        ("--evm", True),
+        ("--evm --evm-rollups never", True),
+        ("--evm --faults none", True),
+        ("--geth always", True),
+        ("--validity mixed", True),
+    ],
+)
+def test_printed_command_has_the_evm_option_if_the_options_imply_it(
+    flags: str, has_evm: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    engine_users: list[str] = []
+    monkeypatch.setattr("sequencer.protocol.native.require_engine", engine_users.append)
+    options = read_options(["simulate", *flags.split()], None)
+    command = format_command(7, options).split()[1:]
+    assert read_options(command, None) == options
+    assert options.hostile_registrant == ("mixed" if has_evm else "never")
+    assert ("--evm" in command, bool(engine_users)) == (has_evm, has_evm)
 
 
 @needs_engine
@@ -170,6 +201,10 @@ def test_external_rollup_mutant_is_rejected_with_the_command_that_runs_it(
         ("--seeds", "3:5", "--latency"),
         ("--byzantine", "1", "--replay", "replay.json"),
         ("--seeds", "0:1", "--mutant", "old_epoch_wal"),
+        ("--evm", "--latency"),
+        ("--evm", "--mutant", "fee_not_burned"),
+        ("--evm-rollups", "always", "--replay", "replay.json"),
+        ("--evm-rollups", "never", "--geth", "always"),
         ("--faults", "power_cut,lost_fsync", "--validators", "3"),
         ("--faults", "bit_rot", "--byzantine", "1"),
     ],
@@ -178,5 +213,5 @@ def test_invalid_or_unused_option_exits_2_and_is_named(
     arguments: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["simulate", *arguments]) == ExitCode.ERROR
-    (line,) = [each for each in capsys.readouterr().err.splitlines() if not each.startswith("Simulating without EVM")]
+    (line,) = capsys.readouterr().err.splitlines()
     assert arguments[0].removeprefix("--") in line

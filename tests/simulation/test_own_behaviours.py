@@ -13,7 +13,7 @@ from sequencer.testing.behaviours import Behaviour, Effect, get_own_vote
 from sequencer.testing.byzantine.core import ByzantineCore
 from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS, find_behaviour
 from sequencer.testing.simulation.byzantine.registry import list_untested
-from sequencer.testing.simulation.features import FEATURES
+from sequencer.testing.simulation.features import FEATURES, format_option
 from tests.support.core.replicas import ReplicaCluster
 
 
@@ -76,7 +76,7 @@ def test_simulation_passes_only_if_the_behaviour_acts(
     name: str, status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     arguments = ["simulate", "--seeds=0:1", "--faults=none", "--byzantine=1", f"--behaviours={__name__}:{name}"]
-    arguments += [f"--{feature.replace('_', '-')}=never" for feature in FEATURES]
+    arguments += [f"{format_option(feature)}=never" for feature in FEATURES]
     assert main(arguments) == status
     output = capsys.readouterr()
     assert name in (output.err if status else output.out)

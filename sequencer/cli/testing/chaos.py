@@ -11,8 +11,8 @@ from typer import Exit, Option
 
 from sequencer.cli.common import CommandError, ExitCode, JsonFlag
 from sequencer.cli.output import print_diagnostic, print_result
+from sequencer.node.genesis.rollups import BUILTIN_ROLLUPS_WITH_EXECUTOR
 
-DEFAULT_ROLLUPS = "alpha,beta,gamma:transfer:executors=1,evm-a:evm,evm-b:evm"
 MIN_MINUTES = 0.15
 MAX_MINUTES = 120
 """The range of `--minutes`. The minimum leaves room for one episode, and the maximum bounds the checker's memory."""
@@ -26,7 +26,12 @@ def chaos(
         Option(help="Run real processes, or use virtual time, which adds power cuts and replays exactly."),
     ] = "real",
     validators: Annotated[int, Option(metavar="N", help="Number of validators at the start.")] = 4,
-    rollups: Annotated[str, Option(metavar="LIST", help="The rollups, as for `sequencer devnet`.")] = DEFAULT_ROLLUPS,
+    rollups: Annotated[
+        str, Option(metavar="LIST", help="The rollups, as for `sequencer devnet`.")
+    ] = BUILTIN_ROLLUPS_WITH_EXECUTOR,
+    evm: Annotated[
+        bool, Option("--evm", help="Add the EVM chains evm-a and evm-b. The first use compiles their engine with Rust.")
+    ] = False,
     l1: Annotated[bool, Option("--l1", help="Settle on anvil, use the bridge and inject provider faults.")] = False,
     upgrades: Annotated[bool, Option("--upgrades", help="Upgrade the network, and kill nodes meanwhile.")] = False,
     report: Annotated[
@@ -49,9 +54,12 @@ def chaos(
 
     from sequencer.testing.chaos.runner import run_chaos
     from sequencer.testing.chaos.schedule import ChaosNetwork
+    from sequencer.testing.devnet.network import add_evm_rollups
     from sequencer.testing.interrupts import describe_error, ignore_interrupts, interrupt_on_termination
     from sequencer.testing.reports.page import render_page
 
+    if evm:
+        rollups = add_evm_rollups(rollups)
     seed = secrets.randbelow(10**6) if seed is None else seed
     print_diagnostic(f"Starting a devnet for the faults of seed {seed}.")
     with interrupt_on_termination():

@@ -38,6 +38,11 @@ def _feature(description: str) -> object:
     return Option(help=description, rich_help_panel="Features (default mixed: each seed draws them independently)")
 
 
+def _evm_feature(description: str, *names: str) -> object:
+    panel = "Features of --evm (default mixed with it, and never without; mixed or always implies --evm)"
+    return Option(*names, help=description, rich_help_panel=panel)
+
+
 def simulate(
     context: Context,
     seeds: Annotated[str | None, Option(metavar="A:B", help="Run seeds A to B-1 (default 0:20).")] = None,
@@ -50,21 +55,24 @@ def simulate(
     behaviours: Annotated[
         str | None, Option(metavar="all|LIST", help="Byzantine behaviours, by name or as module:Class (default all).")
     ] = None,
+    has_evm: Annotated[
+        bool, Option("--evm", help="Also draw the features with EVM rollups. The first use compiles their engine.")
+    ] = False,
     external: Annotated[_Selection, _feature("External rollups with faulty executors.")] = None,
     epochs: Annotated[_Selection, _feature("Short epochs and a changing committee.")] = None,
     encrypted: Annotated[_Selection, _feature("Encrypted bundles.")] = None,
-    evm: Annotated[_Selection, _feature("EVM rollups.")] = None,
+    evm: Annotated[_Selection, _evm_feature("EVM rollups.", "--evm-rollups")] = None,
     optimistic: Annotated[_Selection, _feature("An optimistic rollup with dishonest executors.")] = None,
-    validity: Annotated[_Selection, _feature("Validity rollups with simulated proofs.")] = None,
+    validity: Annotated[_Selection, _evm_feature("Validity rollups with simulated proofs.")] = None,
     l1: Annotated[_Selection, _feature("An L1 with deposits and forced transactions.")] = None,
-    geth: Annotated[_Selection, _feature("A rollup on a simulated geth.")] = None,
+    geth: Annotated[_Selection, _evm_feature("A rollup on a simulated geth.")] = None,
     client: Annotated[_Selection, _feature("Client rollups, whose executors run ledgers.")] = None,
     executor_recovery: Annotated[_Selection, _feature("Executors that fall behind pruning.")] = None,
     backward_sync: Annotated[_Selection, _feature("A long gap between finalizations.")] = None,
     light_client: Annotated[_Selection, _feature("A light client that verifies receipts.")] = None,
     stored_states: Annotated[_Selection, _feature("States that are kept in the database.")] = None,
     init_economics: Annotated[_Selection, _feature("The gas budgets and deposits of `init`.")] = None,
-    hostile_registrant: Annotated[_Selection, _feature("Rollups that register to harm the others.")] = None,
+    hostile_registrant: Annotated[_Selection, _evm_feature("Rollups that register to harm the others.")] = None,
     paying_attacker: Annotated[_Selection, _feature("A rich account that raises prices.")] = None,
     traffic_trial: Annotated[_Selection, _feature("Failing bundles on hot pools, without faults.")] = None,
     unreliable: Annotated[
@@ -93,9 +101,12 @@ def simulate(
     from sequencer.testing.simulation.features import FEATURES
 
     context.with_resource(interrupt_on_termination())
-    network = NetworkFlags(validators, powers, faults, byzantine, behaviours)
+    network = NetworkFlags(validators, powers, faults, byzantine, behaviours, has_evm)
     features = {name: context.params[name] for name in FEATURES}
     campaign_flags = {"seeds": seeds, "workers": workers, "keep_going": keep_going or None} | asdict(network) | features
+    # `reject_options` derives an option's name from its key.
+    campaign_flags["evm_rollups"] = evm
+    campaign_flags["evm"] = campaign_flags.pop("has_evm") or None
     if latency:
         unused = {name: value for name, value in campaign_flags.items() if name not in ("seeds", "validators")}
         reject_options(
@@ -112,6 +123,8 @@ def simulate(
         reject_options(f"cannot be used with mutant {mutant}, which runs a fixed scenario", **campaign_flags)
         passed = _run_scenario(bug, as_json)
     else:
+        if bug is not None and has_evm:
+            raise CommandError("--evm cannot be used with --mutant, which has its own features; use --evm-rollups")
         options = network.to_options(None if bug is None else bug.options, features)
         seed_range = _parse_seeds("0:20" if seeds is None else seeds)
         limit = DEFAULT_SHRINK_SECONDS if shrink_seconds is None else shrink_seconds
@@ -138,6 +151,7 @@ class NetworkFlags:
     faults: str | None
     byzantine: int | None
     behaviours: str | None
+    has_evm: bool
 
     def to_options(self, defaults: SimulationOptions | None, features: Mapping[str, _Selection]) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
@@ -195,9 +209,13 @@ class NetworkFlags:
         return options
 
     def _select(self, defaults: SimulationOptions | None, features: Mapping[str, _Selection]) -> dict[str, Any]:
-        from sequencer.testing.simulation.features import FEATURES
+        from sequencer.testing.simulation.features import FEATURES, format_option, make_default_selections, selects_evm
 
-        selections: dict[str, Any] = dict.fromkeys(FEATURES, "mixed") if defaults is None else defaults.get_selections()
+        selections: dict[str, Any]
+        if defaults is None:
+            selections = make_default_selections(has_evm=self.has_evm or selects_evm(features))
+        else:
+            selections = defaults.get_selections()
         if self.faults not in (None, "all"):  # These features are faults too.
             selections |= dict.fromkeys(("executor_recovery", "backward_sync", "stored_states", "unreliable"), "never")
         if self.behaviours not in (None, "all") or (self.byzantine or 0) > 1:
@@ -205,7 +223,8 @@ class NetworkFlags:
         selections |= {name: feature for name, feature in features.items() if feature is not None}
         for name, (_, requires, _) in FEATURES.items():
             if requires is not None and (features[name], features[requires]) == ("always", "never"):
-                raise CommandError(f"--{name.replace('_', '-')} always needs --{requires}; remove --{requires} never")
+                required = format_option(requires)
+                raise CommandError(f"{format_option(name)} always needs {required}; remove {required} never")
         return selections
 
 

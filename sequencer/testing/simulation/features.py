@@ -54,12 +54,18 @@ def draw_features(seed: int, selections: Mapping[str, Selection]) -> set[str]:
     return names
 
 
-def list_native_features(selections: Mapping[str, Selection]) -> list[str]:
-    """Return the features that must be "never" so that no seed needs the EVM engine."""
-    names: list[str] = []
-    for name, feature in FEATURES.items():
-        is_excluded = selections[feature.requires or name] == "never" or feature.requires in names
-        may_draw = selections[name] == "mixed" and not is_excluded
-        if feature.is_native and (selections[name] == "always" or may_draw):
-            names.append(name)
-    return names
+def selects_evm(selections: Mapping[str, Selection | None]) -> bool:
+    """Return whether a feature that needs the EVM engine is "mixed" or "always"."""
+    return any(selections[name] in ("mixed", "always") for name, feature in FEATURES.items() if feature.is_native)
+
+
+def make_default_selections(*, has_evm: bool) -> dict[str, Selection]:
+    """Return the selections of `sequencer simulate`, with or without `--evm`."""
+    return {name: "mixed" if has_evm or not feature.is_native else "never" for name, feature in FEATURES.items()}
+
+
+def format_option(feature: str) -> str:
+    """Return the option of `sequencer simulate` that selects a feature."""
+    if feature == "evm":
+        return "--evm-rollups"  # `--evm` turns on all features that need the engine.
+    return "--" + feature.replace("_", "-")

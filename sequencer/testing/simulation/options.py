@@ -20,7 +20,7 @@ from sequencer.testing.simulation.features import (
     WITH_EXECUTORS,
     Selection,
     draw_features,
-    list_native_features,
+    selects_evm,
 )
 
 SIMULATION_PARAMETERS = Parameters(
@@ -196,7 +196,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     def verify(self) -> None:
         """Raise `LocalError`, naming the option, if an option is invalid.
 
-        Raise `MissingEngineError` if a seed can draw a feature that needs the engine, and it has not been compiled.
+        Raise `MissingEngineError` if a selected feature needs the engine, and it has not been compiled.
         """
         if not 2 <= self.validators <= MAX_COMMITTEE_SIZE:
             raise LocalError(f"validators: must be 2..{MAX_COMMITTEE_SIZE}, got {self.validators}")
@@ -216,9 +216,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
                 raise LocalError(f"behaviours: {error}") from error
         for fault in self.plan or ():
             CATALOGUE[fault.kind].verify(fault)
-        if names := list_native_features(self.get_selections()):
-            flags = " ".join(f"--{name.replace('_', '-')} never" for name in names)
-            native.require_engine(f"a simulation without `{flags}`")
+        if selects_evm(self.get_selections()):
+            native.require_engine("a simulation with EVM or validity rollups")
 
     def verify_targets(self, validators: int, executors: int) -> None:
         """Raise `LocalError` if a planned fault names a node that a network of this size lacks."""

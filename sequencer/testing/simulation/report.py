@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS
+from sequencer.testing.simulation.features import format_option, make_default_selections, selects_evm
 from sequencer.testing.simulation.options import SimulationOptions
 
 
@@ -20,14 +21,17 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     behaviours = f" --behaviours {','.join(options.behaviours) or 'all'}" if is_named else ""
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
     is_custom = mutant or options.faults != ALL_FAULTS or options.behaviours or options.byzantine > 1
-    selections = options.get_selections().items()
+    selections = options.get_selections()
+    has_evm = selects_evm(selections)
+    defaults = make_default_selections(has_evm=has_evm)
+    evm_flag = " --evm" if has_evm and not mutant else ""
     kinds = "".join(
-        f" --{name.replace('_', '-')} {selection}"
-        for name, selection in selections
-        if selection != "mixed" or is_custom
+        f" {format_option(name)} {selection}"
+        for name, selection in selections.items()
+        if selection != defaults[name] or is_custom
     )
     mutant_flag = f" --mutant {mutant}" if mutant else ""
-    return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{kinds}{mutant_flag}"
+    return f"sequencer simulate {seeds} --faults {faults}{byzantine}{behaviours}{evm_flag}{kinds}{mutant_flag}"
 
 
 def _join(numbers: Iterable[int]) -> str:

@@ -11,7 +11,7 @@ import pytest
 
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
-from sequencer.cli.testing.chaos import DEFAULT_ROLLUPS
+from sequencer.node.genesis.rollups import BUILTIN_ROLLUPS_WITH_EXECUTOR, EVM_ROLLUPS
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.transaction import get_address
 from sequencer.testing import Devnet
@@ -27,15 +27,18 @@ from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SEED = 1
 MINUTES = 0.15
+ROLLUPS_WITH_EVM = f"{BUILTIN_ROLLUPS_WITH_EXECUTOR},{EVM_ROLLUPS}"
 
 
 @pytest.mark.guide("fault-injection", "--report chaos.html")
 def test_short_chaos_run_injects_its_schedule_without_violations(terminal: Terminal) -> None:
-    result = terminal.run("chaos", "--json", {"--minutes 2 --seed 7": f"--minutes {MINUTES} --seed {SEED}"}).result
+    result = terminal.run(
+        "chaos", "--evm --json", {"--minutes 2 --seed 7": f"--minutes {MINUTES} --seed {SEED}"}
+    ).result
     assert result["violations"] == []
     kinds = [
         fault.kind
-        for episode in draw_schedule(SEED, 60 * MINUTES, ChaosNetwork(4, DEFAULT_ROLLUPS))
+        for episode in draw_schedule(SEED, 60 * MINUTES, ChaosNetwork(4, ROLLUPS_WITH_EVM))
         for fault in episode.faults
     ]
     assert result["faults"] == dict.fromkeys(kinds, 1)

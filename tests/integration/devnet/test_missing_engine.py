@@ -130,10 +130,11 @@ def test_without_rust_each_command_that_needs_the_engine_fails_with_the_remedy(t
     commands = [
         ("devnet", "--port", "0", "--accounts", "3"),
         ("node", "--home", str(tmp_path / "val0")),
-        ("simulate", "--seeds", "0:1"),
+        ("simulate", "--evm", "--seeds", "0:1"),
+        ("simulate", "--validity", "always", "--seeds", "0:1"),
         ("conformance", "--handler", "execution_wrappers"),
         ("bench",),
-        ("chaos",),
+        ("chaos", "--evm"),
         ("example", "mixed"),
     ]
     for command in commands:
@@ -143,10 +144,14 @@ def test_without_rust_each_command_that_needs_the_engine_fails_with_the_remedy(t
         assert "https://rustup.rs" in result.stderr, command
 
 
-def test_simulation_without_native_features_needs_no_engine() -> None:
-    features = ("--evm", "never", "--validity", "never", "--hostile-registrant", "never")
-    assert " ".join(features) in run_command("simulate").stderr
-    assert run_command("simulate", "--seeds", "0:1", "--faults", "none", *features).returncode == 0
+@pytest.mark.parametrize(
+    "command", ["simulate --seeds 0:1 --faults none", "chaos --time virtual --minutes 0.15 --seed 1"]
+)
+def test_faults_without_the_evm_option_compile_nothing_and_pass(command: str, cargo: Cargo) -> None:
+    cargo.install(FAILING_CARGO)
+    result = run_command(*command.split())
+    assert result.returncode == 0, result.stderr
+    assert cargo.count_runs() == 0
 
 
 def test_failed_build_shows_the_output_of_cargo_and_is_tried_again(cargo: Cargo) -> None:

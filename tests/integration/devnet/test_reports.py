@@ -74,7 +74,7 @@ def test_behaviour_of_the_guide_runs_in_the_simulator_and_on_a_devnet(
     (project / "slow_voter.py").write_text(behaviour)
     (project / "scenario.py").write_text(scenario)
     monkeypatch.chdir(project)
-    assert terminal.run("--byzantine", "--json", {"0:10": "0:1"}).result["fired"]["slow_voter:SlowVoter"]
+    assert terminal.run("--byzantine", "--evm --json", {"0:10": "0:1"}).result["fired"]["slow_voter:SlowVoter"]
     terminal.run("--mutant", "--shrink-seconds 0 --workers 1", code=1)
     assert {"replay.json", "report.html"} <= {path.name for path in failures.glob("*/*")}
     command = ["-m", "sequencer", "simulate", "--seeds", "0:1", "--byzantine", "1", "--json", "--behaviours"]

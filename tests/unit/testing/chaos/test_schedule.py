@@ -6,8 +6,10 @@ import itertools
 import pytest
 
 from sequencer.cli.main import main
-from sequencer.cli.testing.chaos import DEFAULT_ROLLUPS, MIN_MINUTES
+from sequencer.cli.testing.chaos import MIN_MINUTES
+from sequencer.node.genesis.rollups import BUILTIN_ROLLUPS_WITH_EXECUTOR, EVM_ROLLUPS
 from sequencer.testing import Devnet
+from sequencer.testing.chaos import runner
 from sequencer.testing.chaos.schedule import (
     BACKPRESSURE,
     BEHAVIOURS,
@@ -26,6 +28,7 @@ from sequencer.testing.chaos.schedule import (
 from sequencer.testing.devnet.upgrades import STAGES
 
 ROLLUPS = "alpha,g:geth:executors=2,o:evm:executors=1:security=optimistic"
+ROLLUPS_WITH_EVM = f"{BUILTIN_ROLLUPS_WITH_EXECUTOR},{EVM_ROLLUPS}"
 NETWORK = ChaosNetwork(4, ROLLUPS)
 WITH_L1 = ChaosNetwork(4, ROLLUPS, has_l1=True)
 
@@ -49,7 +52,7 @@ def test_fifteen_minutes_have_at_least_100_faults_of_every_kind_together(seed: i
 
 
 def test_five_minutes_in_virtual_time_have_every_kind_of_fault_and_every_procedure() -> None:
-    network = ChaosNetwork(4, DEFAULT_ROLLUPS, is_virtual=True)
+    network = ChaosNetwork(4, ROLLUPS_WITH_EVM, is_virtual=True)
     expected = {*DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, BACKPRESSURE, *CHANGES_WITH_PROCEDURES, *PROCEDURES}
     for seed in range(40):
         kinds = {fault.kind for episode in draw_schedule(seed, 300, network) for fault in episode.faults}
@@ -61,7 +64,7 @@ def test_schedule_with_an_l1_also_has_every_provider_fault() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-@pytest.mark.parametrize("network", [WITH_L1, ChaosNetwork(4, DEFAULT_ROLLUPS, is_virtual=True)])
+@pytest.mark.parametrize("network", [WITH_L1, ChaosNetwork(4, ROLLUPS_WITH_EVM, is_virtual=True)])
 def test_four_validators_stay_staked_and_at_most_one_is_byzantine(seed: int, network: ChaosNetwork) -> None:
     staked: set[object] = {"val0", "val1", "val2", "val3"}
     for episode in draw_schedule(seed, 1_800, network):
@@ -129,3 +132,26 @@ def test_seven_validators_lose_their_quorum_with_three_kills_and_are_joined_by_a
 def test_invalid_network_is_a_usage_error(option: str, value: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["chaos", option, value]) == 2
     assert option in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("options", "rollups"),
+    [
+        ("", BUILTIN_ROLLUPS_WITH_EXECUTOR),
+        ("--evm", ROLLUPS_WITH_EVM),
+        ("--evm --rollups alpha", f"alpha,{EVM_ROLLUPS}"),
+    ],
+)
+def test_network_has_evm_chains_only_with_the_option_and_its_printed_options_repeat_it(
+    options: str, rollups: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    networks: list[ChaosNetwork] = []
+
+    def record_network(seed: int, _minutes: float, network: ChaosNetwork, *_: object) -> runner.ChaosResult:
+        networks.append(network)
+        return runner.ChaosResult(seed)
+
+    monkeypatch.setattr(runner, "run_chaos", record_network)
+    assert main(["chaos", *options.split()]) == 0
+    assert main(["chaos", *str(networks[0]).split()]) == 0
+    assert networks == [ChaosNetwork(4, rollups)] * 2
