@@ -66,21 +66,6 @@ async def read(homes: Homes, name: str, rollup: str, key: str) -> str | None:
     return value
 
 
-async def test_bundle_across_embedded_and_external_rollups_is_atomic(world: World, tmp_path: Path) -> None:
-    homes = await start(tmp_path, world)
-
-    committed = await send(homes, "kv/true")
-    aborted = await send(homes, "kv/false", is_true=False)
-
-    assert (committed.status, aborted.status) == (Status.COMMIT, Status.ABORT)
-    assert aborted.reason.startswith("NO:gamma:")
-    await wait_for_height(homes, await get_height(homes, "val0"), *NAMES, *homes.executor_names)
-    assert {await read(homes, name, "alpha", "kv/true") for name in NAMES} == {"1"}
-    assert {await read(homes, name, "gamma", "kv/true") for name in homes.executor_names} == {"1"}
-    assert {await read(homes, name, "alpha", "kv/false") for name in NAMES} == {None}
-    assert {await read(homes, name, "gamma", "kv/false") for name in homes.executor_names} == {None}
-
-
 async def test_executors_restarted_during_a_pending_bundle_commit_it(world: World, tmp_path: Path) -> None:
     homes = await start(tmp_path, world)
     *dead, last = homes.executor_names

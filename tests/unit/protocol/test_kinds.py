@@ -123,7 +123,7 @@ def try_bridge(example: str) -> bool:
         Bridge(Mock(genesis=network.genesis), Mock())._get_rollup(network.rollup.name)
     except LocalError:
         return False
-    if network.rollup.has_vault:  # tests/guarantees/test_vault.py makes the transfers.
+    if network.rollup.has_vault:  # tests/integration/init_network/test_vault.py makes the transfers.
         return bool(list_backed_rollups(install_vaults(network.genesis, sum_balances(network.rollup.state))))
     deposit = Deposit(b"\x11" * 20, network.rollup.id, network.sender.address.rjust(32, b"\0"), 5)
     return network.commits(certify_range(network.genesis, make_next_range(network.engine, deposit), signers=[0]))

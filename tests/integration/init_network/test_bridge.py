@@ -24,7 +24,7 @@ from tests.support.core.inbox import make_next_range
 from tests.support.init_network import GWEI, HONEST, OTHER, InitNetwork, make_leg
 from tests.support.tools import needs_engine, needs_foundry
 
-pytestmark = [pytest.mark.slow, needs_foundry, needs_engine]
+pytestmark = [pytest.mark.release, needs_foundry, needs_engine]
 
 ALPHA = 1
 KEY = derive_key(0)

@@ -112,7 +112,6 @@ def test_every_kind_that_can_register_is_used() -> None:
     assert {request.supports for request in REQUESTS} == {kind for kind in KINDS if kind.registration}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("registration", REQUESTS, ids=lambda request: f"{request.supports.name} {request.vm}")
 def test_A51_rollup_in_daily_use_works_for_a_year(registration: RollupRequest) -> None:
     team = Team(registration)

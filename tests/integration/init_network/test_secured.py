@@ -157,7 +157,7 @@ def test_stream_of_wrong_challenges_delays_finality_only_by_those_within_the_win
     assert (net.progress.final, net.progress.queued_challenges) == (1, 1)
 
 
-@pytest.mark.parametrize("rounds", [2, pytest.param(330, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("rounds", [2, pytest.param(330, marks=pytest.mark.release)])
 def test_flood_of_void_escapes_delays_no_exit_and_costs_more_than_its_asserters_earn(net: Network, rounds: int) -> None:
     owned = sum(map(net.engine.get_fee_balance, net.owners))
     funds = net.get_funds(net.attacker)

@@ -28,7 +28,7 @@ from tests.support.core.inbox import make_next_range
 from tests.support.init_network import ATTACKER, GWEI, HONEST, OTHER, InitNetwork
 from tests.support.tools import needs_engine, needs_foundry
 
-pytestmark = [pytest.mark.slow, needs_foundry, needs_engine]
+pytestmark = [pytest.mark.release, needs_foundry, needs_engine]
 
 ESCROW, CORRUPT, NEIGHBOUR, FUNDED = range(1, 5)
 ROLLUPS = "escrow:evm,corrupt:geth:executors=1,neighbour:evm:executors=1,funded:geth:executors=1"

@@ -45,12 +45,12 @@ pytestmark = needs_engine
         *(burn_gas, declare_mixed_gas, declare_external_gas, declare_optimistic_gas, declare_encrypted_gas),
         *(fill_decryptions, send_void_escapes, send_to_validity_rollup, grow_rollup, fill_slots, hold_key),
         *(
-            pytest.param(each, marks=pytest.mark.slow)
+            pytest.param(each, marks=pytest.mark.release)
             for each in (grow_by_deliveries, grow_system, grow_called_chain, restart_uploads)
         ),
     ],
 )
-@pytest.mark.slow
+@pytest.mark.release
 def test_A54_ten_minutes_of_an_attack_cost_a_hundred_times_the_first_while_a_user_gets_through(
     make_items: Callable[[Network], Items],
 ) -> None:

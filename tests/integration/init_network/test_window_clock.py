@@ -134,7 +134,7 @@ class Network(InitNetwork):
         assert (self.progress.frauds, self.progress.final, self.watcher.problem) == (frauds + 1, 0, None)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_W11_price_of_state_neither_refuses_a_challenge_nor_stops_the_clock() -> None:
     """Under the default quota, raising this price would take millions of payments."""
     net = Network("--param", f"system_state_quota={16 << 20}")
@@ -144,7 +144,7 @@ def test_W11_price_of_state_neither_refuses_a_challenge_nor_stops_the_clock() ->
     assert net.clock == WindowClock()
 
 
-@pytest.mark.parametrize("options", [SHORT_WINDOW, pytest.param((), marks=pytest.mark.slow)])
+@pytest.mark.parametrize("options", [SHORT_WINDOW, pytest.param((), marks=pytest.mark.release)])
 def test_W11_price_of_uploads_only_delays_the_proof_of_a_theft(options: tuple[str, ...]) -> None:
     """Against the default window, the executor gives up when it has spent half of its funds."""
     net = Network(*options)

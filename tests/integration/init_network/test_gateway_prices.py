@@ -15,7 +15,7 @@ from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.pricing import MIN_PRICE
 from tests.support.init_network import HONEST, InitNetwork
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 @pytest.mark.parametrize("multiple", [1.11, 20])

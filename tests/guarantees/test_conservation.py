@@ -1,4 +1,4 @@
-"""Two of three executors certify a burn of funds that do not exist, on real nodes."""
+"""Conservation: no rollup pays out more than it holds, even if its executors certify a false burn."""
 
 from __future__ import annotations
 

@@ -184,7 +184,7 @@ def test_every_meter_has_a_heavy_user_and_an_attacker_at_the_lowest_price() -> N
     assert {(attack.namespace == SYSTEM_NAMESPACE, attack.resource) for attack in ATTACKS} == meters
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize("user", HEAVY_USERS, ids=lambda user: user.make_blocks.__name__)
 def test_A54_honest_heavy_use_pays_the_lowest_price(user: HeavyUser) -> None:
     net = Network(has_default_quotas=True)
@@ -194,7 +194,7 @@ def test_A54_honest_heavy_use_pays_the_lowest_price(user: HeavyUser) -> None:
     assert net.engine.get_system_value(f"meter/{user.namespace}/{user.resource}")
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize("attack", ATTACKS, ids=lambda attack: attack.make_items.__name__)
 def test_A54_attacker_at_the_lowest_price_neither_doubles_it_nor_shuts_out_a_user(attack: Attack) -> None:
     """The attacker uses up the tolerance, and then takes the resource again whenever its price has come back."""
@@ -240,7 +240,7 @@ def test_A54_five_percent_of_a_default_quota_have_the_lowest_price() -> None:
         assert net.engine.meters.rules[namespace].prices[Resource.STATE].compute_price(quota // 20) == MIN_PRICE
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_A54_ten_new_slots_per_second_leave_a_call_group_at_the_lowest_base_fee() -> None:
     net = Network(has_default_quotas=True)
     for _ in range(90):

@@ -33,7 +33,7 @@ from sequencer.vm.evm.execution import Environment, run_to_end
 from tests.support.init_network import GWEI, HONEST, OTHER, run_init
 from tests.support.tools import needs_engine
 
-pytestmark = [pytest.mark.slow, needs_engine]
+pytestmark = needs_engine
 
 ROLLUPS = "escrow:evm,embedded:evm,optimistic:evm:executors=1:security=optimistic"
 ROLLUPS += ",attested:evm:executors=1,geth:geth:executors=1"

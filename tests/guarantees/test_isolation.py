@@ -1,0 +1,35 @@
+"""Isolation: while a rollup is offline, only the transactions that need the keys of its bundles wait."""
+
+from __future__ import annotations
+
+import time
+
+from sequencer.protocol.items.outcome import Status
+from sequencer.testing import wait_until
+from tests.guarantees.network import EMBEDDED, MAX_SECONDS, User, make_devnet
+
+PROMISED_SECONDS = 5
+MARGIN_SECONDS = 1
+"""The virtual time that it may take to order a transaction and to fetch its receipt."""
+
+
+def test_dead_rollup_delays_only_the_transaction_that_needs_its_key_and_for_five_seconds() -> None:
+    with make_devnet(validators=1, executors=1) as devnet:
+        user = User(devnet)
+        devnet.kill("gamma-0")
+        holder = user.sign_write("kv/held", nonce_key=0)
+        user.send(holder, "val0")
+        wait_until(lambda: user.get_status(holder, "val0") == "pending", MAX_SECONDS, "the bundle to be ordered")
+
+        start = time.monotonic()
+        blocked = user.sign_write("kv/held", nonce_key=1, rollups=[EMBEDDED])
+        unrelated = user.sign_write("kv/free", nonce_key=2, rollups=[EMBEDDED])
+        user.send(blocked, "val0")
+        user.send(unrelated, "val0")
+        assert user.wait_for_receipt(unrelated, "val0").status is Status.COMMIT
+        assert [user.get_status(bundle, "val0") for bundle in (holder, blocked)] == ["pending", "pending"]
+
+        assert user.wait_for_receipt(blocked, "val0").status is Status.COMMIT
+        assert time.monotonic() - start <= PROMISED_SECONDS + MARGIN_SECONDS
+        assert user.wait_for_receipt(holder, "val0").reason == "TIMEOUT:gamma"
+        assert user.read("kv/held", EMBEDDED, devnet.validators) == {"1"}
