@@ -1,1 +1,1 @@
-"""Benchmarks of the commit protocol for external rollups. Run them with `python -m scripts.benchmarks.NAME`."""
+"""The benchmarks that `report` runs. Start one with `python -m scripts.benchmarks.NAME`."""

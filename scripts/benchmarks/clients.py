@@ -25,9 +25,12 @@ from sequencer.protocol.items.client_legs import make_client_leg
 from sequencer.sdk import Account, SignedBundle, SyncClient, make_binding
 from sequencer.sdk.evm import derive_key
 from sequencer.testing import Devnet
+from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.devnet.traffic.legs import Draft, Legs
 from sequencer.testing.devnet.traffic.signer import EthereumSender, TrafficPayer, TrafficSigner
 
+NETWORKS = ("solana", "cosmos", "geth", "solana,cosmos,geth")
+DEFAULT_COSMOS = Path("wasmd")
 SINGLE_SWAPS = 20
 BURST_SWAPS = 100
 BURST_FAILURES = 30
@@ -41,6 +44,14 @@ class Result(NamedTuple):
     bundles_per_second: float
     unexpected: Counter[str]
     """The outcomes that differ from the intended ones, such as timeouts."""
+
+    def to_row(self, network: str) -> Row:
+        return {
+            "Clients": network,
+            "Median in ms": self.median_ms,
+            "Bundles per second": self.bundles_per_second,
+            "Unexpected outcomes": str(dict(self.unexpected) or None),
+        }
 
 
 class SwapSigner:
@@ -121,19 +132,20 @@ def main() -> None:
     """Print a row for each network that the command line names."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("networks", nargs="+", help="solana, cosmos, geth, or several of them with commas")
-    parser.add_argument("--cosmos", type=Path, default=Path("wasmd"), help="the binary of the Cosmos chain")
+    parser.add_argument("--cosmos", type=Path, default=DEFAULT_COSMOS, help="the binary of the Cosmos chain")
     parser.add_argument("--validators", type=int, default=4)
     parser.add_argument("--reuse-nonces", action="store_true", help="send all swaps from one account")
     arguments = parser.parse_args()
-    print("| Clients | Median in ms | Bundles per second | Unexpected outcomes |\n|---|--:|--:|---|")
+    rows = []
     for network in arguments.networks:
-        median_ms, rate, unexpected = measure(
+        result = measure(
             network.split(","),
             validators=arguments.validators,
             cosmos=arguments.cosmos,
             reuses_nonces=arguments.reuse_nonces,
         )
-        print(f"| {network} | {median_ms:.0f} | {rate:.0f} | {dict(unexpected) or 'None'} |", flush=True)
+        rows.append(result.to_row(network))
+    print(format_table(rows))
 
 
 if __name__ == "__main__":

@@ -36,7 +36,6 @@ from scripts.benchmarks.network_model import (
     Node,
     Usage,
 )
-from scripts.benchmarks.tables import Row, format_table
 from sequencer.node.genesis.network import NetworkSpec
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.kinds import MAX_GAS_PER_SECOND
@@ -55,6 +54,7 @@ from sequencer.testing.bench.hot_pools import HotPoolTraffic
 from sequencer.testing.bench.idle_rollups import add_idle_rollups, generate_funded_network, list_busy_rollups
 from sequencer.testing.bench.network import VERIFICATIONS_PER_SAMPLE, measure_verify_us
 from sequencer.testing.bench.replicas import list_replica_configs
+from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.traffic.legs import Legs
 from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner

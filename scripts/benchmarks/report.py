@@ -22,13 +22,13 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from pathlib import Path
 
-from scripts.benchmarks import many_rollups, routes, scale
+from scripts.benchmarks import clients, many_rollups, routes, scale
 from scripts.benchmarks.anvil_baseline import measure_anvil
 from scripts.benchmarks.cometbft import comet_network
+from scripts.benchmarks.hostile_bytecode import measure_programs
 from scripts.benchmarks.inner_loop import compare_with_anvil
 from scripts.benchmarks.overload import measure_overload
 from scripts.benchmarks.stages import measure_stages
-from scripts.benchmarks.tables import Row, format_table
 from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.errors import LocalError, SequencerError
 from sequencer.testing.bench.chart import draw_chart, draw_series
@@ -36,6 +36,7 @@ from sequencer.testing.bench.failures import Failures
 from sequencer.testing.bench.interpreter import describe_interpreter
 from sequencer.testing.bench.network import DEFAULT_ACCOUNTS, BenchNetwork, BenchReport, bench_network
 from sequencer.testing.bench.sweep import find_peak, run_sweep
+from sequencer.testing.bench.tables import Row, format_table
 from sequencer.testing.devnet.l1.anvil import find_anvil
 from sequencer.testing.load.generator import Phase
 
@@ -81,6 +82,7 @@ class Session:
     time_scale: float = 1
     sizes: Sequence[int] = SIZES
     simulated_sizes: Sequence[int] = scale.SIZES
+    cosmos: Path = clients.DEFAULT_COSMOS
     problems: list[str] = field(default_factory=list)
 
     def run(self, network: BenchNetwork, rate: float, seconds: float) -> BenchReport:
@@ -192,6 +194,17 @@ def measure_executors(session: Session) -> str:
     return format_table(rows)
 
 
+def measure_clients(session: Session) -> str:
+    """Swaps between a built-in rollup and execution clients, with four validators."""
+    rows: list[Row] = []
+    for network in clients.NETWORKS:
+        result = clients.measure(network.split(","), validators=4, cosmos=session.cosmos, reuses_nonces=False)
+        if result.unexpected:
+            session.problems.append(f"the swaps on {network} had the unexpected outcomes {dict(result.unexpected)}")
+        rows.append(result.to_row(network))
+    return format_table(rows)
+
+
 def measure_rollups(session: Session) -> str:
     """A modelled validator's V per transfer beside idle rollups."""
     results = []
@@ -266,10 +279,16 @@ def measure_simulation(session: Session) -> str:
     return scale.format_results(results)
 
 
+def measure_bytecode(session: Session) -> str:
+    """The most expensive EVM programs that we know."""
+    return format_table(measure_programs())
+
+
 SECTIONS: dict[str, Callable[[Session], str]] = {
     "routes": measure_routes,
     "failures": measure_failures,
     "executors": measure_executors,
+    "clients": measure_clients,
     "rollups": measure_rollups,
     "loop": measure_inner_loop,
     "light": measure_light_load,
@@ -281,6 +300,7 @@ SECTIONS: dict[str, Callable[[Session], str]] = {
     "sizes": measure_sizes,
     "evm": measure_evm,
     "simulation": measure_simulation,
+    "bytecode": measure_bytecode,
 }
 
 
@@ -313,11 +333,19 @@ def main() -> int:
     parser.add_argument("--time-scale", type=float, default=1, help="factor for the duration of each real load")
     parser.add_argument("--sizes", type=int, nargs="+", default=SIZES, metavar="N", help="numbers of real validators")
     parser.add_argument("--simulated-sizes", type=int, nargs="+", default=scale.SIZES, metavar="N")
+    parser.add_argument("--cosmos", type=Path, default=clients.DEFAULT_COSMOS, help="the binary of the Cosmos chain")
     options = parser.parse_args()
     if unknown := set(options.sections) - set(SECTIONS):
         parser.error(f"unknown section {min(unknown)!r}; choose from {', '.join(SECTIONS)}")
     os.environ["PATH"] += f"{os.pathsep}{ROOT / 'node_modules' / '.bin'}"  # `npm install` puts anvil there.
-    session = Session(options.output, options.plots, options.time_scale, options.sizes, options.simulated_sizes)
+    session = Session(
+        output=options.output,
+        plots=options.plots,
+        time_scale=options.time_scale,
+        sizes=options.sizes,
+        simulated_sizes=options.simulated_sizes,
+        cosmos=options.cosmos,
+    )
     run_sections(session, options.sections or list(SECTIONS))
     for problem in session.problems:
         print_diagnostic(problem, "red")

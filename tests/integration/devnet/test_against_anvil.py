@@ -23,16 +23,16 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from scripts.benchmarks.hostile_programs import op
-from scripts.benchmarks.upstream import ask, transact
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_accounts
+from sequencer.testing.bench.hostile_programs import op
 from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import call_batch
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS as SECONDS
 from tests.support.remote_reads import ORACLE, READER, make_read, parse_reading
 from tests.support.tools import TOOL_PATH, needs_foundry
+from tests.support.upstream import ask, transact
 
 SEQUENCES = int(os.environ.get("SEQUENCER_TEST_SEQUENCES", "0"))
 pytestmark = [pytest.mark.slow, needs_foundry, pytest.mark.timeout(300 + 30 * SEQUENCES)]

@@ -11,16 +11,16 @@ from typing import Any
 import pytest
 import trio
 
-from scripts.benchmarks.hostile_programs import op
-from scripts.benchmarks.upstream import TRADER, Json, Proxy, ask, run_proxy, wait_for_receipt
 from sequencer.api.encoding import to_hex
 from sequencer.api.mnemonic import derive_accounts
+from sequencer.testing.bench.hostile_programs import op
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.forks import ForkOptions, pin_forks
 from sequencer.testing.devnet.l1.anvil import run_anvil
 from sequencer.testing.rpc import CallError
 from tests.support.devnet import start_devnet
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
+from tests.support.upstream import TRADER, Json, Proxy, ask, run_proxy, wait_for_receipt
 
 pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
 

@@ -8,8 +8,6 @@ from typing import Any
 
 import pytest
 
-from scripts.benchmarks.cold_reads import LINKED, deploy_readers, read_slots
-from scripts.benchmarks.upstream import TRADER, Json, Proxy, ask, run_proxy, transact
 from sequencer.api.errors import RevertError
 from sequencer.node.fork.provider import MAX_REFUSED_HASHES, Provider, ProviderError
 from sequencer.protocol.ethereum.pin import Pin
@@ -17,11 +15,30 @@ from sequencer.protocol.ethereum.state import make_storage_key
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.forks import ForkOptions, pin_forks
 from sequencer.testing.devnet.l1.anvil import run_anvil
+from sequencer.testing.rpc import call_batch
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
+from tests.support.upstream import MAX_SECONDS, TRADER, Json, Proxy, ask, run_proxy, transact
 
 pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
 
 SLOTS = 20
+LINKED = "0x" + "c2" * 20
+"""A contract in which each slot holds the number of the next one to read."""
+LINKED_CODE = "0x5f5f355b80820191505480600357505f5260205ff3"
+"""for (slot = calldata; slot != 0; slot = sload(slot)) sum += slot; return sum"""
+
+
+def deploy_linked_slots(url: str) -> None:
+    """Give the contract its code, and store n - 1 in each slot n."""
+    ask(url, "anvil_setCode", LINKED, LINKED_CODE)
+    writes = [(LINKED, hex(slot + 1), f"0x{slot:064x}") for slot in range(SLOTS)]
+    call_batch(url, "anvil_setStorageAt", writes, MAX_SECONDS)
+    ask(url, "anvil_mine", 4)
+
+
+def read_linked_slots(url: str) -> None:
+    result = ask(url, "eth_call", {"to": LINKED, "data": f"0x{SLOTS:064x}"}, "latest")
+    assert int(result, 16) == sum(range(SLOTS + 1))
 
 
 @pytest.fixture
@@ -29,7 +46,7 @@ def proxy(monkeypatch: pytest.MonkeyPatch) -> Iterator[Proxy]:
     monkeypatch.setenv("PATH", TOOL_PATH)
     with run_anvil([]) as upstream, run_proxy(upstream.url) as proxy:
         transact(upstream.url, TRADER, b"")
-        deploy_readers(upstream.url, SLOTS)
+        deploy_linked_slots(upstream.url)
         yield proxy
 
 
@@ -63,7 +80,7 @@ def test_fork_of_a_provider_without_block_hashes_works_and_repeats_no_query(prox
         url = devnet.ready["rollups"][0]["eth_rpc"]
         for _ in range(2):
             proxy.calls.clear()
-            read_slots(url, LINKED, SLOTS)
+            read_linked_slots(url)
             for method, parameters in queries:
                 assert ask(url, method, *parameters) == ask(proxy.target, method, *parameters)
         assert proxy.calls == []

@@ -17,9 +17,30 @@ from typing import Any, NamedTuple
 import pytest
 import trio
 
-from scripts.benchmarks.fork import MAX_REQUEST_RATIO
-from scripts.benchmarks.hostile_programs import TARGET, op
-from scripts.benchmarks.upstream import (
+from scripts.compare_with_anvil import BALANCE, CONTRACTS, STATE_TRACER, Generator, apply
+from sequencer.api.contracts import MULTICALL_ADDRESS, SUPERCHAIN_PREDEPLOYS
+from sequencer.api.encoding import to_hex
+from sequencer.api.mnemonic import derive_key
+from sequencer.api.state_dump import parse_accounts
+from sequencer.node.executor.process import ChildProcess
+from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, compute_alias
+from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
+from sequencer.sdk.abi import encode_call
+from sequencer.sdk.builder import Account
+from sequencer.sdk.evm import Call, EvmClient
+from sequencer.testing.bench.hostile_programs import TARGET, op
+from sequencer.testing.chaos.checker import Checker
+from sequencer.testing.devnet.api import Devnet, wait_until
+from sequencer.testing.devnet.errors import DevnetError
+from sequencer.testing.devnet.forks import ForkOptions, pin_forks
+from sequencer.testing.devnet.l1.anvil import run_anvil
+from sequencer.testing.devnet.ports import find_free_addresses
+from sequencer.testing.rpc import CallError, call_batch
+from tests.support.devnet import start_devnet
+from tests.support.geth import needs_geth
+from tests.support.terminal import Terminal
+from tests.support.tools import TOOL_PATH, make_empty_cache, needs_engine, needs_foundry
+from tests.support.upstream import (
     AMOUNT,
     DISCONNECT,
     MAX_SECONDS,
@@ -34,30 +55,10 @@ from scripts.benchmarks.upstream import (
     transact,
     wait_for_receipt,
 )
-from scripts.compare_with_anvil import BALANCE, CONTRACTS, STATE_TRACER, Generator, apply
-from sequencer.api.contracts import MULTICALL_ADDRESS, SUPERCHAIN_PREDEPLOYS
-from sequencer.api.encoding import to_hex
-from sequencer.api.mnemonic import derive_key
-from sequencer.api.state_dump import parse_accounts
-from sequencer.node.executor.process import ChildProcess
-from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS, compute_alias
-from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
-from sequencer.sdk.abi import encode_call
-from sequencer.sdk.builder import Account
-from sequencer.sdk.evm import Call, EvmClient
-from sequencer.testing.chaos.checker import Checker
-from sequencer.testing.devnet.api import Devnet, wait_until
-from sequencer.testing.devnet.errors import DevnetError
-from sequencer.testing.devnet.forks import ForkOptions, pin_forks
-from sequencer.testing.devnet.l1.anvil import run_anvil
-from sequencer.testing.devnet.ports import find_free_addresses
-from sequencer.testing.rpc import CallError, call_batch
-from tests.support.devnet import start_devnet
-from tests.support.geth import needs_geth
-from tests.support.terminal import Terminal
-from tests.support.tools import TOOL_PATH, make_empty_cache, needs_engine, needs_foundry
 
 pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
+MAX_REQUEST_RATIO = 1.2
+"""The most requests that a fork may make for each distinct one of anvil."""
 STORE, READER, HASHES, POINTER, HOLDER = (f"0x{digit * 40}" for digit in "abcde")
 MULTICALL = to_hex(MULTICALL_ADDRESS)
 PREDEPLOY = to_hex(min(SUPERCHAIN_PREDEPLOYS))

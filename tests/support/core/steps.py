@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from scripts.benchmarks.secured_rollup import SecuredEvm, SecuredRollup
 from sequencer.protocol.items.steps import Applied, Step, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.vm.evm.execution import run_to_end
 from sequencer.vm.steps import AppliedStep, make_witness, replay_step
+from tests.support.core.secured_rollup import SecuredEvm, SecuredRollup
 
 
 class CheckedRollup(SecuredRollup):

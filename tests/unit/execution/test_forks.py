@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 
-from scripts.benchmarks.hostile_programs import op
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis, Predecessor
 from sequencer.protocol.codec import encode
@@ -15,6 +14,7 @@ from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.pin import PIN_KEY, Pin
 from sequencer.protocol.state.state_tree import StateTree
+from sequencer.testing.bench.hostile_programs import op
 from sequencer.vm.discovery import load_node_vms
 from sequencer.vm.evm.upstream import ForkedJournal, NotLoadedError, Upstream
 from tests.support.core.evm import ALICE, CHAIN_A, CHAIN_B, EvmHarness, encode_plain, make_evm_genesis

@@ -11,8 +11,17 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import Prehashed, decode_dss_signature
 from cryptography.hazmat.primitives.hashes import SHA256
 
-from scripts.benchmarks.hostile_bytecode import measure
-from scripts.benchmarks.hostile_programs import (
+from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum import rlp
+from sequencer.protocol.ethereum import state as layout
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
+from sequencer.protocol.ethereum.console import CONSOLE_ADDRESS, MAX_CONSOLE_BYTES, MAX_CONSOLE_CALLS
+from sequencer.protocol.ethereum.hashing import compute_portable_keccak, keccak
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.ethereum.trie import compute_list_root, compute_trie_root
+from sequencer.protocol.state.journal import Journal
+from sequencer.protocol.state.state_tree import build_tree
+from sequencer.testing.bench.hostile_programs import (
     GAS,
     HELPER,
     LARGE,
@@ -27,16 +36,7 @@ from scripts.benchmarks.hostile_programs import (
     store,
     store_code,
 )
-from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum import rlp
-from sequencer.protocol.ethereum import state as layout
-from sequencer.protocol.ethereum.block import MIN_BASE_FEE
-from sequencer.protocol.ethereum.console import CONSOLE_ADDRESS, MAX_CONSOLE_BYTES, MAX_CONSOLE_CALLS
-from sequencer.protocol.ethereum.hashing import compute_portable_keccak, keccak
-from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.ethereum.trie import compute_list_root, compute_trie_root
-from sequencer.protocol.state.journal import Journal
-from sequencer.protocol.state.state_tree import build_tree
+from sequencer.testing.bench.slices import measure_slices
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import GAS_PER_SLICE, Environment, Execution, Sliced, Tracer, run_to_end
 from tests.support.core.evm import MAX_ITEM_GAS
@@ -238,7 +238,7 @@ def test_A34_hostile_program_is_included_and_runs_in_slices(name: str) -> None:
     assert all(len(code) <= MAX_CODE_BYTES for code in program.contracts.values())
     is_large = name.startswith(("large", "calls_to")) or name in ("sha256", "ripemd160")
     gas = 2_700_000 if is_large else 5_300_000 if name == "logs_in_a_deep_call" else 1_200_000
-    block, slices = measure(program.contracts, [gas])
+    block, slices = measure_slices(program.contracts, [gas])
     (receipt,) = block.transactions
     assert receipt.is_success
     # One instruction is never split, and those of the large programs cost many slices' gas.

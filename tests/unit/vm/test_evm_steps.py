@@ -11,8 +11,6 @@ from typing import Any
 
 import pytest
 
-from scripts.benchmarks.hostile_programs import GAS, HELPER, PROGRAMS, TARGET, call, op, repeat, store
-from scripts.benchmarks.secured_rollup import CHAIN_ID, RESERVE, SECURED, SENDER, SIGNER
 from sequencer.protocol.chain.kinds import Security
 from sequencer.protocol.errors import InvariantViolation, LocalError
 from sequencer.protocol.ethereum import rlp
@@ -40,6 +38,7 @@ from sequencer.protocol.state.journal import Journal
 from sequencer.protocol.state.state_tree import Writes
 from sequencer.protocol.state.witness import measure_witness
 from sequencer.sdk.abi import encode_call
+from sequencer.testing.bench.hostile_programs import GAS, HELPER, PROGRAMS, TARGET, call, op, repeat, store
 from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.builtin.assets import verify_genesis_assets
 from sequencer.vm.evm import engine
@@ -48,6 +47,7 @@ from sequencer.vm.evm.execution import Environment, run_to_end
 from sequencer.vm.evm.replay import HeightReplay, ReplayedChain
 from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.steps import make_witness, replay_step
+from tests.support.core.secured_rollup import CHAIN_ID, RESERVE, SECURED, SENDER, SIGNER
 from tests.support.core.steps import CheckedEvm
 from tests.support.tools import needs_engine, needs_node
 

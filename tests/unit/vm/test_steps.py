@@ -9,7 +9,6 @@ from functools import partial
 
 import pytest
 
-from scripts.benchmarks.secured_rollup import OTHER, SECURED, SIGNER
 from sequencer.protocol.chain.kinds import Security
 from sequencer.protocol.items.assets import make_balance_key, make_withdrawn_key
 from sequencer.protocol.items.bundle import Bundle, Leg, Operation, OutputReference
@@ -30,6 +29,7 @@ from sequencer.vm.evaluation import evaluate
 from sequencer.vm.journal_vm import JournalVM
 from sequencer.vm.registry import make_vm_factories
 from sequencer.vm.steps import StepVM, make_witness
+from tests.support.core.secured_rollup import OTHER, SECURED, SIGNER
 from tests.support.core.steps import CheckedRollup
 
 BOB = b"\xbb" * 32

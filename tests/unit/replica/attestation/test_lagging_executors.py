@@ -1,61 +1,53 @@
-"""The external-rollup benchmarks produce the expected figures and detect atomicity violations."""
+"""Bundles on a hot account are decided in time, although their executors are some blocks behind the validator."""
 
 from __future__ import annotations
 
-import json
-import sys
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
-from scripts.benchmarks import contention
-from scripts.benchmarks.contention import (
-    ACCOUNTS,
-    HOT_ACCOUNT,
-    WorkloadOptions,
-    compute_ceiling_pct,
-    draw_blocks,
-    run_coordinator,
-    sign_item,
-)
-from scripts.benchmarks.harness import ASSET, ExecutionHarness, get_address, make_balance_key, make_genesis
 from sequencer.protocol.items.attestation import MAX_LISTED_VERDICTS
-from sequencer.protocol.items.bundle import AccessMode, Leg, Operation
+from sequencer.protocol.items.bundle import AccessMode, AtLeast, Leg, Operation
 from sequencer.protocol.items.item import SignedBundle
+from sequencer.protocol.items.outcome import Status
+from tests.support.core.executor_harness import ASSET, BALANCE, ExecutionHarness, get_address, make_balance_key
 
-pytestmark = pytest.mark.slow
+HOT_ACCOUNT = 0
 ATTACKERS = range(1, 3)
 OFFLINE = 3
 
 
-def test_coordinator_commits_every_possible_bundle_under_contention(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    monkeypatch.setattr(sys, "argv", ["contention.py", "--json", "--heights", "5", "--plain", "15"])
-    assert contention.main() == 0
-    coordinator = json.loads(capsys.readouterr().out)
-    assert coordinator["committed_pct"] >= coordinator["ceiling_pct"] - 1
-    assert (coordinator["latency_heights_mean"], coordinator["plain_failed_pct"]) == (2.0, 0.0)
+@pytest.mark.parametrize("lag", [0, 1])
+def test_every_valid_bundle_on_a_hot_account_commits_one_block_after_its_executors_have_run_it(lag: int) -> None:
+    rollups = (1, 2, 3)
+    accounts = range(1, 26)
+    random = Random(0)
+    harness = ExecutionHarness(len(rollups), accounts.stop, lag=lag)
+    valid: list[SignedBundle] = []
+    for _ in range(5):
+        bundles = []
+        for account in accounts:
+            legs = [make_hot_leg(account, rollup) for rollup in random.sample(rollups, random.randint(1, 2))]
+            must_fail = len(legs) == 2 and random.random() < 0.1
+            if must_fail:
+                legs[1] = replace(legs[1], conditions=(AtLeast(make_balance_key(account), 2 * BALANCE),))
+            bundles.append(harness.make_bundle(account, legs, decide_within=8))
+            if not must_fail:
+                valid.append(bundles[-1])
+        harness.run_block(bundles)
+    harness.run_empty(16)
 
-
-def test_harness_reports_a_missing_marker_and_unconserved_balances() -> None:
-    (items,) = draw_blocks(WorkloadOptions(1, 0.5, 0, 2, 2), Random(1))
-    harness = ExecutionHarness(2, ACCOUNTS + 1)
-    signed = [sign_item(harness, item) for item in items]
-    harness.run_block(signed)
-    harness.run_empty(8)
-    markers = {bundle.id: (f"kv/m/{item.number}", [1, 2]) for bundle, item in zip(signed, items, strict=True)}
-    assert harness.find_violations(markers) == []
-    (violation,) = harness.find_violations({signed[0].id: ("kv/unwritten", [1, 2])})
-    assert violation.startswith("kv/unwritten:")
-    harness.genesis = make_genesis(2, ACCOUNTS + 2)
-    assert [line.split(":")[0] for line in harness.find_violations({})] == ["r1", "r2", "fee balances"]
-
-
-def test_executors_without_lag_decide_at_the_next_height() -> None:
-    blocks = draw_blocks(WorkloadOptions(3, 0.5, 5, 5, 3), Random(1))
-    line = run_coordinator(blocks, 0, 3).to_json(compute_ceiling_pct(blocks))
-    assert line["latency_heights_mean"] == 1.0
+    latencies = {
+        bundle_id: height - decision.ordered_height
+        for bundle_id, (height, decision) in harness.decisions.items()
+        if decision.status is Status.COMMIT
+    }
+    assert latencies == {bundle.id: lag + 1 for bundle in valid}
+    assert len(valid) < len(harness.decisions) == 5 * len(accounts)
+    for rollup in rollups:
+        payments = sum(leg.rollup == rollup for bundle in valid for leg in bundle.bundle.legs)
+        assert harness.get_state_value(rollup, make_balance_key(HOT_ACCOUNT)) == BALANCE + payments
 
 
 @pytest.mark.parametrize("lag", [0, 3, 4])

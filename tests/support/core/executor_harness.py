@@ -7,8 +7,8 @@ votes are delivered before the next block. Signatures are simulated.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.block import BlockHeader
@@ -17,15 +17,14 @@ from sequencer.protocol.crypto.signatures import SCHEME
 from sequencer.protocol.items.attestation import ExecutorVote, VerdictList
 from sequencer.protocol.items.bundle import Bundle, Leg
 from sequencer.protocol.items.item import CheckedItem, SignedBundle, check_item
-from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import Digest, RollupId, StateValue
 from sequencer.protocol.results.executed import Decision, ExecutedBlock
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.replica.attestation.attester import Attester, ExecutorIdentity
 from sequencer.replica.attestation.verdict_pool import VerdictPool
-from sequencer.testing.invariants import is_partial, sum_assets, sum_fees
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
+from tests.support.core.executors import make_child
 
 ASSET = "USD"
 BALANCE = 1_000_000
@@ -82,12 +81,8 @@ def _make_executors(rollup: RollupId) -> tuple[GenesisExecutor, ...]:
     return tuple(GenesisExecutor(f"r{rollup}-{index}", signer.public_key) for index, signer in enumerate(signers))
 
 
-BASE_GENESIS = replace(make_genesis(1, 0), parameters=Parameters())
-"""Four validators with the default parameters, for the benchmarks that supply their own rollups."""
-
-
 @dataclass
-class BenchmarkExecutors:
+class ExecutorGroup:
     """The executors of one rollup. They receive the same inputs, so they share an engine and a pool."""
 
     engine: ExecutionEngine
@@ -131,13 +126,13 @@ class ExecutionHarness:
         self._lag = lag
         self._sequences: dict[int, int] = {}
 
-    def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> BenchmarkExecutors:
+    def _make_group(self, rollup: RollupId, offline: Iterable[RollupId]) -> ExecutorGroup:
         engine = ExecutionEngine(self.genesis, frozenset({rollup}))
         signers = [KEYS.make_signer(f"executor {rollup} {index}") for index in range(VOTING_EXECUTORS)]
         identities = [ExecutorIdentity(rollup, index, signer) for index, signer in enumerate(signers)]
         attesters = [Attester(identity, self.genesis, engine) for identity in identities]
         pool = VerdictPool(engine)
-        return BenchmarkExecutors(engine, [] if rollup in offline else attesters, pool)
+        return ExecutorGroup(engine, [] if rollup in offline else attesters, pool)
 
     @property
     def height(self) -> int:
@@ -158,7 +153,7 @@ class ExecutionHarness:
             bundle.item_bytes for bundle in bundles
         ]
         checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
-        header = make_child(self.validator.header)
+        header = make_child(self.validator.header, BLOCK_MS)
         executed = execute(self.validator, header, checked)
         for decision in executed.decisions:
             self.decisions[decision.item_id] = (header.height, decision)
@@ -191,36 +186,6 @@ class ExecutionHarness:
     def get_state_value(self, rollup: RollupId, key: str) -> StateValue | None:
         """Read a key from the state of a rollup's executors."""
         return self.groups[rollup].engine.get_state_value(rollup, key)
-
-    def find_violations(self, markers: Mapping[Digest, tuple[str, Sequence[RollupId]]]) -> list[str]:
-        """Describe every violation of atomicity or of the conservation of balances.
-
-        `markers` maps a bundle id to (key, rollups). The key must be set on all those rollups if the bundle committed,
-        and on none of them if it aborted.
-        """
-        violations = []
-        for bundle_id, (key, rollups) in markers.items():
-            present = [self.get_state_value(rollup, key) is not None for rollup in rollups]
-            if bundle_id not in self.decisions:
-                violations.append(f"{key}: the bundle was never decided")
-            elif is_partial(present, self.decisions[bundle_id][1].status is Status.COMMIT):
-                violations.append(f"{key}: the rollup states do not match the bundle's outcome")
-        for rollup in self.genesis.rollups:
-            totals = sum_assets([dict(self.groups[rollup.id].engine.get_state(rollup.id).get_entries())])
-            if totals != sum_assets([dict(rollup.state)]):
-                violations.append(f"{rollup.name}: balances add up to {totals[ASSET]}")
-        fees = sum_fees(dict(self.validator.get_state(0).get_entries()))
-        if fees != sum_fees(dict(ExecutionEngine(self.genesis).get_state(0).get_entries())):
-            violations.append(f"fee balances: the total, including held and burned fees, changed to {fees}")
-        return violations
-
-
-def make_child(parent: BlockHeader) -> BlockHeader:
-    """Return a header that follows `parent`."""
-    time_ms = parent.time_ms + BLOCK_MS
-    return BlockHeader(
-        parent.epoch, parent.view + 1, parent.height + 1, parent.view, parent.digest, time_ms, 0, parent.cut
-    )
 
 
 def execute(engine: ExecutionEngine, header: BlockHeader, items: Sequence[Item]) -> ExecutedBlock:

@@ -1,4 +1,4 @@
-"""A chain to fork in tests and benchmarks: Uniswap V2 on anvil, behind a proxy that acts like a hosted provider."""
+"""A chain to fork in tests: Uniswap V2 on anvil, behind a proxy that acts like a hosted provider."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.api.encoding import to_hex
 from sequencer.sdk.abi import encode_call
 from sequencer.testing.rpc import CallError, call_batch, send
+from tests.support.tools import NODE_MODULES
 
 Json: TypeAlias = dict[str, Any]
-UNISWAP = Path(__file__).parents[2] / "node_modules/@uniswap"
+UNISWAP = NODE_MODULES / "@uniswap"
 TRADER = "0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266"
 """anvil's first account."""
 RESERVE = 10**24

@@ -26,6 +26,7 @@ LARGE = 1_000_000
 
 
 def push(value: int) -> bytes:
+    """Return the shortest instruction that pushes a value."""
     size = (value.bit_length() + 7) // 8
     return bytes((0x5F + size,)) + value.to_bytes(size)
 
@@ -45,10 +46,12 @@ def repeat(body: bytes, setup: bytes = b"", reserve: int = 100_000) -> bytes:
 
 
 def call(address: int | bytes, input_bytes: int = 0, gas: int | bytes = GAS) -> bytes:
+    """Return code that calls an address with the start of memory as its input, and ignores the result."""
     return op("POP", op("CALL", gas, address, 0, 0, input_bytes, 0, 0))
 
 
 def store(*words: int) -> bytes:
+    """Return code that writes words of 32 bytes to the start of memory."""
     return b"".join(op("MSTORE", 32 * index, word) for index, word in enumerate(words))
 
 

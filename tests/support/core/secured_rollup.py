@@ -1,14 +1,12 @@
-"""One optimistic rollup without an engine, on which the benchmark and the tests of witnesses run steps."""
+"""One optimistic rollup without an engine, on which the tests of witnesses run steps."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
 from dataclasses import replace
-from pathlib import Path
 from typing import Any, NamedTuple
 
-from scripts.benchmarks.harness import make_genesis
 from sequencer.api.mnemonic import derive_key
 from sequencer.protocol.chain.genesis import GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.chain.kinds import EVM_VM, MIN_GAS_PER_SECOND, Security
@@ -30,6 +28,8 @@ from sequencer.vm.definition import VMDefinition
 from sequencer.vm.evm.vm import seal_genesis
 from sequencer.vm.registry import BUILTIN_VMS, make_vm_factory
 from sequencer.vm.steps import AppliedStep, StepVM
+from tests.support.core.executor_harness import make_genesis
+from tests.support.tools import NODE_MODULES
 
 SECURED = 1
 """The id of the optimistic rollup."""
@@ -40,7 +40,7 @@ CHAIN_ID = 901
 SIGNER = b"\xaa" * 32
 KEY = derive_key(0)
 SENDER = get_address(KEY)
-UNISWAP = Path(__file__).parents[2] / "node_modules" / "@uniswap"
+UNISWAP = NODE_MODULES / "@uniswap"
 RESERVE = 10**24
 NO_DEADLINE = 2**64
 

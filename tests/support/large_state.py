@@ -25,12 +25,13 @@ from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.sdk.transport import Endpoint
-from sequencer.testing.bench import erc20, slots
+from sequencer.testing.bench import erc20
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.process import NodeProcess, require_running, spawn_node, stop_nodes, wait_until_listening
 from sequencer.testing.devnet.traffic.signer import EthereumSender
+from tests.support import slots
 
 WRITTEN_SLOTS = 700
 _ENTRIES_PER_UPDATE = 500_000
@@ -74,9 +75,9 @@ class LargeNetwork:
     ) -> None:
         """Create the homes. The full node can catch up only by state sync, once the validator has pruned a block."""
         config = DevnetConfig(1, "evm-a:evm", 1)
-        self.keys = [number.to_bytes(32) for number in range(1, accounts + 1)]
+        keys = [number.to_bytes(32) for number in range(1, accounts + 1)]
         self._sender = EthereumSender((accounts + 1).to_bytes(32))
-        network, self.traffic = erc20.prepare(config, self.keys)
+        network, _ = erc20.prepare(config, keys)
         self.rollup = slots.deploy(erc20.fund(network.genesis.rollups[0], [self._sender.address]))
         changed = replace(network.genesis.parameters, **parameters)
         self.genesis = replace(network.genesis, rollups=(self.rollup,), parameters=changed)

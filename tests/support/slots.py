@@ -1,4 +1,4 @@
-"""A contract that writes and reads ranges of storage slots, with which tests and benchmarks grow a state."""
+"""A contract that writes and reads ranges of storage slots, with which tests grow a state."""
 
 from __future__ import annotations
 

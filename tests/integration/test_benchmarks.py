@@ -1,0 +1,94 @@
+"""The programs in scripts/benchmarks make their tables and plots."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+import sys
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from tests.support.repository import ROOT
+from tests.support.terminal import Terminal
+from tests.support.tools import needs_engine
+
+MAX_SECONDS = 240
+
+
+def run_benchmark(name: str, *arguments: str | Path, status: int = 0) -> subprocess.CompletedProcess[str]:
+    """Run a benchmark as a program, which must exit with `status`."""
+    command = [sys.executable, "-m", f"scripts.benchmarks.{name}", *map(str, arguments)]
+    result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=MAX_SECONDS, check=False)
+    assert result.returncode == status, result.stderr
+    return result
+
+
+def read_row(output: str) -> dict[str, str]:
+    """Return the cells of the only row of a Markdown table, by the titles of their columns."""
+    titles, _, cells = (line[1:-1].split("|") for line in output.splitlines() if line.startswith("|"))
+    return {title.strip(): cell.strip() for title, cell in zip(titles, cells, strict=True)}
+
+
+def test_each_block_costs_a_validator_two_votes_from_each_peer_and_three_quorums_of_verifications() -> None:
+    result = json.loads(run_benchmark("scale", "--validators=7", "--seconds=3", "--json").stdout)
+    votes, commitments, batches = (result["costs"][name] for name in ("Vote", "CommitmentVote", "Batch"))
+    verifications = sum(cost["verifications"] for cost in result["costs"].values())
+    assert votes["messages"] == pytest.approx(2 * 6, rel=0.2)  # The period begins and ends within a view.
+    assert votes["bytes"] / votes["messages"] == pytest.approx(110, abs=10)
+    assert batches["verifications"] == pytest.approx(batches["messages"], rel=0.2)
+    assert 0 < commitments["messages"] <= 6 * 1.2
+    assert 3 * 4 * 0.8 <= verifications - batches["verifications"] <= (3 * 5 + 1) * 1.2
+    assert 100 < result["p50_ms"] <= result["p99_ms"] < 2_000
+
+
+@pytest.mark.release
+def test_model_decides_every_bundle_beside_idle_executors(tmp_path: Path) -> None:
+    options = ["--load=builtin-bundle", "--idle=external", "--rollups=4", "--rate=5", "--seconds=1", "--accounts=20"]
+    row = read_row(run_benchmark("many_rollups", *options, "--chart", tmp_path / "costs.svg").stdout)
+    assert int(row["Samples"]) > 0
+    assert row["Errors"] == ""
+    assert float(row["Validator V/tx"].replace(",", "")) > 0
+    assert ">external</text>" in (tmp_path / "costs.svg").read_text()
+
+
+@needs_engine
+@pytest.mark.release
+def test_hostile_program_is_measured_in_several_slices() -> None:
+    row = read_row(run_benchmark("hostile_bytecode", "--gas=1200000", "jumps").stdout)
+    assert row["Program"] == "jumps"
+    assert int(row["Slices"]) > 1
+
+
+@pytest.mark.release
+def test_failed_section_is_reported_and_keeps_the_tables_of_the_others(tmp_path: Path) -> None:
+    (tmp_path / "data.md").write_text("an earlier table\n")
+    options = ["--simulated-sizes=2", f"--output={tmp_path}", f"--plots={tmp_path}"]
+    errors = run_benchmark("report", "overload", "simulation", *options, status=1).stderr
+    assert set(re.findall(r"the section (\w+) failed", errors)) == {"overload"}
+    assert "peak.txt" in errors
+    assert (tmp_path / "report.md").read_text() == "an earlier table\n\n" + (tmp_path / "simulation.md").read_text()
+    assert len(ElementTree.parse(tmp_path / "cost-validators.svg").findall("{*}circle")) == 2 * 4
+
+
+@pytest.mark.release
+@pytest.mark.guide("benchmarking", "The whole report", "Simulating large networks")
+def test_scripts_of_the_guide_make_their_tables(terminal: Terminal) -> None:
+    terminal.enter(f"export PYTHONPATH='{ROOT}'")
+    assert "Verifications" in terminal.run("benchmarks.scale", "--seconds 1", {"4 16 50 100": "2 4"}).output
+    # The other sections need an idle machine for ten minutes.
+    terminal.run("benchmarks.report", "simulation --simulated-sizes 2 --output . --plots .")
+    assert "Verifications" in Path("report.md").read_text()
+
+
+@pytest.mark.release
+@pytest.mark.guide("benchmarking", "Routes, distance and failures")
+def test_bundle_benchmarks_of_the_guide_make_their_tables(terminal: Terminal) -> None:
+    terminal.enter(f"export PYTHONPATH='{ROOT}'")
+    options = "--routes gossip gateway --delay-ms 20 --rates 10 --seconds 1 --validators 1"
+    assert "| 20 | gateway | 10 |" in terminal.run("benchmarks.routes", options).output
+    options = "--rate 10 --seconds 1 --warm-up-seconds 0 --accounts 30 --failure-chart failures.svg"
+    assert "Mean fee" in terminal.run("benchmarks.many_rollups", options).output
+    assert "50 ms one way" in Path("failures.svg").read_text()
