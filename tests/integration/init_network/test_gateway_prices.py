@@ -15,8 +15,6 @@ from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
 from sequencer.protocol.pricing import MIN_PRICE
 from tests.support.init_network import HONEST, InitNetwork
 
-pytestmark = pytest.mark.release
-
 
 @pytest.mark.parametrize("multiple", [1.11, 20])
 def test_A39_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_price_raised(multiple: float) -> None:
