@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import time
+import trio
 
 from sequencer.protocol.items.outcome import Status
 from sequencer.testing import wait_until
 from tests.guarantees.network import EMBEDDED, EXTERNAL, MAX_SECONDS, User, make_devnet
+from tests.support.waiting import pass_virtual_time
 
 PARTITION_SECONDS = 10
 """Long enough for each half to give up on the leaders of the other half."""
@@ -22,7 +23,7 @@ def test_halves_of_a_partition_with_rival_bundles_finalize_nothing_and_then_agre
         assert user.send(rivals["kv/left"], "val0") == "accepted"
         assert user.send(rivals["kv/right"], "val2") == "accepted"
         height_at_partition = max(map(devnet.get_height, devnet.validators))
-        time.sleep(PARTITION_SECONDS)
+        trio.run(pass_virtual_time, PARTITION_SECONDS)
         # A block that a quorum had voted for before the partition may still have become final.
         assert max(map(devnet.get_height, devnet.validators)) <= height_at_partition + 1
 

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import json
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.api.encoding import to_hex
 from sequencer.sdk.abi import encode_call
+from sequencer.testing import wait_until
 from sequencer.testing.rpc import CallError, call_batch, send
 from tests.support.tools import NODE_MODULES
 
@@ -36,12 +37,9 @@ def ask(url: str, method: str, *parameters: object) -> Any:
 
 
 def wait_for_receipt(url: str, digest: str) -> Json:
-    deadline = time.monotonic() + MAX_SECONDS
-    while (receipt := ask(url, "eth_getTransactionReceipt", digest)) is None:
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"{digest} has no receipt")
-        time.sleep(0.01)
-    return dict(receipt)
+    get_receipt = partial(ask, url, "eth_getTransactionReceipt", digest)
+    wait_until(lambda: get_receipt() is not None, MAX_SECONDS, f"the receipt of {digest}")
+    return dict(get_receipt())
 
 
 def transact(url: str, to: str | None, data: bytes, sender: str = TRADER, gas: int = 8_000_000) -> Json:
@@ -83,15 +81,14 @@ def deploy_exchange(url: str) -> Exchange:
 
 
 class Proxy(ThreadingHTTPServer):
-    """Records and delays single calls, and refuses the methods that only anvil has."""
+    """Records single calls, and refuses the methods that only anvil has."""
 
     request_queue_size = 128
 
-    def __init__(self, target: str, latency_seconds: float) -> None:
+    def __init__(self, target: str) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.url = f"http://127.0.0.1:{self.server_port}/{SECRET}"
         self.target = target
-        self.latency_seconds = latency_seconds
         self.calls: list[tuple[str, str]] = []
         """The method and the parameters in JSON of each call."""
         self.intercept: Callable[[Json], Json | int | None] = lambda call: None
@@ -113,7 +110,6 @@ class _Handler(BaseHTTPRequestHandler):
         proxy = self.server
         call = json.loads(request)
         proxy.calls.append((call["method"], json.dumps(call.get("params"))))
-        time.sleep(proxy.latency_seconds)
         answer = proxy.intercept(call)
         if call["method"].startswith(("anvil_", "eth_getAccount")):
             answer = {"error": {"code": -32601, "message": "method not found"}}
@@ -134,9 +130,9 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def run_proxy(target: str, latency_seconds: float = 0) -> Iterator[Proxy]:
+def run_proxy(target: str) -> Iterator[Proxy]:
     """Serve a proxy for the URL `target` on a free loopback port."""
-    with Proxy(target, latency_seconds) as proxy:
+    with Proxy(target) as proxy:
         threading.Thread(target=proxy.serve_forever, args=(0.05,)).start()
         try:
             yield proxy

@@ -19,9 +19,9 @@ from sequencer.node.upgrade.plan_file import PlanFile
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.testing.bench.large_state import LargeNetwork
+from sequencer.testing.bench.slots import make_entry
 from sequencer.testing.devnet.process import LOG_FILE
-from tests.support.large_state import LargeNetwork
-from tests.support.slots import make_entry
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow

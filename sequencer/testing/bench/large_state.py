@@ -25,13 +25,12 @@ from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId, StateValue
 from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.sdk.transport import Endpoint
-from sequencer.testing.bench import erc20
+from sequencer.testing.bench import erc20, slots
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.devnet.process import NodeProcess, require_running, spawn_node, stop_nodes, wait_until_listening
 from sequencer.testing.devnet.traffic.signer import EthereumSender
-from tests.support import slots
 
 WRITTEN_SLOTS = 700
 _ENTRIES_PER_UPDATE = 500_000
