@@ -40,6 +40,17 @@ def test_I14_one_response_per_request_is_accepted() -> None:
     assert harness.rules == []
 
 
+def test_I14_responses_to_many_requests_that_arrived_during_one_write_are_accepted() -> None:
+    harness = make_harness()
+    for _ in range(200):
+        harness.observers.on_received(harness.nodes[0], 1, REQUEST)
+    for _ in range(200):
+        harness.observers.on_sent(harness.nodes[0], 1, RESPONSE)
+    assert harness.rules == []
+    harness.observers.on_sent(harness.nodes[0], 1, RESPONSE)
+    assert harness.rules == ["I14"]
+
+
 def test_I14_second_response_to_one_request_is_reported() -> None:
     harness = make_harness()
     harness.observers.on_received(harness.nodes[0], 1, GetBatches(2, A, 2, 3))

@@ -88,6 +88,8 @@ class ActionRecorder(Observer):
         self._add(node.index, Action.CRASH, len(node.store.durable.votes))
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
+        if node.is_running and node.replica is None:
+            return  # The store is opening. What it recovers is no action of the protocol.
         for vote in votes:
             self._add(node.index, Action.LOG_VOTE, vote.number, vote.digest, vote.kind)
         for record in records:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from typing import TYPE_CHECKING
 
 from sequencer.protocol.host.effects import Broadcast, Effect, Send
@@ -33,8 +33,6 @@ MAX_REQUESTS = 80
 """Maximum requests for one batch, header or height within the window: two peers per retry interval (L6)."""
 WINDOW_RETRIES = 40
 """Length of the rate-limit window, in multiples of `fetch_retry_ms`."""
-MAX_OPEN_REQUESTS = 64
-"""Maximum unanswered requests tracked per peer and request type."""
 
 _REQUEST_TYPES: dict[type, type] = {
     Batches: GetBatches,
@@ -63,8 +61,11 @@ class AmplificationChecker(Observer):
 
     def __init__(self, history: RunHistory, validators: int) -> None:
         self._history = history
-        self._open: list[dict[tuple[int, type], list[int]]] = [{} for _ in range(validators)]
-        """Per node: the sizes of unanswered requests, keyed by peer and request type."""
+        self._open: list[dict[tuple[int, type], Counter[int]]] = [{} for _ in range(validators)]
+        """Per node: the number of unanswered requests of each size, keyed by peer and request type.
+
+        No request is forgotten, because any number of responses can wait for one slow write.
+        """
         self._request_times: list[dict[bytes, deque[int]]] = [{} for _ in range(validators)]
         """Per node: the local times of its most recent requests, keyed by the requested object."""
         self._window_ms = WINDOW_RETRIES * history.genesis.parameters.fetch_retry_ms
@@ -80,9 +81,8 @@ class AmplificationChecker(Observer):
             self._count_request(node, effect.message)
 
     def on_received(self, node: SimulatedNode, peer: int, message: PeerMessage) -> None:
-        waiting = self._open[node.index].setdefault((peer, type(message)), [])
-        waiting.append(_get_requested_size(message))
-        del waiting[:-MAX_OPEN_REQUESTS]
+        waiting = self._open[node.index].setdefault((peer, type(message)), Counter())
+        waiting[_get_requested_size(message)] += 1
 
     def on_sent(self, node: SimulatedNode, peer: int | None, message: PeerMessage) -> None:
         self._check_response(node.index, peer, message)
@@ -99,17 +99,16 @@ class AmplificationChecker(Observer):
     def _check_response(self, node: int, peer: int | None, message: PeerMessage) -> None:
         """Consume the smallest open request that the response fits."""
         name = type(message).__name__
-        waiting = [] if peer is None else self._open[node].get((peer, _REQUEST_TYPES[type(message)]), [])
+        waiting = None if peer is None else self._open[node].get((peer, _REQUEST_TYPES[type(message)]))
         size = _get_size(message)
-        fitting = [requested for requested in waiting if requested >= size]
         if not waiting:
             self._history.report("I14", 0, node, f"sent unsolicited {name} to validator {peer}")
-        elif not fitting:
-            self._history.report(
-                "I14", 0, node, f"sent {size} elements in {name} to {peer}, which requested {waiting[-1]}"
-            )
+        elif size > max(waiting):
+            detail = f"sent {size} elements in {name} to {peer}, which requested at most {max(waiting)}"
+            self._history.report("I14", 0, node, detail)
         else:
-            waiting.remove(min(fitting))
+            answered = min(requested for requested in waiting if requested >= size)
+            waiting -= Counter([answered])
 
 
 def _get_request_key(request: GetBatches | GetBlockHeaders | SyncRequest) -> bytes:

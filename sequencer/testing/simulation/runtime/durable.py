@@ -6,7 +6,7 @@ store fails to recover is still in it, so the checkers notice both.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
 from pathlib import Path
@@ -54,6 +54,23 @@ def _decode(kind: int, body: bytes) -> object:
     return _DECODERS[kind](body)
 
 
+def _search_frames(data: bytes, start: int) -> Iterator[Frame]:
+    """Yield the intact frames that begin at any offset from `start` on."""
+    for offset in range(start, len(data.rstrip(b"\0"))):
+        frame = encoding.read_frame(data, offset)
+        if frame is not None:
+            yield frame
+
+
+def _is_readable(frame: Frame, reader: BlockReader) -> bool:
+    """Return whether the frame holds a batch or a block that the store returns."""
+    if frame.kind == FrameKind.BATCH:
+        return reader.get_batch(encoding.decode_batch(frame.body).digest) is not None
+    if frame.kind == FrameKind.BLOCK:
+        return reader.get_block(encoding.decode_stored_block(frame.body).header.height) is not None
+    return False
+
+
 class DurableWrite(NamedTuple):
     """The bytes that one sync has made durable, and the new records in them."""
 
@@ -84,6 +101,8 @@ class DurableIndex:
     epoch_changes: list[EpochChange] = field(default_factory=list)
     """The proof of each epoch's end, from the first epoch of the genesis on."""
     _files: dict[Path, list[StoreRecord]] = field(default_factory=dict)
+    _behind_holes: list[tuple[Path, Frame]] = field(default_factory=list)
+    """The intact frames that follow the torn part of a write. The store may recover them when it next opens."""
 
     @property
     def snapshot(self) -> SnapshotMetadata | None:
@@ -112,7 +131,9 @@ class DurableIndex:
         if change.data is None and change.path in self._files:
             del self._files[change.path]
             self._index_files()
+        end = 0
         for frame in encoding.scan_frames(write.data):
+            end += frame.length
             if frame.kind in VOTE_FRAME_KINDS:
                 vote = encoding.decode_vote_record(frame)
                 if vote not in self.votes:
@@ -122,7 +143,21 @@ class DurableIndex:
                 self.add(record)
                 self._files.setdefault(change.path, []).append(record)
                 write.records.append(record)
+        self._behind_holes += [(change.path, frame) for frame in _search_frames(write.data, end)]
         return write
+
+    def take_recovered(self, reader: BlockReader) -> list[DurableChange]:
+        """Return the batches and blocks behind a torn write that a newly opened store can read, and forget the rest.
+
+        The store finds them only if its index reaches beyond the hole, so the bytes alone do not tell.
+        """
+        recovered = [
+            DurableChange(path, encoding.encode_frame(frame.kind, frame.body))
+            for path, frame in self._behind_holes
+            if _is_readable(frame, reader)
+        ]
+        self._behind_holes = []
+        return recovered
 
     def _read_frame(self, frame: Frame) -> StoreRecord | None:
         """Return a frame's record. What only accompanies votes is indexed here instead."""

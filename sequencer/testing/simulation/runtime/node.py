@@ -68,6 +68,7 @@ from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.runtime.clock import NodeClock
 from sequencer.testing.simulation.runtime.crash_points import CrashPoint, ScheduledCrash, Survival
+from sequencer.testing.simulation.runtime.durable import DurableWrite
 from sequencer.testing.simulation.runtime.follower_server import SimulatedFollowerServer
 from sequencer.testing.simulation.runtime.network import Route, SimulatedNetwork
 from sequencer.testing.simulation.runtime.peers import SimulatedPeerDirectory
@@ -99,7 +100,7 @@ class Observer:
     stored_types: ClassVar[tuple[type, ...]] = (object,)
 
     def on_boot(self, node: SimulatedNode) -> None:
-        """Called when the node is about to load its store."""
+        """Called when the node has loaded its store. `on_durable` has already reported what that has recovered."""
 
     def on_started(self, node: SimulatedNode) -> None:
         """Called when the replica has been restored from the store and is about to start."""
@@ -270,7 +271,7 @@ class SimulatedNode:
         self._timer_us = None
         self._discard_effects()
         try:
-            recovered = self.store.start()
+            recovered = self.store.start(self._report_write)
             self._environment.observer.on_boot(self)
             self.replica = Replica(self.config, recovered)
             self._followers.on_block(self.replica.engine.height)
@@ -536,8 +537,11 @@ class SimulatedNode:
 
     def _report_durable(self) -> None:
         for write in self.store.take_durable_writes():
-            self._environment.observer.on_durable(self, write.votes, write.records)
-            self._environment.observer.on_synced(self, write.data)
+            self._report_write(write)
+
+    def _report_write(self, write: DurableWrite) -> None:
+        self._environment.observer.on_durable(self, write.votes, write.records)
+        self._environment.observer.on_synced(self, write.data)
 
     # Effects
 

@@ -80,12 +80,17 @@ class StoreHarness:
         assert self._store is not None, "the node is stopped"
         return self._store
 
-    def start(self) -> RecoveredState:
-        """Open the store afresh, as a starting process does, and return what it recovers (R1)."""
+    def start(self, on_durable: Callable[[DurableWrite], None] = lambda write: None) -> RecoveredState:
+        """Open the store afresh, as a starting process does, and return what it recovers (R1).
+
+        `on_durable` is called for what the store writes while it opens, and for what it finds behind a torn write.
+        """
         self.close()
         self._store = self._open_files.enter_context(closing(self._open(is_validator=self._is_validator)))
         recovered = self._store.load()
-        self.update_durable()
+        self.disk.changes.extend(self.durable.take_recovered(self._store.reader))
+        for write in self.take_durable_writes():
+            on_durable(write)
         if self.is_corrupted:
             self.durable.forget_unreadable(self._store.reader)
         return recovered
@@ -121,7 +126,7 @@ class StoreHarness:
             yield self.durable.apply(self.disk.changes.popleft())
 
     def update_durable(self) -> None:
-        """Bring `durable` up to date with the disk."""
+        """Bring `durable` up to date without telling any checker. This is not for a simulated node's own writes."""
         for _ in self.take_durable_writes():
             pass
 

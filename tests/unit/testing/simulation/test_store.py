@@ -23,9 +23,11 @@ from sequencer.protocol.host.effects import (
     StoreCommitmentCertificate,
 )
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
+from sequencer.protocol.primitives import Tip
 from sequencer.testing.simulation.runtime.crash_points import Survival
 from sequencer.testing.simulation.runtime.scratch import PREFIX, remove_abandoned, remove_new_directories
 from sequencer.testing.simulation.runtime.store import StoreHarness
+from tests.support.core import checkers
 from tests.support.core.checkers import CheckerHarness
 from tests.support.store import make_batch
 
@@ -133,6 +135,33 @@ def test_D2_batch_that_is_synced_after_a_torn_write_survives_a_rebuild_of_the_in
         store.close()
         store.disk.delete(f"{INDEX_FILE}*")
         assert store.start().batches == (make_batch(0, 1),)
+
+
+@pytest.mark.parametrize("has_block", [False, True], ids=["batch", "block"])
+def test_checkers_learn_of_records_that_the_store_recovers_behind_a_torn_write(has_block: bool) -> None:
+    certificates = [CommitmentCertificate(0, height, bytes(32), b"\1", (b"s" * 64,)) for height in range(1, 12)]
+    late_recoveries = 0
+    for seed in range(10):
+        harness = CheckerHarness()
+        node = harness.nodes[0]
+        store = node.store
+        batch = checkers.make_batch(0, 1)
+        header = harness.make_child(harness.genesis.header, 1, {0: Tip(1, batch.digest)})
+        write = PersistBlock(FinalizedBlock(header, None, (batch,))) if has_block else PersistBatch(batch)
+        store.start()
+        store.opened.perform([StoreCommitmentCertificate(certificate) for certificate in certificates])
+        store.opened.maintain()  # The index now covers frames that are not synced, so it can bridge a hole in them.
+        store.crash(random.Random(seed), Survival.TORN, [partial(store.opened.perform, [write])])
+        store.update_durable()
+        if store.durable.batches:
+            continue  # No hole precedes the batch.
+        node.boot()
+        has_recovered = store.opened.reader.get_batch(batch.digest) is not None
+        assert (batch.digest in harness.history.batches) == has_recovered
+        recovered_block = store.opened.reader.get_block(1)
+        assert harness.history.log.get(1) == store.durable.blocks.get(1) == recovered_block
+        late_recoveries += recovered_block is not None if has_block else has_recovered
+    assert late_recoveries > 0
 
 
 def test_D2_vote_survives_a_power_loss_after_the_process_died_while_it_replaced_the_log(genesis: Genesis) -> None:
