@@ -362,26 +362,35 @@ def long_absence(harness: ScenarioHarness) -> bool:
 
 
 def state_sync_without_finality(harness: ScenarioHarness) -> bool:
-    """A validator that installs a snapshot must retain its certificates above the finalized view (R2, D1, F5).
+    """A validator that installs a snapshot must retain its certificates above the finalized view (R2, F5).
 
     Return whether the scripted run reached the expected state.
     """
+    hellos: list[Hello] = []
 
-    def intercept(source: int, target: int, message: PeerMessage) -> int | None:
+    def drop_proposals(source: int, target: int, message: PeerMessage) -> int | None:
         # Without proposals, nullifications accumulate above the finalized view.
         return LOST if isinstance(message, Proposal) else None
+
+    def isolate(source: int, target: int, message: PeerMessage) -> int | None:
+        if source == 3 and isinstance(message, Hello):
+            hellos.append(message)
+        return LOST  # Peers must not supply the certificates again.
 
     harness.reset(replace(SIMULATION_PARAMETERS, retain_heights=4, snapshot_interval_heights=4))
     harness.advance(3)
     harness.crash(3)
     harness.advance(40)  # The other validators prune the blocks that validator 3 lacks.
-    harness.intercept(intercept)
+    harness.intercept(drop_proposals)
     harness.advance(6)
+    nullified = max(view for kind, view in harness.simulation.history.epochs[0].certificates if kind is VoteKind.NULLIFY)
     harness.restart(3)
     has_installed = harness.advance_until(lambda: harness.nodes[3].store.durable.snapshot is not None, 10)
-    harness.intercept(lambda source, target, message: LOST)  # Peers must not supply the certificates again.
-    harness.simulation.network.break_connection(0, 3)  # The next hello reveals the certificates that it holds.
+    harness.intercept(isolate)
+    harness.simulation.network.break_connection(0, 3)  # The next HELLO reveals the certificates that it holds.
     harness.advance(5)
+    if not any(certificate.view == nullified for hello in hellos for certificate in hello.certificates):
+        harness.simulation.history.report("F5", nullified, 3, "lost this view's nullification in state sync", "view")
     harness.intercept(None)
     harness.advance(20)
     return has_installed and harness.get_height(3) >= harness.get_height(0) - 1
