@@ -1,9 +1,9 @@
-"""Check that the simulator's checkers kill every mutant (a deliberate bug in the product).
+"""Check that the simulator's checkers kill the mutants (deliberate bugs) that name a seed or a scenario.
 
     uv run python scripts/mutants.py [--only NAME,NAME] [--seeds N] [--workers N] [--diff] [--record] [--json]
 
 The exit status is 1 if a mutant survives, if it violates an unexpected rule, or if the unmodified product fails the
-same run.
+same run. Only vectors catch the other mutants, which `tests/simulation/test_mutants.py` checks.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from sequencer.testing.simulation.mutants.runner import DEFAULT_MAX_SEEDS, Mutan
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Check that the simulator's checkers kill every mutant.")
+    parser = argparse.ArgumentParser(description="Check that the simulator's checkers kill their mutants.")
     parser.add_argument("--only", metavar="NAMES", help="comma-separated mutants or groups (default: all)")
     parser.add_argument("--seeds", type=int, default=DEFAULT_MAX_SEEDS, help="seeds to try after the recorded one")
     parser.add_argument("--workers", type=int, default=1, help="number of processes (default: 1)")
@@ -42,6 +42,9 @@ def main() -> int:
         for mutant in mutants:
             print(f"{mutant.name} ({mutant.rule})\n{format_diff(mutant.edits)}\n")
         return 0
+    mutants = [mutant for mutant in mutants if mutant.has_run]
+    if not mutants:
+        parser.error(f"--only: only the vectors catch {arguments.only}; run pytest tests/simulation/test_mutants.py")
     results = run_all(mutants, arguments.seeds, arguments.workers, arguments.record)
     killed = len(mutants) - len({result.name for result in results if not result.passed})
     if arguments.json:

@@ -28,6 +28,7 @@ from sequencer.protocol.pricing import MIN_PRICE, Resource
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Tip
 from sequencer.protocol.signing import encode_signers
 from sequencer.testing.simulation.checkers.agreement import CertificateChecker, PrefixChecker
+from sequencer.testing.simulation.checkers.availability import AvailabilityChecker, HaveChecker
 from sequencer.testing.simulation.checkers.commitments import CommitmentChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import MAX_WAIT_US, OwedProgress, run_until_nothing_is_owed
@@ -39,11 +40,6 @@ from sequencer.testing.simulation.checkers.progress import (
     ProgressChecker,
 )
 from sequencer.testing.simulation.checkers.submissions import SubmissionChecker
-from sequencer.testing.simulation.checkers.validator.availability import (
-    AvailabilityChecker,
-    HaveChecker,
-    VoteAvailabilityChecker,
-)
 from sequencer.testing.simulation.checkers.votes import DoubleSignChecker, VotingRulesChecker
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
@@ -302,36 +298,13 @@ def test_L4_haves_for_two_batches_at_one_position_are_reported() -> None:
     assert harness.rules == ["L4"]
 
 
-def test_V6_vote_requires_the_batches_or_a_weak_quorum_of_haves() -> None:
-    harness, header, have = make_single_batch_harness()
-    for peer in (0, 3):
-        harness.observers.on_received(harness.nodes[2], peer, have)
-    harness.observers.on_received(harness.nodes[1], 0, have)
-    for voter in (2, 3):
-        harness.decide_notarize(voter, header)
-    assert harness.rules == []
-    harness.decide_notarize(1, header)
-    assert harness.rules == ["V6"]
-
-
-def test_V6_haves_received_after_the_decision_do_not_justify_a_vote() -> None:
-    harness, header, have = make_single_batch_harness()
-    harness.decide_notarize(1, header)
-    for peer in (0, 3):
-        harness.observers.on_received(harness.nodes[1], peer, have)
-    harness.vote(1, VoteKind.NOTARIZE, 1, header.digest)
-    assert harness.rules == ["V6"]
-
-
-def make_single_batch_harness() -> tuple[CheckerHarness, BlockHeader, Have]:
-    """Return a harness, a block with one batch that only validator 3 holds, and a HAVE for that batch."""
+def test_chain_of_a_lane_ends_at_a_batch_whose_parent_is_not_at_the_previous_position() -> None:
     harness = CheckerHarness()
-    harness.observers.add(VoteAvailabilityChecker(harness.epoch, 4))
-    batch = make_batch(0, 1)
-    harness.observers.on_sent(harness.nodes[0], None, batch)
-    harness.store_batch(3, batch)
-    header = harness.propose(harness.make_child(harness.genesis.header, 1, {0: Tip(1, batch.digest)}))
-    return harness, header, Have((HaveEntry(0, 1, batch.digest),), NO_DELIVERED)
+    first = make_batch(3, 5)
+    second = make_batch(3, 5, first.digest)
+    for batch in (first, second):
+        harness.history.record_headers(batch)
+    assert harness.history.get_chain(second.digest, 5) == [second.header]
 
 
 def test_I12_new_blocks_and_then_their_certificate_are_owed_by_each_node() -> None:

@@ -154,7 +154,7 @@ def test_every_mutant_runs_with_its_catalogue_options() -> None:
 def test_scenario_only_mutant_runs_its_scenario_and_exits_1(capsys: pytest.CaptureFixture[str]) -> None:
     status = main(["simulate", "--mutant", "old_epoch_wal", "--json"])
     result = json.loads(capsys.readouterr().out)
-    assert (status, result["rule"], result["scenario"]) == (ExitCode.CHECK_FAILED, "R1", "log_of_another_epoch")
+    assert (status, result["rule"], result["scenario"]) == (ExitCode.CHECK_FAILED, "D1", "log_of_another_epoch")
 
 
 def test_replay_reports_a_run_that_differs_from_the_recording(
@@ -181,6 +181,13 @@ def test_external_rollup_mutant_is_rejected_with_the_command_that_runs_it(
     name = next(mutant.name for mutant in MUTANTS.values() if mutant.log_features is not None)
     status = main(["simulate", "--seeds", "0:1", "--mutant", name])
     assert (status, f"scripts/mutants.py --only {name}\n" in capsys.readouterr().err) == (ExitCode.ERROR, True)
+
+
+def test_mutant_that_only_vectors_catch_is_rejected_with_the_command_that_runs_it(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert main(["simulate", "--mutant", "pace_ignored"]) == ExitCode.ERROR
+    assert "tests/simulation/test_mutants.py -k pace_ignored\n" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -1,12 +1,21 @@
-"""Every mutant applies to the current code and is killed by a checker of the expected rule."""
+"""Every mutant applies to the current code and is caught by the vector or the run that it names."""
 
 from __future__ import annotations
 
+import json
+import tomllib
 from dataclasses import replace
+from functools import cache
+from pathlib import Path
 from statistics import median
 
+import msgspec
 import pytest
 
+from sequencer.testing.conformance.handlers import find_handlers
+from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorCase, VectorFile
+from sequencer.testing.simulation.features import selects_evm
+from sequencer.testing.simulation.mutants import catalogue
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS, VOTE_LOG_EDITS
 from sequencer.testing.simulation.mutants.edits import Edit, StaleMutantError, apply_edits, find_tags, format_diff
 from sequencer.testing.simulation.mutants.runner import LIVENESS_RULES, run_mutant
@@ -16,6 +25,53 @@ from tests.support.tools import needs_engine
 EDITS = {name: mutant.edits for name, mutant in MUTANTS.items()} | {
     tag: {tag: edit} for tag, edit in VOTE_LOG_EDITS.items()
 }
+HANDLERS = find_handlers()
+VECTORS = {
+    name: (handler, case)
+    for handler, cases in tomllib.loads(Path(catalogue.__file__).with_name("vectors.toml").read_text()).items()
+    for name, case in cases.items()
+}
+"""The handler and the name of the case that catches each mutant, if one does."""
+
+
+def make_parameter(name: str) -> object:
+    """Return a mutant's name as a test parameter, which is skipped if the mutant needs the missing EVM engine."""
+    has_evm = selects_evm(MUTANTS[name].options.get_selections())
+    return pytest.param(name, marks=[needs_engine] if has_evm else [])
+
+
+@cache
+def read_cases(handler: str) -> dict[str, VectorCase]:
+    file = msgspec.json.decode((DEFAULT_DIRECTORY / f"{handler}.json").read_bytes(), type=VectorFile)
+    return {case.name: case for case in file.cases}
+
+
+def passes(handler: str, case: VectorCase) -> bool:
+    """Return whether the node computes a case's output. As in a conformance run, an exception is a failure."""
+    try:
+        output = HANDLERS[handler](case.input)
+    except Exception:  # noqa: BLE001
+        return False
+    return bool(json.loads(json.dumps(output)) == case.expected)
+
+
+@pytest.mark.parametrize("name", [make_parameter(name) for name in MUTANTS])
+def test_named_vector_or_run_fails_only_with_the_mutant(name: str) -> None:
+    mutant = MUTANTS[name]
+    if name in VECTORS:
+        handler, case_name = VECTORS[name]
+        case = read_cases(handler)[case_name]
+        assert passes(handler, case)
+        with mutant.apply():
+            assert not passes(handler, case)
+    else:
+        assert mutant.has_run, "name a vector in vectors.toml, or a seed or a scenario in the catalogue"
+        results = run_mutant(mutant, max_seeds=0)
+        assert [result for result in results if not result.passed] == [], "run scripts/mutants.py with --record"
+
+
+def test_every_named_vector_belongs_to_a_mutant() -> None:
+    assert VECTORS.keys() <= MUTANTS.keys()
 
 
 @pytest.mark.parametrize("name", EDITS)
@@ -46,14 +102,7 @@ def test_stale_edit_is_rejected(edits: dict[str, Edit]) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(1_800)  # A protocol change invalidates the recorded seeds, and the search then takes longer.
-@pytest.mark.parametrize(
-    "name",
-    [
-        name if mutant.options.evm == "never" else pytest.param(name, marks=needs_engine)
-        for name, mutant in MUTANTS.items()
-        if not mutant.scenario_only  # These run in test_scenarios.py.
-    ],
-)
+@pytest.mark.parametrize("name", [make_parameter(name) for name, mutant in MUTANTS.items() if mutant.seed is not None])
 def test_mutant_is_killed_and_control_run_passes(name: str) -> None:
     assert [result for result in run_mutant(MUTANTS[name]) if not result.passed] == []
 
@@ -66,7 +115,7 @@ def test_harmless_edit_and_unexpected_rule_do_not_count_as_kills() -> None:
 
 
 def test_violation_that_also_occurs_without_the_mutant_does_not_count_as_a_kill() -> None:
-    mutant = MUTANTS["notarize_twice"]
+    mutant = MUTANTS["vote_sent_before_sync"]
     # No other test has these options, so none of them gets this control run from the cache.
     other = replace(MUTANTS["no_snapshots"], rule=mutant.rule, options=SimulationOptions(max_submissions=1_000))
     with mutant.apply():
@@ -77,9 +126,10 @@ def test_catalogue_covers_many_rules_and_relies_mostly_on_safety_checkers() -> N
     mutants = MUTANTS.values()
     assert len(mutants) >= 100
     assert len({mutant.rule for mutant in mutants}) >= 25
-    assert all(mutant.scenario for mutant in mutants if mutant.scenario_only)
-    assert sum(mutant.scenario_only for mutant in mutants) <= 12
-    assert sum(set(mutant.expected_rules) <= LIVENESS_RULES for mutant in mutants) <= 8
-    assert median(mutant.seed for mutant in mutants) <= 50
+    simulated = [mutant for mutant in mutants if mutant.name not in VECTORS]
+    assert all(mutant.has_run for mutant in simulated)
+    assert sum(mutant.seed is None for mutant in simulated) <= 12
+    assert sum(set(mutant.expected_rules) <= LIVENESS_RULES for mutant in simulated) <= 8
+    assert median(mutant.seed for mutant in mutants if mutant.seed is not None) <= 50
     # A mutant that merely crashes the replica says nothing about the checkers.
     assert not any({"RAISED", "STOPPED"} & set(mutant.expected_rules) for mutant in mutants)

@@ -119,7 +119,7 @@ def simulate(
     if replay is not None:
         reject_options("cannot be used with --replay", mutant=mutant, **campaign_flags)
         passed = _run_replay(replay, shrink_seconds or 0, as_json)
-    elif bug is not None and bug.scenario_only:
+    elif bug is not None and bug.seed is None:
         reject_options(f"cannot be used with mutant {mutant}, which runs a fixed scenario", **campaign_flags)
         passed = _run_scenario(bug, as_json)
     else:
@@ -401,6 +401,10 @@ def _find_mutant(name: str) -> Mutant:
         raise CommandError(
             f"--mutant: {name} is tested on generated logs without a network; "
             f"run python scripts/mutants.py --only {name}"
+        )
+    if not MUTANTS[name].has_run:
+        raise CommandError(
+            f"--mutant: only the vectors catch {name}; run pytest tests/simulation/test_mutants.py -k {name}"
         )
     return MUTANTS[name]
 

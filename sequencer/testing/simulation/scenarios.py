@@ -383,7 +383,9 @@ def state_sync_without_finality(harness: ScenarioHarness) -> bool:
     harness.advance(40)  # The other validators prune the blocks that validator 3 lacks.
     harness.intercept(drop_proposals)
     harness.advance(6)
-    nullified = max(view for kind, view in harness.simulation.history.epochs[0].certificates if kind is VoteKind.NULLIFY)
+    nullified = max(
+        view for kind, view in harness.simulation.history.epochs[0].certificates if kind is VoteKind.NULLIFY
+    )
     harness.restart(3)
     has_installed = harness.advance_until(lambda: harness.nodes[3].store.durable.snapshot is not None, 10)
     harness.intercept(isolate)
@@ -643,8 +645,6 @@ def restart_after_unordered_batch(harness: ScenarioHarness) -> bool:
     owner.config = replace(owner.config, is_gossip_enabled=False)  # Otherwise a peer would order the item.
 
     def intercept(source: int, target: int, message: PeerMessage) -> int | None:
-        if target == 0 and isinstance(message, Hello) and not owner.config.is_lane_enabled:
-            return LOST  # A HELLO would oblige the owner to push its batch again (L2b).
         if source == 0 and is_lane_blocked and isinstance(message, Batch | Batches | Proposal):
             return LOST
         return None

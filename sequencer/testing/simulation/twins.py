@@ -215,7 +215,7 @@ class _Script:
         scripted = [self._indices[view.leader] for view in self._scenario]
         later = [self._indices[number % len(self._indices)] for number in range(SCHEDULE_VIEWS - 1 - len(scripted))]
         leaders = (self._indices[0], *scripted, *later)
-        vars(simulation.genesis.committee)["schedule"] = simulation.history.epochs[0].leader_override = leaders
+        vars(simulation.genesis.committee)["schedule"] = leaders
 
     def record_origin(self, message: PeerMessage, side: int) -> PeerMessage:
         """Return a copy of the message, and record which twin sends that copy."""

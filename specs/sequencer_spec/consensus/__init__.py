@@ -3,7 +3,7 @@
 Read the modules in this order:
 
 1. `voting`, `timeouts`, `ordering`, `signed_heights` and `spam` state the rules as formulas and conditions. The
-   simulator's monitors check a real node's decisions with them. `headers` lists the fields that they read.
+   simulator's checkers use some of them too. `headers` lists the fields that they read.
 2. `host` is what a validator can do: sign, write to its disk, send messages and read its clocks.
 3. `lanes` and `fetches` spread the batches.
 4. `validator` combines all of these into a model of one validator, which generates the step vectors.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Container
-from math import ceil
 
 from sequencer_spec.consensus.headers import Header, list_advances
 from sequencer_spec.signatures import SignatureKind
@@ -19,7 +18,6 @@ MAX_STABLE_DISTANCE = 3
 """A view is stable if it is at most this far above the finalized view (P2)."""
 FULL_PACE_BATCHES = 3
 """A leader waits for the whole `pace_ms` after a parent with this many batches (P4)."""
-PACE_LIMIT_DIVISOR = 6
 
 FORBIDDEN_AFTER: dict[int, dict[int, str]] = {
     PROPOSAL: {PROPOSAL: "P5", NULLIFY: "P1"},
@@ -101,11 +99,6 @@ def compute_pace(parent: Header, grandparent: Header | None, pace_ms: int) -> in
         return pace_ms
     parent_batches = sum(list_advances(parent, grandparent))
     return pace_ms * min(parent_batches, FULL_PACE_BATCHES) // FULL_PACE_BATCHES
-
-
-def compute_lowest_pace_limit(pace_ms: int) -> int:
-    """Return the lowest value in milliseconds at which a leader with spare CPU may cap the pace (P4)."""
-    return ceil(pace_ms / PACE_LIMIT_DIVISOR)
 
 
 def compute_block_time(parent: Header, wall_ms: int) -> int:

@@ -127,7 +127,9 @@ def test_pages_show_the_offending_view_and_bundle_without_loading_anything() -> 
             ("parent_digest_unchecked", ".finding", r"The parent is justified.* on val\d in view \d+"),
             ("abort_skips_a_rollup", "#bundle", r"(?s)ordered it.*aborted it.*wrongly ended with its writes"),
         ):
-            with (mutant := MUTANTS[name]).apply():
+            mutant = MUTANTS[name]
+            assert mutant.seed is not None
+            with mutant.apply():
                 _, report = explain_seed(mutant.seed, mutant.options)
             page.set_content(render_page(report))
             assert re.search(pattern, page.locator(selector).first.inner_text())

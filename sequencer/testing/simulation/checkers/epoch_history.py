@@ -60,8 +60,6 @@ class Run(Protocol):
 
     def get_chain(self, tip: Digest, low: int) -> list[BatchHeader]: ...
 
-    def record_headers(self, message: PeerMessage) -> None: ...
-
 
 class EpochHistory(Observer):
     """One instance of consensus. It and its checkers name validators by their index in its committee."""
@@ -75,7 +73,6 @@ class EpochHistory(Observer):
         self.batches = run.batches
         self.log = run.log
         self.get_chain = run.get_chain
-        self.record_headers = run.record_headers
         self.report_shared = run.report_shared
         self.number = committee.epoch
         self.base = base
@@ -95,8 +92,6 @@ class EpochHistory(Observer):
             (VoteKind.NOTARIZE, 0): [base.digest],
             (VoteKind.FINALIZE, 0): [base.digest],
         }
-        self.leader_override: tuple[int, ...] = ()
-        """A leader schedule set by a test scenario. If it is empty, the normal schedule applies (E7)."""
         self._faulty: tuple[int, frozenset[int]] = (0, frozenset())
         self._verified: dict[int, tuple[Certificate, bool]] = {}
         """Verification results by object id. Storing the certificate prevents its id from being reused."""
@@ -147,16 +142,6 @@ class EpochHistory(Observer):
     def verify(self, signer: int, message: bytes, signature: bytes) -> bool:
         """Return whether the signature is valid. Without a verifier, every signature is accepted."""
         return self._run.verifier is None or self._run.verifier(self.public_keys[signer], message, signature)
-
-    def is_signed(self, signer: int, vote: Vote) -> bool:
-        """Return whether `signer` signed the vote. Votes from honest validators are not verified."""
-        is_honest = signer not in self.faulty
-        return is_honest or self.verify(signer, vote.compute_signing_bytes(self.genesis.hash), vote.signature)
-
-    def is_signed_by_any(self, vote: Vote) -> bool:
-        """Return whether any validator signed the vote."""
-        message = vote.compute_signing_bytes(self.genesis.hash)
-        return any(self.verify(signer, message, vote.signature) for signer in range(len(self.nodes)))
 
     def is_valid_certificate(self, certificate: Certificate) -> bool:
         """Return whether the certificate has a quorum of signers and only valid signatures (C2)."""

@@ -7,15 +7,12 @@ entering the epoch looks like starting.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
 from typing import cast
 
 from sequencer.protocol.chain.batch import Batch
-from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
-from sequencer.protocol.chain.commitment import Commitment
-from sequencer.protocol.chain.evidence import Evidence
-from sequencer.protocol.host.effects import Effect, InstallSnapshot, Send, StoreExecution, UpdateMembership
-from sequencer.protocol.host.events import Continued, Event, MessageReceived, PeerDisconnected, SnapshotInstalled
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.host.effects import Effect, StoreExecution, UpdateMembership
+from sequencer.protocol.host.events import Event
 from sequencer.protocol.host.peer_messages import Hello, PeerMessage, get_message_epoch
 from sequencer.protocol.host.recovery import VoteRecord
 from sequencer.protocol.primitives import Epoch
@@ -25,9 +22,6 @@ from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
 from sequencer.testing.simulation.runtime.store import StoreHarness, StoreRecord
-
-_OUTSIDER = -1
-"""The index of a peer that is not a member."""
 
 
 class _Member:
@@ -42,10 +36,6 @@ class _Member:
     @property
     def store(self) -> StoreHarness:
         return self._node.store
-
-    @property
-    def has_measured_load(self) -> bool:
-        return self._node.has_measured_load
 
     @property
     def replica(self) -> Replica | None:
@@ -65,8 +55,6 @@ class _Instance:
             self.observers.add(observer)
         self.epoch = history.number
         self.indices = {node: index for index, node in enumerate(history.nodes)}
-        self._by_id = history.node_committee.indices
-        self._has_ids_in_order = all(peer == index for peer, index in self._by_id.items())
         self._members: dict[int, SimulatedNode] = {}
 
     def get_member(self, node: SimulatedNode) -> SimulatedNode | None:
@@ -76,29 +64,11 @@ class _Instance:
             member = self._members[node.index] = cast("SimulatedNode", view)
         return member
 
-    def translate_event(self, event: Event | None) -> Event | None:
-        """Return the event with the peer's index instead of its id, or `Continued` if the epoch ignores it."""
-        if not isinstance(event, MessageReceived | PeerDisconnected):
-            return event
-        index = self._by_id.get(event.peer, _OUTSIDER)
-        epoch = _get_epoch(event.message) if isinstance(event, MessageReceived) else None
-        if epoch is not None and (epoch != self.epoch or index == _OUTSIDER):
-            return Continued()
-        return event if index == event.peer else replace(event, peer=index)
-
-    def translate_effects(self, effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
-        if self._has_ids_in_order:
-            return effects
-        kept = (effect for effect in effects if not isinstance(effect, Send) or effect.peer in self._by_id)
-        return tuple(
-            Send(self._by_id[event.peer], event.message) if isinstance(event, Send) else event for event in kept
-        )
-
 
 class EpochRouter(Observer):
     """Forwards the actions of each epoch's members to that epoch's checkers."""
 
-    effect_types = (InstallSnapshot, StoreExecution)
+    effect_types = (StoreExecution,)
 
     def __init__(self, history: RunHistory, make_checkers: Callable[[EpochHistory], Iterable[Observer]]) -> None:
         self._history = history
@@ -106,10 +76,6 @@ class EpochRouter(Observer):
         self._instances: dict[Epoch, _Instance] = {}
         self._current: dict[int, _Instance] = {}
         """The epoch that each node is in."""
-        self._installs: dict[int, tuple[InstallSnapshot, list[Event | None]]] = {}
-        """The snapshots being installed, with the events that each replica defers meanwhile (R2)."""
-        self._greeted_in: dict[int, dict[int, Epoch]] = {}
-        """For each node, the highest epoch in a HELLO of each connected peer."""
         self._get_instance(0)
 
     def _get_instance(self, epoch: Epoch) -> _Instance:
@@ -126,15 +92,11 @@ class EpochRouter(Observer):
         return None if member is None else (instance, member)
 
     def on_effect(self, node: SimulatedNode, effect: Effect) -> None:
-        if isinstance(effect, InstallSnapshot):
-            self._installs[node.index] = effect, []
-        elif isinstance(effect, StoreExecution) and effect.block.header.is_closing:
+        if isinstance(effect, StoreExecution) and effect.block.header.is_closing:
             self._get_instance(effect.block.header.epoch + 1)  # Its checkers must see the first Byzantine votes too.
 
     def on_started(self, node: SimulatedNode) -> None:
         assert node.replica is not None
-        self._installs.pop(node.index, None)
-        self._greeted_in[node.index] = {}
         self._enter(node, node.replica.committee.epoch)
 
     def _enter(self, node: SimulatedNode, epoch: Epoch) -> None:
@@ -144,11 +106,6 @@ class EpochRouter(Observer):
 
     def on_handled(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         """Split the effects where the node enters another epoch."""
-        if self._is_outdated_hello(node, event):
-            event = Continued()
-        install = self._installs.pop(node.index, None) if isinstance(event, SnapshotInstalled) else None
-        if not effects and node.index in self._installs:
-            self._installs[node.index][1].append(event)
         start = 0
         if node.replica is not None and node.replica.committee.epoch != self._current[node.index].epoch:
             for position, effect in enumerate(effects):
@@ -158,34 +115,13 @@ class EpochRouter(Observer):
                 self._forward(node, event, effects[start:position])
                 self._enter(node, epoch)
                 start = position
-                if install is None:
-                    event = None
-                else:
-                    self._replay(node, *install)
+                event = None
         self._forward(node, event, effects[start:])
-
-    def _is_outdated_hello(self, node: SimulatedNode, event: Event | None) -> bool:
-        """Return whether the event is a HELLO that the replica ignores, because it has a later epoch's (E6)."""
-        greeted_in = self._greeted_in.setdefault(node.index, {})
-        if isinstance(event, PeerDisconnected):
-            greeted_in.pop(event.peer, None)
-        if not (isinstance(event, MessageReceived) and isinstance(event.message, Hello)):
-            return False
-        greeted_in[event.peer] = max(greeted_in.get(event.peer, 0), event.message.epoch)
-        return event.message.epoch < greeted_in[event.peer]
-
-    def _replay(self, node: SimulatedNode, install: InstallSnapshot, deferred: Sequence[Event | None]) -> None:
-        """Show a new epoch the messages that arrived while the node was installing a snapshot."""
-        self._forward(node, None, (install,))
-        for event in deferred:
-            if isinstance(event, MessageReceived):
-                self.on_received(node, node.directory.get_node(event.peer), event.message)
-            self._forward(node, event, ())
 
     def _forward(self, node: SimulatedNode, event: Event | None, effects: tuple[Effect, ...]) -> None:
         instance = self._current[node.index]
         if (member := instance.get_member(node)) is not None:
-            instance.observers.on_handled(member, instance.translate_event(event), instance.translate_effects(effects))
+            instance.observers.on_handled(member, event, effects)
 
     def on_durable(self, node: SimulatedNode, votes: Sequence[VoteRecord], records: Sequence[StoreRecord]) -> None:
         stored = [record for record in records if isinstance(record, Batch | FinalizedBlock)]
@@ -203,19 +139,6 @@ class EpochRouter(Observer):
         instance = self._current[node.index]
         if _get_epoch(message) == instance.epoch and peer in instance.indices and (member := instance.get_member(node)):
             instance.observers.on_received(member, instance.indices[peer], message)
-
-    def on_installed(self, node: SimulatedNode, header: BlockHeader, commitment: Commitment) -> None:
-        if found := self._find(node, header.epoch):
-            found[0].observers.on_installed(found[1], header, commitment)
-
-    def on_evidence(self, node: SimulatedNode, evidence: Evidence) -> None:
-        if found := self._find(node, evidence.epoch):
-            found[0].observers.on_evidence(found[1], evidence)
-
-    def on_banned(self, node: SimulatedNode, peer: int, reason: str) -> None:
-        instance = self._current[node.index]
-        if peer in instance.indices and (member := instance.get_member(node)):
-            instance.observers.on_banned(member, instance.indices[peer], reason)
 
 
 def _get_epoch(message: PeerMessage) -> Epoch | None:

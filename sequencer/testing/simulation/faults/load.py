@@ -26,7 +26,6 @@ def _inject_spare_cpu(fault: SimulatedFault, context: FaultContext) -> None:
             context.scheduler.call_at(at_us, handle, LoadMeasured(context.rng.randint(0, max(0, fault.magnitude))))
         for _ in range(RECOVERY_MEASUREMENTS):
             context.scheduler.call_at(max(fault.end_us, context.scheduler.now_us), handle, LoadMeasured(100))
-        context.nodes[node].has_measured_load = True
         context.record_fired(node)
 
 

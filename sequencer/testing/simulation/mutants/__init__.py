@@ -1,6 +1,9 @@
-"""Mutation tests for the simulator's checkers.
+"""Mutation tests for the vectors and the simulator's checkers.
 
-A mutant is the product with one deliberate bug. A checker kills the mutant by reporting the expected rule in a run
-that the unmodified product passes. `catalogue` lists the mutants, `edits` applies them in memory and `runner` runs
-them. Use `scripts/mutants.py` to run all of them, or `sequencer simulate --mutant NAME` to study one.
+A mutant is the product with one deliberate bug. `catalogue` lists the mutants, and `edits` applies them in memory.
+
+A vector catches a mutant if only the unmodified product computes its output. `vectors.toml` names such a vector for
+most mutants. A checker kills a mutant by reporting the expected rule in a run that the unmodified product passes, and
+`runner` performs those runs. Use `scripts/mutants.py` for all of them, or `sequencer simulate --mutant NAME` to study
+one. The simulator does not look for bugs that it could only notice by modelling what a validator knows.
 """

@@ -4,11 +4,12 @@ Each entry gives the mutant's name, the rule that it breaks and an `Edit(pattern
 statement that carries the comment `# mutant: NAME`. In a pattern, `$X` captures an expression and `$_` matches
 anything. `DROP` removes a call, and `NEVER` and `ALWAYS` force a condition.
 
-These mutants test the simulator's checkers. One that `scripts.mutation` also derives belongs here only if no other
-mutant tests its rule's checker, or if a test or a guide uses it.
+These mutants test the vectors and the simulator's checkers. One that `scripts.mutation` also derives belongs here only
+if no other mutant tests its rule's checker, or if a test or a guide uses it.
 
-To add a mutant, tag a statement, add an entry, and run `scripts/mutants.py --only NAME --record` to store its seed.
-Add `--diff` to see the change. Avoid product identifiers in edits, so that the entry survives renames.
+To add a mutant, tag a statement and add an entry. Avoid product identifiers in edits, so that the entry survives
+renames. Then name a vector that catches it in `vectors.toml`. If the simulator should find it, give it `seed=0` and run
+`scripts/mutants.py --only NAME --record` to store a seed that does. Add `--diff` to see the change.
 """
 
 from __future__ import annotations
@@ -36,34 +37,35 @@ _AGREEMENT = (
             "$VERIFY($VALIDATORS[$_].$KEY, $MESSAGE, $SIGNATURE)",
             "any($VERIFY(v.$KEY, $MESSAGE, $SIGNATURE) for v in $VALIDATORS)",
         ),
+        killed_by=(HALT,),
         scenario=scenarios.relayed_vote,
-        scenario_only=True,
     ),
     Mutant(
         "quorum_2f_plus_1",
         "G1",
         Edit("$_ - $F", "2 * $F + 1"),
+        killed_by=("E2", "V3"),
         options=SimulationOptions(validators=5),
-        also_at={6: 0},
+        also_at={6: 1},
         equivalent_at=(4,),
+        seed=0,
     ),
     Mutant("epoch_unsigned", "G2", Edit("epoch", "2**64 - 1")),
-    Mutant("unweighted_leader", "E7", Edit("$_[$VIEW % $_]", "$VIEW % self.size"), seed=1),
+    Mutant("unweighted_leader", "E7", Edit("$_[$VIEW % $_]", "$VIEW % self.size")),
     Mutant(
         "parent_too_low",
         "P1",
         Edit("$A if $RECORD else None", "$A if $RECORD and len($RECORD.certificates) == 1 else None"),
-        seed=0,
     ),
-    Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B"), seed=0),
-    Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A"), options=_byzantine("forking_lane")),
+    Mutant("optimistic_tip_after_timeout", "P2", Edit("$_ and $B", "$B")),
+    Mutant("forked_lane_ordered", "L8", Edit("$A and not $_", "$A")),
     Mutant(
         "proposal_unjustified", "P3", Edit("$PROPOSAL($HEADER, $_, $SIGNATURE)", "$PROPOSAL($HEADER, (), $SIGNATURE)")
     ),
     Mutant("pace_ignored", "P4", Edit("$_ + $_", "0")),
-    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True"), killed_by=("R1", "I9"), seed=0),
+    Mutant("second_proposal", "R1", Edit("$_.PROPOSAL not in $_", "True")),
     Mutant("block_time_ignores_clock", "P5", Edit("max($EARLIEST, $_)", "$EARLIEST")),
-    Mutant("non_leader_proposal", "V2", (NEVER, NEVER), options=_byzantine("field_mutator"), seed=4),
+    Mutant("non_leader_proposal", "V2", (NEVER, NEVER)),
     Mutant("notarize_twice", "V1", Edit("$_.NOTARIZE not in $_", "True")),
     Mutant(
         "skipped_nullification",
@@ -77,37 +79,27 @@ _AGREEMENT = (
         "parent_digest_unchecked", "V3", Edit("$_.digest != $_", "False"), options=_byzantine("field_mutator"), seed=4
     ),
     Mutant("unknown_flags", "V9", NEVER, options=_byzantine("field_mutator"), seed=0),
-    Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2"))),
+    Mutant("height_skipped", "V4", (NEVER, Edit("$HEIGHT + 1", "$HEIGHT + 2")), seed=0),
     Mutant(
-        "lane_advance_unbounded",
-        "V5",
-        (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B")),
-        seed=35,
+        "lane_advance_unbounded", "V5", (Edit("$A + $LIMIT", "$A + 2 * $LIMIT"), Edit("$A <= $B <= $_", "$A <= $B"))
     ),
-    Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT"), killed_by=("V6", "I8")),
-    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1"), killed_by=("V6", "I8"), seed=1),
+    Mutant("availability_unchecked", "V6", Edit("$_ if $_ else $ACCEPT", "$ACCEPT")),
+    Mutant("weak_quorum_of_one", "V6", Edit("$_ + 1", "1")),
     Mutant("early_block_accepted", "V7", NEVER, options=_byzantine("field_mutator"), seed=5),
     Mutant("vote_before_persist", "V10", Edit("$EFFECTS.append($A)", "$EFFECTS.insert(-1, $A)")),
     # The second edit drops the logged certificate, which would otherwise move the validator to the next view.
-    Mutant(
-        "nullify_after_finalize",
-        "V11",
-        (Edit("$_.FINALIZE not in $_", "True"), Edit("$_", "()")),
-        killed_by=("V11", "I4", "I9"),
-        scenario=scenarios.restart_alone,
-        scenario_only=True,
-    ),
-    Mutant(
-        "finalize_after_nullify", "V12", Edit("RecordKind.NULLIFY not in $_", "True"), killed_by=("V12", "I4", "I9")
-    ),
+    Mutant("nullify_after_finalize", "V11", (Edit("$_.FINALIZE not in $_", "True"), Edit("$_", "()"))),
+    Mutant("finalize_after_nullify", "V12", Edit("RecordKind.NULLIFY not in $_", "True")),
     Mutant(
         "finalize_rederived",
         "V12",
         (Edit("$_ <= $_", "True"), Edit("$_ >= $_", "True")),
+        killed_by=("R1",),
         scenario=scenarios.late_notarization,
-        scenario_only=True,
     ),
-    Mutant("certificate_unverified", "C2", DROP, options=_byzantine("forging_certifier"), seed=7),
+    Mutant(
+        "certificate_unverified", "C2", DROP, killed_by=("C2", "D3"), options=_byzantine("forging_certifier"), seed=7
+    ),
     Mutant("view_skipped", "C3", Edit("$VIEW + 1", "$VIEW + 2")),
 )
 
@@ -118,21 +110,14 @@ _DATA = (
         Edit("$_ if $_ else $NONE", "$NONE"),
         killed_by=("I9", "L1", "D3"),
         scenario=scenarios.restart_with_own_batch,
-        scenario_only=True,
     ),
-    Mutant(
-        "lane_window_ignored",
-        "L1",
-        (Edit("$A or $_", "$A"), Edit("min($TIP, $_)", "$TIP")),
-        seed=3,
-        killed_by=("L1", "L2"),
-    ),
+    Mutant("lane_window_ignored", "L1", (Edit("$A or $_", "$A"), Edit("min($TIP, $_)", "$TIP"))),
     Mutant("pushed_newest_first", "L2", Edit("range($A + 1, $B + 1)", "range($B, $A, -1)")),
     Mutant(
         "no_repush",
         "L2b",
         Edit("$RECEIVER($A, max($_, $_))", "$RECEIVER($A, self.top.position)"),
-        killed_by=("L2b", HALT),
+        killed_by=(HALT,),
         scenario=scenarios.lost_push,
     ),
     Mutant(
@@ -140,6 +125,7 @@ _DATA = (
         "L4",
         (Edit("$EFFECTS.append($A)", "$EFFECTS.insert(0, $A)"), Edit("$_ // $_", "0")),
         killed_by=("L4", "I8"),
+        seed=0,
     ),
     Mutant(
         "have_with_gap",
@@ -157,7 +143,6 @@ _DATA = (
         "L4",
         Edit("{**$_, **$CHOICES}", "dict($CHOICES)"),
         scenario=scenarios.fork_above_finality,
-        scenario_only=True,
     ),
     Mutant(
         "fetch_on_have",
@@ -175,15 +160,13 @@ _DATA = (
         seed=2,
     ),
     Mutant(
-        "future_views_unbounded", "I11", Edit("$A < $VIEW <= $_", "$A < $VIEW"), options=_byzantine("flooding_peer")
-    ),
-    Mutant(
-        "restored_chain_not_counted",
+        "future_views_unbounded",
         "I11",
-        Edit("$_ = $_", "pass"),
-        scenario=scenarios.restart_below_the_window,
-        scenario_only=True,
+        Edit("$A < $VIEW <= $_", "$A < $VIEW"),
+        options=_byzantine("flooding_peer"),
+        seed=0,
     ),
+    Mutant("restored_chain_not_counted", "I11", Edit("$_ = $_", "pass"), scenario=scenarios.restart_below_the_window),
     Mutant(
         "header_fetch_without_backoff",
         "I14",
@@ -203,8 +186,11 @@ _DATA = (
         "only_tips_delivered",
         "O2",
         Edit("$_ = max(map(len, $LANES), default=0)", "$LANES = [batches[-1:] for batches in $LANES]; $MATCH"),
+        seed=0,
     ),
-    Mutant("order_depends_on_parent", "O3", Edit("$PREFIX = $VALUE", "$PREFIX = $VALUE + header.parent_digest")),
+    Mutant(
+        "order_depends_on_parent", "O3", Edit("$PREFIX = $VALUE", "$PREFIX = $VALUE + header.parent_digest"), seed=0
+    ),
     Mutant(
         "accepted_item_lost",
         "O5",
@@ -214,9 +200,13 @@ _DATA = (
             ),
             Edit("($ID for $ITEM in $ITEMS)", "($ID for $ITEM in $ITEMS + lost)"),
         ),
+        seed=0,
     ),
     Mutant(
-        "valid_bundle_rejected", "O5", Edit("isinstance($ITEM, $_)", "$MATCH and $ITEM.id[0] % 4 != self._own_index")
+        "valid_bundle_rejected",
+        "O5",
+        Edit("isinstance($ITEM, $_)", "$MATCH and $ITEM.id[0] % 4 != self._own_index"),
+        seed=0,
     ),
 )
 
@@ -225,21 +215,21 @@ _LIVENESS = (
         "no_certificate_forwarding",
         "F1",
         (NEVER, ALWAYS, Edit("$_", "()"), Edit("entry", "None")),
-        killed_by=("F1", "F3", "F4", HALT),
+        killed_by=(HALT,),
         scenario=scenarios.forwarding_deadlock,
-        scenario_only=True,
     ),
     Mutant("entry_not_attached", "F3", Edit("entry", "None")),
     Mutant("stale_vote_ignored", "F4", ALWAYS),
     Mutant(
-        "state_sync_drops_certificates",
-        "D1",
-        Edit("$_", "$MATCH[:1]"),
-        killed_by=("D1", "F5"),
-        scenario=scenarios.state_sync_without_finality,
-        scenario_only=True,
+        "state_sync_drops_certificates", "F5", Edit("$_", "$MATCH[:1]"), scenario=scenarios.state_sync_without_finality
     ),
-    Mutant("votes_not_resent", "F5", (ALWAYS, Edit("$_", "()")), scenario=scenarios.restart_with_finalize),
+    Mutant(
+        "votes_not_resent",
+        "F5",
+        (ALWAYS, Edit("$_", "()")),
+        killed_by=(HALT,),
+        scenario=scenarios.restart_with_finalize,
+    ),
     Mutant("nullification_not_broadcast", "F6", NEVER),
     Mutant("links_unreported", "F7", DROP, killed_by=("I12",), seed=12),
     Mutant(
@@ -248,65 +238,61 @@ _LIVENESS = (
         (Edit("$A // $_", "$A"), NEVER, ALWAYS),
         killed_by=(HALT,),
         scenario=scenarios.silent_leader,
-        scenario_only=True,
     ),
     Mutant("timeout_constant", "T1", Edit("$_ + $_", "0")),
     Mutant("no_nullify", "T2", Edit("$_ if $_ else $_", "10**9"), killed_by=("I12",), seed=1),
-    Mutant("leaders_stop_proposing", "I12", Edit("$_", "now.wall_ms > 1_700_000_045_000 or $MATCH")),
-    Mutant("no_idle_blocks", "P4", Edit("$_", "2**60"), killed_by=("I12",)),
+    Mutant("leaders_stop_proposing", "I12", Edit("$_", "now.wall_ms > 1_700_000_045_000 or $MATCH"), seed=0),
+    Mutant("no_idle_blocks", "P4", Edit("$_", "2**60"), killed_by=("I12",), seed=0),
     Mutant("timeout_too_short", "T2", Edit("$A if $PROPOSED else $_", "$A if $PROPOSED else 1")),
-    Mutant(
-        "timeout_too_long",
-        "T2",
-        Edit("$_ if $_ else $_", "3 * $MATCH"),
-        seed=2,
-        killed_by=("T2", "T3"),
-        options=_byzantine("silent_leader"),
-    ),
-    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT"), seed=4),
+    Mutant("timeout_too_long", "T2", Edit("$_ if $_ else $_", "3 * $MATCH")),
+    Mutant("certificate_not_awaited", "T3", Edit("$_ if $_ else $SHORT", "$SHORT")),
     Mutant("inactive_too_soon", "T5", Edit("$AGE <= $_", "$AGE <= 1")),
     Mutant("resend_too_soon", "T4", Edit("$_ * $TIMEOUT", "$TIMEOUT")),
-    Mutant("store_forgets_votes", "R1", Edit("$_", "()"), killed_by=("F5", "D3"), seed=4),
-    Mutant("store_forgets_certificates", "R1", Edit("$_", "()"), killed_by=("F5",)),
+    Mutant("store_forgets_votes", "R1", Edit("$_", "()"), killed_by=("D3",), seed=4),
+    Mutant("store_forgets_certificates", "R1", Edit("$_", "()")),
     Mutant("store_forgets_batches", "R1", Edit("$_", "()"), killed_by=("D1",), seed=2),
-    Mutant("sync_before_write", "D1", (Edit("$FILE.write($_)", "($FILE.sync(), $MATCH)"), DROP)),
-    Mutant(
-        "vote_sent_before_sync",
-        "D1",
-        Edit("$_", "$MATCH and 'Vote(' not in repr(effect)"),
-    ),
-    Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A")),
+    Mutant("sync_before_write", "D1", (Edit("$FILE.write($_)", "($FILE.sync(), $MATCH)"), DROP), seed=0),
+    Mutant("vote_sent_before_sync", "D1", Edit("$_", "$MATCH and 'Vote(' not in repr(effect)"), seed=0),
+    Mutant("torn_write_as_corruption", "D1", Edit("$A and $_", "$A"), seed=0),
     Mutant(
         "old_epoch_wal",
         "R1",
         (Edit("$_ == $_", "True"), Edit("$_ == $_", "True")),
+        killed_by=("D1",),
         scenario=scenarios.log_of_another_epoch,
-        scenario_only=True,
     ),
-    Mutant("vote_log_not_restored", "R1", Edit("$_", "()"), killed_by=("R1", "V12"), seed=10),
+    Mutant("vote_log_not_restored", "R1", Edit("$_", "()")),
 )
 
 _EXECUTION = (
-    Mutant("partial_revert", "A8", Edit("$A > $MARK", "$A > $MARK + 1"), killed_by=("A8", "A11", "A20")),
+    Mutant("partial_revert", "A8", Edit("$A > $MARK", "$A > $MARK + 1"), killed_by=("A8", "A11", "A20"), seed=0),
     Mutant("replay_accepted", "A6", NEVER, seed=1),
-    Mutant("fee_not_burned", "A17", DROP),
-    Mutant("deps_ignored", "A16", Edit("$_", "Status.COMMIT")),
-    Mutant("access_undeclared", "A7", Edit("$_.access_modes", "None")),
-    Mutant("commitment_without_time", "E2", Edit("$_.time_ms", "0")),
-    Mutant("commitments_half_as_often", "E2", Edit("$A // $N > $B // $N", "$A // (2 * $N) > $B // (2 * $N)")),
-    Mutant("late_commitment_unsigned", "E2", Edit("$HEIGHT > $_", "$HEIGHT > self.certified_height")),
-    Mutant("commitments_unsigned", "E2", ALWAYS),
-    Mutant("commitments_unverified", "E2", ALWAYS, options=_byzantine("forging_certifier")),
-    Mutant("no_snapshots", "L7", NEVER),
+    Mutant("fee_not_burned", "A17", DROP, seed=0),
+    Mutant("deps_ignored", "A16", Edit("$_", "Status.COMMIT"), seed=0),
+    Mutant("access_undeclared", "A7", Edit("$_.access_modes", "None"), seed=0),
+    Mutant("commitment_without_time", "E2", Edit("$_.time_ms", "0"), seed=0),
+    Mutant("commitments_half_as_often", "E2", Edit("$A // $N > $B // $N", "$A // (2 * $N) > $B // (2 * $N)"), seed=0),
+    Mutant("late_commitment_unsigned", "E2", Edit("$HEIGHT > $_", "$HEIGHT > self.certified_height"), seed=0),
+    Mutant("commitments_unsigned", "E2", ALWAYS, seed=0),
+    Mutant("commitments_unverified", "E2", ALWAYS, options=_byzantine("forging_certifier"), seed=0),
+    Mutant("no_snapshots", "L7", NEVER, seed=0),
 )
 
 _EVIDENCE = (
-    Mutant("evidence_dropped", "X3", (ALWAYS, ALWAYS), killed_by=("X3", "X1"), options=_byzantine("conflicting_voter")),
+    Mutant(
+        "evidence_dropped",
+        "X3",
+        (ALWAYS, ALWAYS),
+        killed_by=("X3", "X1"),
+        options=_byzantine("conflicting_voter"),
+        seed=0,
+    ),
     Mutant(
         "double_notarize_missed",
         "X1",
         Edit("$KIND is None", "$KIND in (None, EvidenceKind.DOUBLE_NOTARIZE)"),
         options=_byzantine("conflicting_voter"),
+        seed=0,
     ),
     Mutant(
         "double_proposal_missed",
@@ -338,7 +324,7 @@ _ATOMICITY = (
     Mutant("executor_signature_unchecked", "A9", Edit("$_($_, $_, $SIGNATURE)", "$SIGNATURE"), seed=0),
     Mutant("executor_threshold_f", "A9", Edit("$F + 1", "$F"), seed=1),
     Mutant("sequence_reused", "A6", NEVER, seed=1),
-    Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()")),
+    Mutant("legs_unsigned", "A1", Edit("[$_ for $_ in $_]", "()"), seed=0),
     Mutant(
         "timeout_depends_on_node",
         "A8",
@@ -349,16 +335,16 @@ _ATOMICITY = (
     Mutant("timeout_late", "A21", Edit("$FIND($HEIGHT)", "$FIND($HEIGHT - 1)"), killed_by=("A8",), seed=2),
     Mutant("suspension_not_lifted", "A13", DROP, seed=18),
     Mutant("suspension_without_grace", "A13", Edit("$_ >= $_", "True"), seed=2),
-    Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20")),
-    Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11")),
+    Mutant("abort_skips_a_rollup", "A8", Edit("$_", "list($MATCH)[1:]"), killed_by=("A8", "A11", "A20"), seed=0),
+    Mutant("prediction_as_outcome", "A8", Edit("$_ == 0 and $A", "$A"), killed_by=("A8", "A9", "A11"), seed=0),
     Mutant("unknown_dependency_accepted", "A16", Edit("$A or $B", "$A or $B or Status.PENDING"), seed=19),
-    Mutant("no_refund", "A17", DROP),
+    Mutant("no_refund", "A17", DROP, seed=0),
     Mutant("inputs_unbound", "A15", Edit("($LINKS, $_)", "($LINKS, ())"), killed_by=("A9",), seed=0),
     Mutant("access_set_optional", "A7", NEVER, seed=11),
     Mutant("undeclared_leg_claims_rollup", "A7", NEVER, killed_by=("A26",), seed=1),
-    Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13")),
+    Mutant("blocking_unbounded", "A25", NEVER, killed_by=("A8", "A13"), seed=0),
     Mutant("congestion_ignored", "A25", Edit("2 * $_ >= $_", "False"), killed_by=("A8", "A13"), seed=0),
-    Mutant("held_keys_free", "A25", Edit("$_ + $_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17")),
+    Mutant("held_keys_free", "A25", Edit("$_ + $_ * $_ + $_ * $_", "0"), killed_by=("A8", "A17"), seed=0),
     Mutant("pending_limits_ignored", "A3", ALWAYS, seed=21),
     Mutant(
         "transfer_delivered_twice",
@@ -406,13 +392,14 @@ _EPOCHS = (
     Mutant("closing_flag_unchecked", "E3", NEVER, options=_MUTATED_EPOCHS, seed=6),
     # The engine would refuse the block and stop the node, so its check is removed too.
     Mutant("suffix_executed", "E4", (ALWAYS, NEVER), options=_WITH_EPOCHS, seed=10),
-    Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS),
+    Mutant("epoch_entered_early", "E5", Edit("$_ and $_ and $_", "self.is_closed"), options=_WITH_EPOCHS, seed=0),
     Mutant(
         "executor_key_not_replaced",
         "A52",
         Edit("$_ if $_ else $PREVIOUS", "$PREVIOUS"),
         killed_by=("A50", "A8"),
         options=SimulationOptions(external="always", epochs="always"),
+        seed=0,
     ),
     Mutant(
         "rollup_starts_with_vacant_seat",
@@ -421,14 +408,7 @@ _EPOCHS = (
         seed=1,
         options=SimulationOptions(external="always", epochs="always"),
     ),
-    Mutant(
-        "unordered_items_dropped",
-        "E5",
-        NEVER,
-        killed_by=(HALT,),
-        scenario=scenarios.restart_after_unordered_batch,
-        scenario_only=True,
-    ),
+    Mutant("unordered_items_dropped", "E5", NEVER, killed_by=(HALT,), scenario=scenarios.restart_after_unordered_batch),
     Mutant("signs_in_past_epoch", "E6", Edit("$_ < $_", "False"), killed_by=("I21",), options=_WITH_EPOCHS, seed=1),
     Mutant(
         "other_epoch_accepted",
@@ -436,8 +416,9 @@ _EPOCHS = (
         Edit("$CURRENT if $_ else $_", "$CURRENT"),
         killed_by=("C1",),
         options=_WITH_EPOCHS,
+        seed=0,
     ),
-    Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS),
+    Mutant("late_peer_not_greeted", "E6", NEVER, options=_WITH_EPOCHS, seed=0),
     Mutant("epoch_change_unverified", "E6", DROP, killed_by=("I20",), options=_byzantine("epoch_forger"), seed=1),
 )
 
@@ -449,6 +430,7 @@ _ENCRYPTION = (
         Edit("$_", "state.finality.advance(certificate)"),
         killed_by=("I25",),
         options=_WITH_ENCRYPTION,
+        seed=0,
     ),
     Mutant(
         "rejected_bundle_decrypted",
@@ -462,10 +444,17 @@ _ENCRYPTION = (
         options=_WITH_ENCRYPTION,
         seed=1,
     ),
-    Mutant("ciphertext_proof_unchecked", "H1", Edit("$_ == $_", "True"), killed_by=("I25",), options=_WITH_ENCRYPTION),
+    Mutant(
+        "ciphertext_proof_unchecked",
+        "H1",
+        Edit("$_ == $_", "True"),
+        killed_by=("I25",),
+        options=_WITH_ENCRYPTION,
+        seed=0,
+    ),
     Mutant("shares_unverified", "H2", NEVER, killed_by=("H10", "I26"), options=_byzantine("false_shares"), seed=0),
-    Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares, scenario_only=True),
-    Mutant("early_shares_unbounded", "I11", NEVER, options=_byzantine("flooding_shares")),
+    Mutant("shares_not_resent", "H7", DROP, killed_by=("I26",), scenario=scenarios.lost_shares),
+    Mutant("early_shares_unbounded", "I11", NEVER, options=_byzantine("flooding_shares"), seed=0),
 )
 
 _WITH_EVM = SimulationOptions(evm="always", faults=())
@@ -475,25 +464,31 @@ _EVM = (
     Mutant("evm_abort_reverts_one_rollup", "A32", Edit("$_.items()", "list($MATCH)[-1:]"), options=_WITH_EVM, seed=2),
     Mutant("evm_abort_keeps_remote_writes", "A32", Edit("$_.setdefault($_, $_)", "None"), options=_WITH_EVM, seed=1),
     Mutant(
-        "evm_abort_burns_no_fee", "A32", Edit("max(0, $PRICE - $_)", "$PRICE"), killed_by=("I27",), options=_WITH_EVM
+        "evm_abort_burns_no_fee",
+        "A32",
+        Edit("max(0, $PRICE - $_)", "$PRICE"),
+        killed_by=("I27",),
+        options=_WITH_EVM,
+        seed=0,
     ),
-    Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM),
+    Mutant("mixed_abort_keeps_evm_legs", "A48", Edit("not $DECISION", "$DECISION is None"), options=_WITH_EVM, seed=0),
     Mutant("opaque_entry_unchecked", "A36", NEVER, killed_by=("I16",), options=_WITH_GETH, seed=2),
     Mutant("declared_gas_exceeded", "A36", NEVER, killed_by=("I16",), options=_WITH_EXTERNAL_EVM, seed=5),
     Mutant("evm_gas_budget_ignored", "A34", NEVER, options=_WITH_EVM, seed=0),
-    Mutant(
-        "excess_forgotten",
-        "A54",
-        Edit("$_ + $USE", "$USE"),
-        killed_by=("A33",),
-        options=_WITH_EVM,
-    ),
+    Mutant("excess_forgotten", "A54", Edit("$_ + $USE", "$USE"), killed_by=("A33",), options=_WITH_EVM, seed=0),
 )
 
 _WITH_OPTIMISTIC = SimulationOptions(optimistic="always")
 _WATCHING = (
     Mutant("window_ignores_price", "W11", Edit("upload_price", "0"), options=_WITH_OPTIMISTIC, seed=8),
-    Mutant("watcher_overlooks_fraud", "W13", Edit("assertion", "None"), killed_by=("I28",), options=_WITH_OPTIMISTIC),
+    Mutant(
+        "watcher_overlooks_fraud",
+        "W13",
+        Edit("assertion", "None"),
+        killed_by=("I28",),
+        options=_WITH_OPTIMISTIC,
+        seed=0,
+    ),
     Mutant(
         "liable_bond_released",
         "W5",
@@ -505,8 +500,10 @@ _WATCHING = (
 )
 
 _SECURITY = (
-    Mutant("secured_burn_accepted", "W3", NEVER),
-    Mutant("steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26")),
+    Mutant("secured_burn_accepted", "W3", NEVER, seed=0),
+    Mutant(
+        "steps_overtake", "W2", Edit("$_ if $_ else $ACCESS", "$ACCESS"), killed_by=("A3", "A8", "A9", "A26"), seed=0
+    ),
     Mutant("false_transfer_repeats_id", "W7", ALWAYS, killed_by=("A19",), seed=24),
     Mutant(
         "void_slashed_at_assertion",
@@ -540,7 +537,7 @@ _SECURITY = (
 
 _WITH_VALIDITY = SimulationOptions(validity="always", faults=())
 _VALIDITY = (
-    Mutant("impossible_payment_runs", "Z3", NEVER, killed_by=("Z6",), options=_WITH_VALIDITY),
+    Mutant("impossible_payment_runs", "Z3", NEVER, killed_by=("Z6",), options=_WITH_VALIDITY, seed=0),
     # This first shows as deposits that are not burned as in the reference interpreter.
     Mutant(
         "fold_from_genesis_refused",
@@ -548,6 +545,7 @@ _VALIDITY = (
         Edit("$_ if $_ else $PROVEN", "$PROVEN"),
         killed_by=("A17",),
         options=_WITH_VALIDITY,
+        seed=0,
     ),
 )
 
@@ -555,7 +553,7 @@ _WITH_PRICE_TRIALS = SimulationOptions(faults=(), paying_attacker="always")
 _PRICES = (
     Mutant("airdrop_raises_price", "I31", Edit("max($_, $SMALL)", "$SMALL"), seed=4, options=_WITH_PRICE_TRIALS),
     Mutant("long_wait_keeps_lowest_price", "I31", NEVER, options=_WITH_PRICE_TRIALS, seed=8),
-    Mutant("price_limit_caps_fee", "I31", NEVER, options=_WITH_PRICE_TRIALS),
+    Mutant("price_limit_caps_fee", "I31", NEVER, options=_WITH_PRICE_TRIALS, seed=0),
 )
 
 GROUPS: dict[str, tuple[Mutant, ...]] = {

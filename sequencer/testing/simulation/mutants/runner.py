@@ -45,13 +45,11 @@ class Mutant:
     _: KW_ONLY
     killed_by: tuple[str, ...] = ()
     """Rules whose violation counts as a kill. The default is `rule` alone."""
-    seed: int = 0
-    """A seed that killed the mutant before. It is tried first."""
+    seed: int | None = None
+    """A seed that killed the mutant before, which is tried first. None means that random seeds do not find the bug."""
     options: SimulationOptions = field(default_factory=SimulationOptions)
     scenario: DirectedScenario | None = None
     """A directed scenario that kills the mutant."""
-    scenario_only: bool = False
-    """Whether random seeds are too unlikely to trigger the bug, so that only `scenario` is run."""
     log_features: Feature | None = None
     """If set, seeds select random logs with these features instead of simulations."""
     also_at: Mapping[int, int] = field(default_factory=dict)
@@ -70,6 +68,11 @@ class Mutant:
     def expected_rules(self) -> tuple[str, ...]:
         """The rules whose violation counts as a kill."""
         return self.killed_by or (self.rule,)
+
+    @property
+    def has_run(self) -> bool:
+        """Whether a seed or a scenario kills the mutant. Otherwise only vectors catch it."""
+        return self.seed is not None or self.scenario is not None
 
     def apply(self) -> AbstractContextManager[None]:
         """Return a context in which the product has this bug. Forked worker processes inherit it."""
@@ -97,8 +100,11 @@ class MutantResult:
 
 
 def run_mutant(mutant: Mutant, max_seeds: int = DEFAULT_MAX_SEEDS) -> list[MutantResult]:
-    """Run a mutant at each of its committee sizes, trying the recorded seed and then the seeds below `max_seeds`."""
-    if mutant.scenario_only:
+    """Run a mutant at each of its committee sizes, trying the recorded seed and then the seeds below `max_seeds`.
+
+    A mutant without a seed must have a scenario, which is run instead.
+    """
+    if mutant.seed is None:
         return [run_mutant_scenario(mutant)]
     sizes = {mutant.options.validators: mutant.seed, **mutant.also_at}
     results = [_search(mutant, size, seed, max_seeds) for size, seed in sizes.items()]

@@ -208,8 +208,6 @@ class SimulatedNode:
         self.scheduled_crash: ScheduledCrash | None = None
         self.is_paused = False
         """Whether the process is suspended. Events are queued until it resumes."""
-        self.has_measured_load = False
-        """Whether the replica has been told of spare CPU, so that it may shorten its pace (P4)."""
         self.snapshots_installed = 0
         """The number of times that the node caught up by state sync."""
         self.blocks_pruned = 0
