@@ -19,8 +19,6 @@ from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.genesis import Genesis
 from tests.support.core.execution import ALICE, BETA, BOB, GENESIS, EngineHarness, make_leg
 
-pytestmark = pytest.mark.slow
-
 VALUES: tuple[Argument, ...] = (0, 1, OutputReference(0, "out"), "USD", "ETH", "kv/x", BOB)
 
 

@@ -8,8 +8,6 @@ from __future__ import annotations
 from dataclasses import replace
 from random import Random
 
-import pytest
-
 from sequencer.protocol.chain.batch import Batch
 from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.chain.evidence import EvidenceKind, SignedDigest, decode_evidence, encode_evidence
@@ -31,8 +29,6 @@ from sequencer.protocol.signing import SignatureKind
 from sequencer.replica.config import ReplicaConfig
 from sequencer.replica.replica import Replica
 from tests.support.core.committee import VERIFY, SigningCommittee, at, make_signer, name_digest, set_tip
-
-pytestmark = pytest.mark.slow
 
 SIGNERS = SigningCommittee()
 BYZANTINE = 3

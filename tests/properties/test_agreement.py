@@ -14,8 +14,6 @@ from sequencer.protocol.host.recovery import RecordKind
 from sequencer.protocol.primitives import ValidatorIndex, View
 from tests.support.core.consensus_adversary import BYZANTINE, AdversarialRun, HonestValidator
 
-pytestmark = pytest.mark.slow
-
 SEEDS = 30
 CONTROL_SEEDS = 200
 """The number of seeds within which each mutant must be caught."""
@@ -57,6 +55,7 @@ def lose_log(validator: HonestValidator) -> None:
     validator.certificates.clear()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("owner", "name", "mutant"),
     [

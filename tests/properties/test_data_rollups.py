@@ -6,8 +6,6 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
-import pytest
-
 from sequencer.protocol.items.attestation import BundleVerdict
 from sequencer.protocol.items.bundle import Bundle, HeightWindow, Leg, NonceIs
 from sequencer.protocol.items.outcome import Status
@@ -16,8 +14,6 @@ from sequencer_spec.draws.logs.oracle import VerdictOracle
 from tests.support.core.data_rollups import DATA_GENESIS, FEED, NEWS, DataHarness, data_leg
 from tests.support.core.execution import ACCOUNTS, ALICE, ALPHA, BALANCE, BOB, make_leg, transfer
 from tests.support.core.external_rollups import DELTA, Item, write_leg
-
-pytestmark = pytest.mark.slow
 
 
 def draw_data_leg(random: Random) -> Leg:

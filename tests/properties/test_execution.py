@@ -20,8 +20,6 @@ from sequencer.vm.evaluation import Evaluation
 from sequencer_spec.draws.logs.network import Feature
 from sequencer_spec.execution import dependencies, legs
 
-pytestmark = pytest.mark.slow
-
 SEEDS = (19, *range(19))
 """The logs that a test tries until it has seen what it needs. The first has a successful swap, which is rare."""
 CHALLENGE_SEED = 61
@@ -51,6 +49,7 @@ def test_A4_A8_A9_A11_A17_random_logs_reach_every_kind_of_outcome_and_keep_all_i
     assert list(missing) == []
 
 
+@pytest.mark.release
 def test_A8_partial_commit_in_both_implementations_fails_an_invariant(monkeypatch: pytest.MonkeyPatch) -> None:
     """Both forget the writes on the last of a bundle's rollups, so comparing them finds nothing."""
     execute_leg = BuiltinVM.execute_leg
@@ -113,6 +112,7 @@ MUTANTS: dict[str, tuple[object, str, Callable[..., object]]] = {
 }
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", MUTANTS)
 def test_random_logs_detect_the_mutant(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     target, attribute, mutant = MUTANTS[name]

@@ -6,11 +6,7 @@ import os
 import subprocess
 import sys
 
-import pytest
-
 from tests.support.repository import ROOT
-
-pytestmark = pytest.mark.slow
 
 PROGRAM = """
 from sequencer.testing.simulation.log_fuzzer.log import make_log

@@ -117,7 +117,6 @@ def test_every_message_type_has_a_sample() -> None:
     }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(SAMPLES))
 def test_G4_message_with_any_field_replaced_is_rejected_or_harmless(name: str) -> None:
     message = SAMPLES[name]
@@ -159,6 +158,7 @@ def test_G4_spliced_messages_are_rejected_or_harmless(name: str, data: st.DataOb
     receive(whole[:first] + other[low:high] + whole[last:], get_stream(SAMPLES[name]))
 
 
+@pytest.mark.release
 def test_fuzzing_detects_a_decoder_that_leaks_another_exception(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.protocol.codec.translate_error", lambda error, *_: RuntimeError(error))
     with pytest.raises(RuntimeError):

@@ -19,8 +19,6 @@ from sequencer_spec.draws.logs.network import Feature
 from sequencer_spec.draws.logs.oracle import VerdictOracle
 from sequencer_spec.execution.legs import get_inputs
 
-pytestmark = pytest.mark.slow
-
 CASES = 24
 
 
@@ -99,6 +97,7 @@ def test_A9_A14_predicted_verdicts_match_the_oracle() -> None:
     assert counts["no verdicts"] > 100
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("broken", ["_predict_status", "get_latest"])
 def test_A14_oracle_detects_an_executor_that_always_predicts_commit_or_ignores_votes(
     monkeypatch: pytest.MonkeyPatch, broken: str

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -106,7 +105,6 @@ def make_legs(draw: st.DrawFn) -> tuple[Leg, ...]:
     return tuple(legs)
 
 
-@pytest.mark.slow
 @settings(max_examples=80)
 @given(st.lists(make_legs(), min_size=1, max_size=6))
 def test_A4_arbitrary_bundles_never_raise_and_match_the_reference(bundles: list[tuple[Leg, ...]]) -> None:

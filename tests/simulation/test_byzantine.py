@@ -32,7 +32,6 @@ def test_every_behaviour_is_registered() -> None:
                     assert (BEHAVIOURS | VALIDATOR_BEHAVIOURS)[each.name] is each
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", BEHAVIOURS)
 def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str) -> None:
     options = SimulationOptions(byzantine=1, behaviours=(name,))
@@ -45,21 +44,20 @@ def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str)
     pytest.fail(f"{name} never affected a correct validator")
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_I1_two_colluding_validators_in_four_violate_agreement() -> None:
     options = SimulationOptions(validators=4, byzantine=2, behaviours=COLLUSION)
     violated = ({violation.rule for violation in run_seed(seed, options).violations} for seed in range(6))
     assert any("I1" in rules for rules in violated)
 
 
-@pytest.mark.slow
 def test_I1_two_colluding_validators_in_seven_cause_no_violation() -> None:
     result = run_seed(0, SimulationOptions(validators=7, byzantine=2, behaviours=COLLUSION))
     assert result.violations == ()
     assert all(result.fired[name] for name in COLLUSION)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_forged_messages_survive_the_wire_encoding() -> None:
     """The simulator passes objects, but a real attacker can send only messages that decode."""
     for name in BEHAVIOURS:
@@ -70,7 +68,7 @@ def test_forged_messages_survive_the_wire_encoding() -> None:
             assert decode_message(encode_message(message), get_stream(message)) == message, name
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_I15_byzantine_run_is_deterministic() -> None:
     first, second = (run_seed(5, SimulationOptions(validators=7, byzantine=2), end_us=15 * SECOND) for _ in range(2))
     assert first.behaviour_actions
@@ -97,6 +95,7 @@ def test_specification_lists_every_behaviour_in_order() -> None:
     assert [row[0] for row in table] == list(BEHAVIOURS)
 
 
+@pytest.mark.release
 def test_campaign_lists_the_refusals_that_only_an_adversary_reaches_until_it_has_one() -> None:
     total = CampaignResult()
     unreached = []

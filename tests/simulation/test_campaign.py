@@ -19,7 +19,6 @@ def run_campaign(validators: int, first_seed: int, end_seed: int, powers: tuple[
     return result
 
 
-@pytest.mark.slow
 def test_I9_four_validators_make_progress_without_a_violation_or_evidence() -> None:
     result = run_campaign(4, 0, 4)
     summary = result.to_json()
@@ -30,12 +29,11 @@ def test_I9_four_validators_make_progress_without_a_violation_or_evidence() -> N
     assert result.evidence == 0
 
 
-@pytest.mark.slow
 def test_unequal_powers_cause_no_violation() -> None:
     run_campaign(4, 0, 1, powers=(1, 2, 3, 4))
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_event_limit_allows_for_quadratic_message_growth() -> None:
     count = run_seed(0, SimulationOptions(plan=())).event_count
     for validators in (4, 40, 128):
@@ -61,8 +59,9 @@ def test_garbage_collection_is_restored_after_an_exception() -> None:
     assert gc.get_freeze_count() == 0
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("validators", "byzantine"), [(5, 0), (5, 1), (7, 0), (10, 3)])
+@pytest.mark.parametrize(
+    ("validators", "byzantine"), [(5, 0), (5, 1), (7, 0), pytest.param(10, 3, marks=pytest.mark.release)]
+)
 def test_committee_with_tolerated_faults_violates_no_invariant(validators: int, byzantine: int) -> None:
     """test_byzantine.py has one Byzantine validator in four, and two in seven."""
     assert run_seed(0, SimulationOptions(validators, byzantine=byzantine)).violations == ()

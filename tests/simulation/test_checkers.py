@@ -45,6 +45,8 @@ from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.runtime.signatures import SimulatedScheme
 from tests.support.core.checkers import CheckerHarness, make_batch
 
+pytestmark = pytest.mark.release
+
 A = bytes([1]) * 32
 B = bytes([2]) * 32
 NO_DELIVERED = (0, 0, 0, 0)

@@ -12,8 +12,6 @@ import pytest
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import Campaign, simulate
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -29,10 +27,12 @@ def test_I15_trace_hash_does_not_depend_on_pythonhashseed() -> None:
     assert get_hash_in_new_process("1") == get_hash_in_new_process("2")
 
 
+@pytest.mark.release
 def test_I15_trace_hash_detects_iteration_over_a_set() -> None:
     assert get_hash_in_new_process("1", "--shuffled") != get_hash_in_new_process("2", "--shuffled")
 
 
+@pytest.mark.release
 def test_I15_aggregate_does_not_depend_on_the_number_of_workers() -> None:
     options = SimulationOptions()
     serial, parallel = (simulate(Campaign(0, 2, options, workers)).to_json() for workers in (1, 2))

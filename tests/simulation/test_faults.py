@@ -63,14 +63,14 @@ def test_planned_faults_are_valid_and_corrupt_only_unreliable_validators(size: i
             assert msgspec.json.decode(msgspec.json.encode(fault), type=SimulatedFault) == fault
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize("kind", SINGLE)
 def test_single_fault_fires_without_a_violation(kind: str) -> None:
     result = run_seed(1, SimulationOptions(plan=(SINGLE[kind],)))
     assert (result.violations, set(result.fired) & set(ALL_FAULTS)) == ((), {kind})
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validator() -> None:
     unreached = SimulatedFault(
         "power_cut_at_step", 0, HEAL_US - 2 * SECOND, HEAL_US - SECOND, (1,), (), len(CRASH_POINTS) * 10_000
@@ -81,7 +81,6 @@ def test_fault_does_not_fire_if_it_is_unreached_or_affects_only_a_faulty_validat
     assert "pause" not in simulation.run().fired
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("point", range(len(CRASH_POINTS)), ids=[point.value for point in CRASH_POINTS])
 def test_D1_crash_at_each_crash_point_causes_no_violation(point: int) -> None:
     plan = tuple(

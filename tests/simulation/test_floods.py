@@ -10,6 +10,8 @@ from sequencer.testing.simulation.checkers.bounds import BoundsChecker
 from sequencer.testing.simulation.floods.registry import FLOODS, Flood, run_flood
 from tests.support.core.checkers import CheckerHarness
 
+pytestmark = pytest.mark.release
+
 
 @pytest.fixture
 def short_history(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -19,7 +21,6 @@ def short_history(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(state, "MAX_FINALIZED_HEADERS", 128)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", FLOODS)
 def test_I11_flood_fills_its_tables_without_exceeding_a_bound(name: str, request: pytest.FixtureRequest) -> None:
     if name == "long_chain":
@@ -33,7 +34,6 @@ def test_flood_that_sends_nothing_reports_its_table_as_unfilled() -> None:
     assert list(result.unfilled) == ["lane_chain"]
 
 
-@pytest.mark.slow
 def test_I11_flood_detects_an_unbounded_table(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(certifier.CommitmentCertifier, "_count", _store_without_limit)
     result = run_flood(FLOODS["future_commitments"])

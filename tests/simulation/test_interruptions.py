@@ -20,6 +20,8 @@ from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.simulator import SeedResult
 from sequencer.testing.simulation.summary import LINE_WIDTH
 
+pytestmark = pytest.mark.release
+
 MUTANT = MUTANTS["fee_not_burned"]
 
 

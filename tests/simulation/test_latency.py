@@ -21,7 +21,7 @@ from sequencer.testing.simulation.latency import (
 )
 
 DELAY_MS = 100
-SIZES = [4, pytest.param(10, marks=pytest.mark.slow)]
+SIZES = [4, pytest.param(10, marks=pytest.mark.release)]
 
 
 def measure(validators: int = 4) -> LatencyResult:
@@ -34,7 +34,6 @@ def get_delays(result: LatencyResult, field: str) -> float:
     return value
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("validators", SIZES)
 def test_P2_optimistic_tips_are_final_in_about_five_delays(validators: int) -> None:
     """A batch needs one delay to reach the leader, up to two to be proposed, and three to be finalized."""
@@ -44,14 +43,13 @@ def test_P2_optimistic_tips_are_final_in_about_five_delays(validators: int) -> N
     assert result.unfinished == 0
 
 
-@pytest.mark.slow
 def test_P4_pacing_increases_latency(monkeypatch: pytest.MonkeyPatch) -> None:
     original = LatencyOptions.make_parameters
     monkeypatch.setattr(LatencyOptions, "make_parameters", lambda self: replace(original(self), pace_ms=6 * DELAY_MS))
     assert get_delays(measure(), "p50_delays") > 5.5
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_traffic_counts_a_broadcast_once_per_recipient(monkeypatch: pytest.MonkeyPatch) -> None:
     sent: list[int] = []
 
@@ -66,7 +64,6 @@ def test_traffic_counts_a_broadcast_once_per_recipient(monkeypatch: pytest.Monke
     assert len(sent) * 1_000 < total <= 3 * len(sent) * 1_000
 
 
-@pytest.mark.slow
 def test_ten_regions_finalize_within_one_simulated_second() -> None:
     result = measure_latency(LatencyOptions(10, None, seconds=3))
     assert 250_000 < result.finalities_us[0] < 1_000_000
@@ -93,7 +90,6 @@ def test_out_of_range_option_is_rejected_by_name(options: LatencyOptions, name: 
         measure_latency(options)
 
 
-@pytest.mark.slow
 def test_latency_command_prints_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["simulate", "--latency", "--delay-ms", "20", "--seconds", "2", "--json"]) == 0
     result = json.loads(capsys.readouterr().out.splitlines()[-1])

@@ -12,8 +12,9 @@ from sequencer.testing.simulation.checkers.liveness import run_until_nothing_is_
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 
+pytestmark = pytest.mark.release
 
-@pytest.mark.slow
+
 def test_I11_byte_count_that_does_not_drain_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     pop_items = OwnLane._pop_items
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 
-import pytest
-
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.host.peer_messages import GetBlockHeaders, PeerMessage
@@ -14,8 +12,6 @@ from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runtime.network import LOST
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import Simulation
-
-pytestmark = pytest.mark.slow
 
 FAULTY = 3
 

@@ -96,7 +96,6 @@ def test_D3_validators_of_a_star_resume_after_a_long_power_cut_although_only_the
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
 
-@pytest.mark.slow
 def test_F8_star_decrypts_bundles_and_ends_epochs_on_the_l1() -> None:
     broken = [pair for pair in combinations(range(6), 2) if 2 not in pair]
     result = run_seed(2, make_options(broken, encrypted="always", l1="always"))
@@ -105,23 +104,23 @@ def test_F8_star_decrypts_bundles_and_ends_epochs_on_the_l1() -> None:
     assert result.epoch_changes >= 3
 
 
-@pytest.mark.slow
 def test_F9_validator_that_reaches_only_executors_follows_the_chain_and_gets_its_transactions_ordered() -> None:
     result = run_seed(1, make_options(VAL3_DOWN, external="always"))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
 
-@pytest.mark.slow
 def test_F9_validator_that_gets_only_headers_from_executors_fetches_the_batches_from_them() -> None:
     result = run_seed(5, make_options(VAL3_DOWN, external="always", backward_sync="always"))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
 
+@pytest.mark.release
 def test_I12_simulator_repairs_only_the_links_without_which_no_progress_is_owed() -> None:
     result = run_seed(1, make_options(list(combinations(range(4), 2))))
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
 
+@pytest.mark.release
 def test_I12_simulator_restarts_only_the_validators_that_a_quorum_needs() -> None:
     result = run_seed(1, make_options([], SimulatedFault("lasting_power_cut", 0, SECOND, SECOND, (0, 1, 2))))
     assert (result.violations, result.fired["nodes_left_down"]) == ((), 1)

@@ -85,6 +85,7 @@ def test_exactly_one_mutant_applies_to_each_tag() -> None:
     assert sorted(tag for edits in EDITS.values() for tag in edits) == sorted(find_tags())
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     "edits",
     [
@@ -100,20 +101,21 @@ def test_stale_edit_is_rejected(edits: dict[str, Edit]) -> None:
         pass
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.timeout(1_800)  # A protocol change invalidates the recorded seeds, and the search then takes longer.
 @pytest.mark.parametrize("name", [make_parameter(name) for name, mutant in MUTANTS.items() if mutant.seed is not None])
 def test_mutant_is_killed_and_control_run_passes(name: str) -> None:
     assert [result for result in run_mutant(MUTANTS[name]) if not result.passed] == []
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_harmless_edit_and_unexpected_rule_do_not_count_as_kills() -> None:
     mutant = MUTANTS["no_refund"]
     results = run_mutant(replace(mutant, edit=Edit("$_", "$MATCH")), 1) + run_mutant(replace(mutant, rule="V1"), 1)
     assert [(result.status, result.passed) for result in results] == [("survived", False), ("wrong rule", False)]
 
 
+@pytest.mark.release
 def test_violation_that_also_occurs_without_the_mutant_does_not_count_as_a_kill() -> None:
     mutant = MUTANTS["vote_sent_before_sync"]
     # No other test has these options, so none of them gets this control run from the cache.

@@ -70,7 +70,6 @@ def test_each_own_behaviour_must_act_but_one_built_in_one_suffices() -> None:
     assert list_untested(["twins"], acted=[]) == ["twins"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "status"), [("Idle", ExitCode.CHECK_FAILED), ("SilentVoter", 0)])
 def test_simulation_passes_only_if_the_behaviour_acts(
     name: str, status: int, capsys: pytest.CaptureFixture[str]

@@ -12,6 +12,8 @@ from sequencer.testing.simulation.faults.clocks import RATES
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND
 from tests.support.core.checkers import CheckerHarness, make_batch
 
+pytestmark = pytest.mark.release
+
 A = bytes([1]) * 32
 RESPONSE = Batches(2, (make_batch(2, 3), make_batch(2, 2)))
 REQUEST = GetBatches(2, A, 2, 3)

@@ -9,8 +9,6 @@ from sequencer.testing.simulation.mutants.catalogue import MUTANTS
 from sequencer.testing.simulation.mutants.runner import run_mutant_scenario, scenario_passes
 from sequencer.testing.simulation.scenarios import DirectedScenario, run_scenario
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     "scenario",
@@ -41,6 +39,7 @@ def test_scenario_completes_without_violations(scenario: DirectedScenario) -> No
     assert scenario_passes(scenario), run_scenario(scenario)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", [name for name, mutant in MUTANTS.items() if mutant.scenario])
 def test_mutant_is_killed_by_its_scenario(name: str) -> None:
     assert run_mutant_scenario(MUTANTS[name]).status == "killed"

@@ -19,6 +19,8 @@ from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US
 from sequencer.testing.simulation.simulator import SeedResult
 
+pytestmark = pytest.mark.release
+
 PLAN = tuple(SimulatedFault("power_cut", number, number, number + 1, (number % 4,)) for number in range(20))
 VIOLATION = RuleViolation("I1", 1, 0, 1, "example")
 

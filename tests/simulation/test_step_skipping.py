@@ -14,8 +14,6 @@ from sequencer.replica.replica import Replica
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 
-pytestmark = pytest.mark.slow
-
 SEEDS = (3, 109)
 """Seed 109 once exposed a missed step when the wall clock jumped while a proposal waited for its timestamp."""
 
@@ -49,6 +47,7 @@ def test_stepping_after_every_event_gives_the_same_traces(monkeypatch: pytest.Mo
     assert get_traces() == expected
 
 
+@pytest.mark.release
 def test_ignoring_lane_changes_gives_different_traces(monkeypatch: pytest.MonkeyPatch) -> None:
     expected = get_traces()
     monkeypatch.setattr(LanesOutput, "availability_changed", property(lambda _: False, lambda _, value: None))

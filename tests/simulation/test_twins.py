@@ -20,6 +20,8 @@ from sequencer.testing.simulation.twins import (
     sample_scenarios,
 )
 
+pytestmark = pytest.mark.release
+
 PARTITION = (FIRST_TWIN, SECOND_TWIN, SECOND_TWIN)
 
 
@@ -61,24 +63,20 @@ def test_scenario_sets_the_leaders_of_the_first_views() -> None:
     assert (committee.get_leader(1), committee.get_leader(2)) == (twin, correct[2])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("scenario", sample_scenarios(ScenarioSpace(4, 1, 4), random.Random(7), 3))
 def test_I1_one_twinned_validator_in_four_causes_no_violation(scenario: TwinsScenario) -> None:
     assert run_twins(ScenarioSpace(4, 1, 4), scenario).violations == ()
 
 
-@pytest.mark.slow
 def test_I1_two_twinned_validators_in_seven_cause_no_violation() -> None:
     (scenario,) = sample_scenarios(ScenarioSpace(7, 2, 4), random.Random(7), 1)
     assert run_twins(ScenarioSpace(7, 2, 4), scenario).violations == ()
 
 
-@pytest.mark.slow
 def test_twins_that_lead_both_sides_of_a_partition_equivocate() -> None:
     assert run_twins(ScenarioSpace(4, 1, 2), (ViewPlan(0, PARTITION),) * 2).has_equivocation
 
 
-@pytest.mark.slow
 def test_I1_two_twinned_validators_in_four_violate_agreement() -> None:
     result = run_twins(ScenarioSpace(4, 2, 2), (ViewPlan(0, (FIRST_TWIN, SECOND_TWIN)),) * 2)
     assert "I1" in [violation.rule for violation in result.violations]

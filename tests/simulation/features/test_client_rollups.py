@@ -23,7 +23,6 @@ def find_violation(seed: int = 0) -> str:
     return f"{violation.rule}: {violation.detail}"
 
 
-@pytest.mark.slow
 @needs_engine
 def test_A58_a_few_seeds_reach_every_outcome_and_a_download() -> None:
     combined = structs.replace(OPTIONS, geth="always", encrypted="always", executor_recovery="always")
@@ -35,6 +34,7 @@ def test_A58_a_few_seeds_reach_every_outcome_and_a_download() -> None:
     assert expected <= {name for result in results for name in result.fired}
 
 
+@pytest.mark.release
 def test_I16_client_that_loses_the_writes_of_a_block_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     commit = Ledger.commit_block
 
@@ -47,6 +47,7 @@ def test_I16_client_that_loses_the_writes_of_a_block_is_reported(monkeypatch: py
     assert find_violation().startswith("I16: its execution client has the balances")
 
 
+@pytest.mark.release
 def test_I16_executor_that_commits_bundles_twice_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     choose = ExecutionSession._choose_call
 
@@ -61,11 +62,13 @@ def test_I16_executor_that_commits_bundles_twice_is_reported(monkeypatch: pytest
     assert find_violation().startswith("I16: its execution client has other bundles")
 
 
+@pytest.mark.release
 def test_A58_executor_that_names_a_wrong_binding_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(execution, "make_binding", lambda signer: "sequencer:")
     assert "got BAD_BINDING" in find_violation()
 
 
+@pytest.mark.release
 def test_A38_executor_that_continues_after_a_false_yes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ExecutionSession, "_freeze", lambda *_: None)
     assert "has not stopped at a false YES" in find_violation(SEED_WITH_TWO_LIARS)

@@ -11,8 +11,6 @@ from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.simulator import Simulation
 
-pytestmark = pytest.mark.slow
-
 OUTCOMES = {
     "committed",
     "aborted_wrong_recipients",
@@ -45,6 +43,7 @@ def test_I25_I26_every_kind_of_outcome_occurs_with_epochs_executors_and_an_l1() 
     assert seen >= OUTCOMES
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("action", ["gossiped", "sent", "stored"])
 def test_I25_output_with_a_plaintext_that_no_block_has_admitted_is_reported(action: str) -> None:
     simulation = Simulation(0, SimulationOptions(encrypted="always", faults=()))

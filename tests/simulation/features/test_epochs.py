@@ -20,7 +20,7 @@ def list_rules(simulation: Simulation) -> list[str]:
     return [violation.rule for violation in simulation.history.violations]
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_I20_I21_I24_every_kind_of_committee_change_occurs_without_a_violation() -> None:
     fired = Counter[str]()
     expected = {*CHANGES, "power_cut_at_boundary", "power_cut_all_at_boundary", "state_sync"}
@@ -34,6 +34,7 @@ def test_I20_I21_I24_every_kind_of_committee_change_occurs_without_a_violation()
     assert expected <= fired.keys()
 
 
+@pytest.mark.release
 def test_I22_accepted_transaction_is_not_resent_and_its_loss_is_reported() -> None:
     simulation = Simulation(0, SimulationOptions(epochs="always", faults=()))
     simulation.users.start(simulation.client)  # No node is running, so every submission is lost.
@@ -45,6 +46,7 @@ def test_I22_accepted_transaction_is_not_resent_and_its_loss_is_reported() -> No
     assert {obligation.rule for obligation in simulation.client.list_obligations()} == {"I22"}
 
 
+@pytest.mark.release
 def test_I23_next_epoch_is_owed_until_every_node_has_entered_it() -> None:
     simulation = Simulation(0, SimulationOptions(epochs="always", faults=()))
     simulation.start()
@@ -53,6 +55,7 @@ def test_I23_next_epoch_is_owed_until_every_node_has_entered_it() -> None:
     assert list(simulation.epochs.list_obligations(simulation.nodes, 1)) == []
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("is_equivocator", "is_slashed", "rules"), [(True, True, []), (True, False, ["I24"]), (False, True, ["I24"])]
 )

@@ -46,6 +46,7 @@ def test_X2_valid_evidence_held_by_two_nodes_is_accepted_and_counted_once() -> N
     assert (harness.rules, checker.count, checker.rules) == ([], 1, ("X2",))
 
 
+@pytest.mark.release
 def test_I9_evidence_against_an_honest_validator_is_reported() -> None:
     harness = CheckerHarness()
     attach_checker(harness)
@@ -53,6 +54,7 @@ def test_I9_evidence_against_an_honest_validator_is_reported() -> None:
     assert harness.rules == ["X2"]
 
 
+@pytest.mark.release
 def test_X2_evidence_with_invalid_signatures_is_reported() -> None:
     harness = CheckerHarness()
     harness.history.faulty.add(3)
@@ -61,6 +63,7 @@ def test_X2_evidence_with_invalid_signatures_is_reported() -> None:
     assert harness.rules == ["X2"]
 
 
+@pytest.mark.release
 def test_X2_X3_repeated_equivocation_is_reported_unless_evidence_exists() -> None:
     for is_found, expected in ((True, []), (False, ["X3"])):
         harness = CheckerHarness()
@@ -95,7 +98,6 @@ def test_conflicting_votes_with_invalid_signatures_require_no_evidence() -> None
     assert history.violations == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("behaviour", "rule"), [("equivocating_leader", "X4"), ("conflicting_voter", "X1"), ("forking_lane", "X5")]
 )

@@ -26,7 +26,7 @@ EVENTS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_engine
 def test_A32_I27_every_kind_of_traffic_occurs_with_faults_epochs_encryption_and_state_sync() -> None:
     options = SimulationOptions(evm="always", epochs="always", encrypted="always")
@@ -40,7 +40,6 @@ def test_A32_I27_every_kind_of_traffic_occurs_with_faults_epochs_encryption_and_
     assert seen.keys() >= EVENTS
 
 
-@pytest.mark.slow
 @needs_engine
 def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
     options = SimulationOptions(evm="always")
@@ -49,7 +48,7 @@ def test_I15_seed_with_evm_rollups_repeats_its_trace() -> None:
     assert first.trace_hash == second.trace_hash
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_engine
 def test_A57_checker_reports_a_courier_that_advances_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.node.executor.geth.contents.make_advance", lambda to, wei: make_advance(to, 2 * wei))

@@ -30,8 +30,6 @@ from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import Simulation
 
-pytestmark = pytest.mark.slow
-
 PARAMETERS = replace(SIMULATION_PARAMETERS, pace_ms=400, idle_ms=800)
 CALM = SimulationOptions(external="always", faults=(), parameters=PARAMETERS)
 CRASH = SimulatedFault("power_cut_executor", 0, 2 * SECOND, 28 * SECOND, (4, 5, 6, 7))
@@ -103,6 +101,7 @@ def test_A13_executor_attests_nothing_while_it_downloads_old_blocks() -> None:
     assert simulation.executors.nodes[0].store.durable.height > 120
 
 
+@pytest.mark.release
 @pytest.mark.usefixtures("frequent_roots")
 def test_A13_lagging_votes_are_reported_even_if_no_response_proves_the_lag(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ChainView, "_prove_head", lambda *_: None)
@@ -110,6 +109,7 @@ def test_A13_lagging_votes_are_reported_even_if_no_response_proves_the_lag(monke
     assert (violation.rule, violation.detail) == ("A13", "attested while it lagged")
 
 
+@pytest.mark.release
 def test_A13_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attester, "HEARTBEAT_HEIGHTS", 10**9)
     assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "A13"
@@ -118,12 +118,14 @@ def test_A13_I19_executors_without_heartbeats_are_reported(monkeypatch: pytest.M
     assert run_seed(HONEST_SEED, OUTAGE).violations[0].rule == "I19"
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("condition", ["_has_new_results", "_is_certificate_outdated"])
 def test_A13_executor_that_signs_no_roots_is_reported(monkeypatch: pytest.MonkeyPatch, condition: str) -> None:
     monkeypatch.setattr(root_schedule, condition, lambda *_: False)
     assert "no roots" in run_seed(HONEST_SEED, CALM).violations[0].detail
 
 
+@pytest.mark.release
 def test_A13_executor_that_attests_while_it_lags_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     poll = AttestationExchange.poll
     monkeypatch.setattr(
@@ -133,6 +135,7 @@ def test_A13_executor_that_attests_while_it_lags_is_reported(monkeypatch: pytest
     assert "lagged" in run_seed(HONEST_SEED, options).violations[0].detail
 
 
+@pytest.mark.release
 def test_A12_executor_that_attests_for_a_frozen_rollup_is_reported() -> None:
     simulation = Simulation(HONEST_SEED, CALM)
     with pytest.MonkeyPatch.context() as patch:
@@ -142,6 +145,7 @@ def test_A12_executor_that_attests_for_a_frozen_rollup_is_reported() -> None:
         assert "frozen" in simulation.run().violations[0].detail
 
 
+@pytest.mark.release
 def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     predict = Speculation.predict
     passes = count()
@@ -154,6 +158,7 @@ def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(mo
     assert "two verdicts" in run_seed(HONEST_SEED, CALM).violations[0].detail
 
 
+@pytest.mark.release
 @pytest.mark.usefixtures("frequent_roots")
 def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Lanes, "add_certificate", Lanes.add_item)
@@ -162,6 +167,7 @@ def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch:
     assert "behind a transaction" in violation.detail
 
 
+@pytest.mark.release
 def test_I16_executor_that_misses_committed_writes_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     simulation = Simulation(HONEST_SEED, CALM)
     initial = make_genesis_states(simulation.genesis)
@@ -174,5 +180,6 @@ def test_I16_executor_that_misses_committed_writes_is_reported(monkeypatch: pyte
     assert simulation.run().violations[0].rule == "I16"
 
 
+@pytest.mark.release
 def test_I18_bundle_that_outlives_its_deadline_is_reported() -> None:
     assert run_seed(HONEST_SEED, OUTAGE, MUTANTS["timeout_late"].apply).violations[0].rule == "I18"

@@ -53,7 +53,6 @@ def test_K5_two_of_seven_die_and_are_jailed_after_which_the_chain_survives_a_thi
     advance_until(simulation, lambda: max(simulation.history.log) > height + 10)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("behaviour", ["false_have", "withholding_lane", "late_proposer", "field_mutator"])
 def test_K5_one_byzantine_validator_makes_no_correct_one_look_offline(behaviour: str) -> None:
     simulation = start(5, 8, behaviour)
@@ -63,7 +62,7 @@ def test_K5_one_byzantine_validator_makes_no_correct_one_look_offline(behaviour:
     assert not any(simulation.reference.staking.services[account].is_offline for account in accounts)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_K5_random_seeds_jail_and_unjail_without_a_violation() -> None:
     fired = Counter[str]()
     expected = {"validator_jailed", "validator_unjailed"}
@@ -76,6 +75,7 @@ def test_K5_random_seeds_jail_and_unjail_without_a_violation() -> None:
     assert expected <= fired.keys()
 
 
+@pytest.mark.release
 def test_K5_jailing_of_a_validator_that_missed_no_view_is_reported() -> None:
     simulation = start(5, 1)
     simulation.advance(5 * SECOND)

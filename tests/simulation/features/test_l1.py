@@ -12,8 +12,6 @@ from sequencer.testing.simulation.runner import run_seed
 from sequencer.testing.simulation.simulator import Simulation
 from tests.support.tools import needs_engine
 
-pytestmark = pytest.mark.slow
-
 QUIET = SimulationOptions(l1="always", faults=())
 
 
@@ -29,6 +27,7 @@ def test_B4_B7_entries_of_every_kind_run_despite_outages_reorganizations_and_a_b
     assert expected <= fired.keys()
 
 
+@pytest.mark.release
 def test_B4_quorum_that_reads_unfinalized_blocks_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     start = l1.SimulatedL1.start
     monkeypatch.setattr(l1.SimulatedL1, "start", lambda self, nodes, _: start(self, nodes, range(len(nodes))))
@@ -36,6 +35,7 @@ def test_B4_quorum_that_reads_unfinalized_blocks_is_reported(monkeypatch: pytest
     assert {violation.rule for violation in Simulation(50, QUIET).run().violations} == {"B4"}
 
 
+@pytest.mark.release
 def test_B5_lost_deposit_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sequencer.execution.transfers.reserves.record_withdrawal", lambda *_: None)
     assert "B5" in {violation.rule for violation in Simulation(50, QUIET).run().violations}

@@ -11,8 +11,6 @@ from sequencer.testing.simulation.optimistic.behaviours import draw_seat_behavio
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import run_seed
 
-pytestmark = pytest.mark.slow
-
 OPTIONS = SimulationOptions(optimistic="always")
 FIRST_SEEDS = {"forged_transfers": 28, "pricing_thieves": 8}
 """Each of these seeds has reached all outcomes of its behaviour, so the search starts there."""
@@ -27,8 +25,8 @@ def list_seeds(behaviour: str) -> Iterator[int]:
     [
         ("forged_transfers", ("frauds_proven", "seats_slashed", "account_assertions", "transfers_delivered")),
         ("pricing_thieves", ("blocks_with_stopped_clock", "frauds_proven")),
-        ("false_yes", ("seats_slashed", "void_steps")),
-        ("silent_seats", ("account_assertions", "final_segments")),
+        pytest.param("false_yes", ("seats_slashed", "void_steps"), marks=pytest.mark.release),
+        pytest.param("silent_seats", ("account_assertions", "final_segments"), marks=pytest.mark.release),
     ],
 )
 def test_I28_I29_dishonest_majority_breaks_no_invariant_under_faults(behaviour: str, outcomes: tuple[str, ...]) -> None:

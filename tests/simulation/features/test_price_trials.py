@@ -15,6 +15,8 @@ from sequencer.testing.simulation.price_trials import (
     find_unfairness,
 )
 
+pytestmark = pytest.mark.release
+
 
 @pytest.mark.parametrize("behaviour", [*HEAVY_USERS, *ATTACKERS])
 def test_I31_prices_are_fair_in_every_trial(behaviour: Behaviour) -> None:

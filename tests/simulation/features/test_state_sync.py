@@ -24,8 +24,6 @@ from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 from sequencer.testing.simulation.simulator import Simulation
 
-pytestmark = pytest.mark.slow
-
 RETAIN = 4
 PARAMETERS = replace(
     SIMULATION_PARAMETERS, retain_heights=RETAIN, snapshot_interval_heights=RETAIN, commitment_interval_ms=1_000

@@ -22,6 +22,8 @@ from sequencer.testing.simulation.executors.behaviours import (
 )
 from sequencer.testing.simulation.traffic_trials import Conditions, TrafficTrial
 
+pytestmark = pytest.mark.release
+
 HONEST_BUNDLES = 10
 CHAIN_LENGTH = 60
 
@@ -36,10 +38,6 @@ class ScriptedFailures(Failures):
         yield from self.legs
         while True:
             yield None
-
-
-def slow(conditions: Conditions) -> object:
-    return pytest.param(conditions, marks=pytest.mark.slow)
 
 
 def describe(conditions: Conditions) -> str:
@@ -57,11 +55,11 @@ def run_without_harm(conditions: Conditions) -> TrafficTrial:
     "conditions",
     [
         Conditions(),
-        slow(Conditions(delay_ms=300, executors=3)),
-        slow(Conditions(delay_ms=1, validators=1, bundles=160)),
-        slow(Conditions("evm")),
-        slow(Conditions("geth", delay_ms=300, executors=3, bundles=30)),
-        slow(Conditions("client", delay_ms=300, executors=3)),
+        Conditions(delay_ms=300, executors=3),
+        Conditions(delay_ms=1, validators=1, bundles=160),
+        Conditions("evm"),
+        Conditions("geth", delay_ms=300, executors=3, bundles=30),
+        Conditions("client", delay_ms=300, executors=3),
     ],
     ids=describe,
 )
@@ -76,11 +74,11 @@ def test_I32_failures_on_alternating_rollups_take_about_as_long_as_on_one(condit
     "conditions",
     [
         Conditions("evm", delay_ms=300, rate=3, bundles=12),
-        slow(Conditions("evm", delay_ms=250, rate=3, bundles=180)),
-        slow(Conditions("evm", delay_ms=300, executors=3, rate=6, bundles=60, failures=Failures(0.3))),
-        slow(Conditions("geth", delay_ms=300, rate=3, bundles=30, failures=Failures(0.3))),
-        slow(Conditions("client", delay_ms=300, executors=3, rate=10, bundles=150, failures=Failures(0.34))),
-        slow(Conditions("amm", delay_ms=300, rate=50, bundles=300, failures=Failures(0.3))),
+        Conditions("evm", delay_ms=250, rate=3, bundles=180),
+        Conditions("evm", delay_ms=300, executors=3, rate=6, bundles=60, failures=Failures(0.3)),
+        Conditions("geth", delay_ms=300, rate=3, bundles=30, failures=Failures(0.3)),
+        Conditions("client", delay_ms=300, executors=3, rate=10, bundles=150, failures=Failures(0.34)),
+        Conditions("amm", delay_ms=300, rate=50, bundles=300, failures=Failures(0.3)),
     ],
     ids=describe,
 )
@@ -114,7 +112,6 @@ def sum_fees_of_failures(trial: TrafficTrial) -> int:
     return sum(trial.decisions[bundle.id].fee for bundle in trial.bundles[:CHAIN_LENGTH])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("executors", [1, 3])
 def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_behind_it(executors: int) -> None:
     chain = run_failures_before_honest_bundles(executors, is_chain=True)
@@ -128,7 +125,6 @@ def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_be
     assert sum_fees_of_failures(chain) > sum_fees_of_failures(plain)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kinds", [(EquivocatingExecutor,), (WithholdingExecutor,), (ReplayingExecutor,) * 3])
 def test_A14_equivocating_or_withholding_minority_and_replays_do_no_harm(kinds: tuple[type[Executor], ...]) -> None:
     trial = TrafficTrial(Conditions(executors=3, bundles=30, rate=30, failures=Failures(0.3)), left_kinds=kinds)
@@ -155,7 +151,6 @@ def test_I32_trial_with_silent_executors_reports_timeouts(monkeypatch: pytest.Mo
     assert "fee" in harms
 
 
-@pytest.mark.slow
 def test_A25_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> None:
     """Each timeout makes the later verdicts useless, so it could cause the next."""
 
