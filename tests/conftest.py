@@ -1,6 +1,6 @@
-"""Order the tests, choose their clock, hide the user's keys and trusted state, and decide which tests may skip.
+"""Choose the tests' clock, hide the user's keys and trusted state, and decide which tests may skip.
 
-A machine with Rust compiles the EVM engine first. On any other, whatever fails for lack of the engine is skipped
+No test compiles the EVM engine. Until `sequencer build` has done so, whatever fails for lack of the engine is skipped
 instead. In CI, which has all tools, every skip fails. GitHub has only the repository, so the tests that read data from
 outside it may skip there.
 """
@@ -9,10 +9,8 @@ from __future__ import annotations
 
 import gc
 import os
-import shutil
 import signal
 import sys
-from collections import Counter
 from collections.abc import Generator, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -21,7 +19,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from sequencer.api import keys
-from sequencer.node.cargo import NO_BUILD_VARIABLE, build_engine
+from sequencer.node.cargo import NO_BUILD_VARIABLE
 from sequencer.protocol import native
 from sequencer.protocol.errors import MissingEngineError
 from sequencer.testing.devnet.l1.anvil import Anvil, run_l1_anvil
@@ -33,7 +31,7 @@ from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
 from tests.support.tools import ENGINE_IS_MISSING, ETHEREUM_DATA_IS_MISSING, TOOL_PATH
 
-pytest_plugins = ["pytester", "tests.support.hangs"]
+pytest_plugins = ["pytester", "tests.support.selection", "tests.support.budget", "tests.support.hangs"]
 
 RECURSION_LIMIT = sys.getrecursionlimit()
 
@@ -41,29 +39,11 @@ RECURSION_LIMIT = sys.getrecursionlimit()
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
+os.environ[NO_BUILD_VARIABLE] = "1"  # A test that started a build would exceed its time limit.
+
 # A busy machine must not fail a test, and a failure must be reproducible.
 settings.register_profile("tests", deadline=None, suppress_health_check=[HealthCheck.too_slow], derandomize=True)
 settings.load_profile("tests")
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_cmdline_main() -> None:
-    """Compile the EVM engine if this machine has Rust, and start again so that every module uses it."""
-    if not native.IS_LOADED and shutil.which("cargo") and not os.environ.get(NO_BUILD_VARIABLE):
-        try:
-            build_engine("the test suite")
-        except MissingEngineError as error:
-            print(f"warning: {error}", file=sys.stderr)
-        else:
-            os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
-    os.environ[NO_BUILD_VARIABLE] = "1"  # No test may spend its time on a build that has just failed.
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_xdist_auto_num_workers(config: pytest.Config) -> Generator[None, int, int]:
-    """Add a worker for the time in which default tests wait. Slow tests keep all cores busy with their own nodes."""
-    workers = yield
-    return workers + 1 if config.option.markexpr == "not slow" else workers
 
 
 @pytest.hookimpl(wrapper=True)
@@ -85,13 +65,10 @@ def pytest_sessionfinish() -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Give trio tests the clock that ignores stalls, and order the tests."""
+    """Give trio tests the clock that ignores stalls."""
     for item in items:
         if item.get_closest_marker("trio"):
             item.add_marker(pytest.mark.trio(run=run_test), append=False)
-    # Start with the files that have the most slow tests, so that no worker is left running one of them alone.
-    slow_tests = Counter(item.path for item in items if item.get_closest_marker("slow"))
-    items.sort(key=lambda item: -slow_tests[item.path])
 
 
 @pytest.hookimpl(wrapper=True)
@@ -131,24 +108,11 @@ def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: s
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Explain the skips that a missing EVM engine causes, and list the slowest files."""
-    if not native.IS_LOADED:
-        terminalreporter.write_line(f"Each skipped test of an EVM rollup {ENGINE_IS_MISSING}.", yellow=True)
-    count = terminalreporter.config.option.durations
+    """Explain the skips that a missing EVM engine causes."""
+    skipped = terminalreporter.stats.get("skipped", [])
+    count = sum(ENGINE_IS_MISSING in str(report.longrepr) for report in skipped)
     if count:
-        _print_slowest_files(terminalreporter, count)
-
-
-def _print_slowest_files(reporter: pytest.TerminalReporter, count: int) -> None:
-    """Add the totals of files to `--durations`, whose own list misses a file of many short tests."""
-    milliseconds = Counter[str]()
-    for reports in reporter.stats.values():
-        for report in reports:
-            if isinstance(report, pytest.TestReport):
-                milliseconds[report.fspath] += round(1_000 * report.duration)
-    reporter.write_sep("=", f"slowest {count} files")
-    for path, total in milliseconds.most_common(count):
-        reporter.write_line(f"{total / 1_000:.2f}s {path}")
+        terminalreporter.write_line(f"Each of {count} skipped tests {ENGINE_IS_MISSING}.", yellow=True)
 
 
 @pytest.fixture(scope="session", autouse=True)

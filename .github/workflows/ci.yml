@@ -1,22 +1,25 @@
-# Runs .ci/run, which installs the remaining tools and all dependency groups, and then runs lint, types and all tests.
+# Runs .ci/run for every change, and all of .ci/release every night. Both scripts install the remaining tools.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 90 || 240 }}
     # The script installs Debian packages as root. Ubuntu has Chromium only as a snap, which a test cannot drive.
     container:
       image: rust:1.94.1-trixie
@@ -39,6 +42,8 @@ jobs:
         uses: actions/cache@v4
         with:
           path: ~/.cache/shared-sequencer-node
-          key: builds-${{ runner.arch }}-${{ hashFiles('native/**/*.rs', 'native/**/Cargo.*', 'sequencer/node/executor/geth/connection.py', 'examples/clients/cosmos/go/**') }}
+          key: builds-${{ runner.arch }}-${{ github.event_name }}-${{ hashFiles('native/**/*.rs', 'native/**/Cargo.*', 'sequencer/node/executor/geth/connection.py', 'examples/clients/cosmos/go/**') }}
           restore-keys: builds-${{ runner.arch }}-
       - run: .ci/run
+      - run: .ci/release
+        if: ${{ !cancelled() && (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') }}

@@ -35,13 +35,13 @@ def test_check_without_its_sample_is_reported_as_skipped(tmp_path: Path) -> None
     assert (report["passed"], report["skipped"]) == (0, 1)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize(("variant", "case"), [("Durable", "crash"), ("EndsEarly", "failed bundle")])
 def test_A59_client_that_uses_a_freedom_passes(tmp_path: Path, variant: str, case: str) -> None:
     assert check_client(tmp_path, make_command(variant), SAMPLES, case)["success"]
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("variant", "case", "evidence"),
     [

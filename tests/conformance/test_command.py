@@ -160,7 +160,7 @@ def test_broken_adapter_fails_every_case(run: Run, command: str, message: str) -
 
 
 @pytest.mark.parametrize("work", ["sleep 1000", "yes >&2"])
-@pytest.mark.slow
+@pytest.mark.release
 def test_adapter_that_never_reads_times_out_once_and_leaves_no_process(run: Run, tmp_path: Path, work: str) -> None:
     write_vectors(tmp_path, "a_large_one", {"V1": "x" * (1 << 20)})
     pids = shlex.quote(str(tmp_path / "pids"))

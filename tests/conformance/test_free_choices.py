@@ -33,7 +33,7 @@ def test_follower_that_starts_with_another_peer_fails_only_with_regression(monke
 
 
 @needs_engine
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize("name", VARIANTS)
 def test_variant_changes_the_exact_outputs_but_no_binding_one(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     variant = VARIANTS[name]
@@ -44,7 +44,7 @@ def test_variant_changes_the_exact_outputs_but_no_binding_one(name: str, monkeyp
 
 
 @needs_engine
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.timeout(300)
 def test_node_with_all_variants_passes_the_binding_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     for variant in VARIANTS.values():

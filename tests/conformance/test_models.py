@@ -12,7 +12,7 @@ from tests.support.core.model_replay import DivergenceError, Trace, read_trace, 
 from tests.support.repository import ROOT
 from tests.support.tools import QUINT, needs_quint, needs_spin
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 MODELS = ROOT / "specs/models"
 TRACES = 30

@@ -74,7 +74,7 @@ def test_areas_cover_each_module_of_the_core_once() -> None:
     assert sorted(module for area in AREAS for module in list_modules(area)) == sorted(core)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize(("module", "status"), [(CRITICAL_MODULES[0], 1), ("protocol/pricing.py", 0)])
 def test_survivor_is_listed_and_fails_the_run_only_in_a_critical_rule(module: str, status: int) -> None:
     result = run_mutation("--handlers", "thresholds", module)
@@ -83,7 +83,7 @@ def test_survivor_is_listed_and_fails_the_run_only_in_a_critical_rule(module: st
 
 
 @needs_engine
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.timeout(600)
 def test_vectors_catch_every_mutant_of_the_voting_and_commit_rules_that_is_not_equivalent() -> None:
     """If a survivor is caught without `--handlers`, add the handler of that vector to `CRITICAL_HANDLERS`."""

@@ -19,7 +19,7 @@ from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_node
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 Run: TypeAlias = Callable[..., Any]
 MUTATED_NODE = """
 import os, sys

@@ -59,7 +59,7 @@ def test_node_passes_a_random_log(run: Run) -> None:
 
 
 @needs_engine
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("conformance", "Random cases")
 def test_node_passes_one_case_of_every_draw(terminal: Terminal) -> None:
     result = terminal.run("--random", "--json", replace={"2000": len(DRAWS)}).result
@@ -112,7 +112,7 @@ def test_omitting_a_part_changes_no_other_value() -> None:
     assert draw(Sampler("seed", omitted=[complete.drawn_parts[1]])) == [first, *later]
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_inputs_do_not_depend_on_the_hash_seed_of_the_process() -> None:
     source = (
         "from sequencer_spec.draws.catalogue import DRAWS, Sampler\n"
@@ -147,7 +147,7 @@ BUGS = {
 """For each bug, a draw that finds it, the function that has it, and the text to replace in that function."""
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize("bug", BUGS)
 def test_draw_finds_a_bug_that_hand_written_cases_missed(bug: str, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     draw, function, old, new = BUGS[bug]

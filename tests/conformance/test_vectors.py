@@ -39,7 +39,6 @@ def test_U4_vectors_fail_if_a_continuation_omits_a_step(step: str, monkeypatch: 
     assert any(json.loads(json.dumps(execute(case.input))) != case.expected for case in cases)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", SPEC_HANDLERS)
 def test_regenerating_a_vector_file_changes_no_byte(name: str) -> None:
     is_current = render_vectors(SPEC_HANDLERS[name], classify) == (DEFAULT_DIRECTORY / f"{name}.json").read_text()

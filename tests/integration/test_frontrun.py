@@ -31,8 +31,6 @@ from tests.support.homes import NAMES, Homes
 from tests.support.node_calls import wait_for_height
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
-
 FULL = "full0"
 SECRET = b"the content of an encrypted bundle"
 PUBLIC = b"the content of a plain bundle"

@@ -1,4 +1,4 @@
-"""Find the small Cosmos SDK application that `.ci/run` builds."""
+"""Find the small Cosmos SDK application that `.ci/release` builds."""
 
 from __future__ import annotations
 

@@ -18,23 +18,14 @@ from typing import Any
 import pytest
 import trio
 
-DEFAULT_SECONDS = 60
-"""The time limit of a trio test that is not slow and sets no limit of its own."""
+MAX_TEARDOWN_SECONDS = 60
+"""The time that the other fixtures of a test get after it has hung."""
 MAX_CLEANUP_SECONDS = 10
 """The time that the tasks get to end after their cancellation."""
 
 _REPORT = pytest.StashKey[str]()
 _abandoned: list[object] = []
 """The tasks that never ended. Their cleanup would otherwise run, and fail, during a later test."""
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Give the trio tests their default time limit."""
-    for item in items:
-        markers = {marker.name for marker in item.iter_markers()}
-        if "trio" in markers and markers.isdisjoint(("slow", "timeout")) and config.getoption("timeout") is None:
-            item.add_marker(pytest.mark.timeout(DEFAULT_SECONDS))
 
 
 @pytest.hookimpl(wrapper=True)
@@ -79,7 +70,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         report.longrepr = item.stash[_REPORT]
         del item.stash[_REPORT]
         if callable(signal.getsignal(signal.SIGALRM)):
-            signal.setitimer(signal.ITIMER_REAL, DEFAULT_SECONDS)  # The teardown of other fixtures gets its own time.
+            signal.setitimer(signal.ITIMER_REAL, MAX_TEARDOWN_SECONDS)
     return report
 
 

@@ -28,8 +28,8 @@ needs_foundry = pytest.mark.skipif(
     not all(shutil.which(name, path=TOOL_PATH) for name in ("anvil", "cast", "forge")),
     reason="needs Foundry; run `npm install`",
 )
-ENGINE_IS_MISSING = "needs the EVM engine; install Rust and a C compiler, or see why `sequencer build` fails"
-needs_engine = pytest.mark.skipif(not native.IS_LOADED, reason=ENGINE_IS_MISSING)
+ENGINE_IS_MISSING = "needs the EVM engine; run `uv run sequencer build`, which needs Rust"
+needs_engine = pytest.mark.engine
 needs_chromium = pytest.mark.skipif(
     shutil.which("chromium") is None or find_spec("playwright") is None,
     reason="needs Chromium on PATH as `chromium`, and `uv sync --group browser`",

@@ -51,7 +51,7 @@ async def test_later(autojump_clock):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_each_kind_of_hang_fails_only_its_own_test(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")

@@ -7,7 +7,7 @@ import pytest
 from sequencer.testing import Devnet
 from tests.support.devnet import run_cli, run_json
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 def test_only_separate_swaps_strand_a_leg_and_the_example_can_be_repeated(virtual_devnet: Devnet) -> None:

@@ -29,7 +29,7 @@ from tests.support.repository import ROOT
 from tests.support.tools import NODE_MODULES, needs_chromium, needs_node
 from tests.support.typescript import compile_package, run_node
 
-pytestmark = [pytest.mark.slow, needs_geth, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.release, needs_geth, pytest.mark.timeout(400)]
 
 KINDS = {"embedded": "evm", "attested": "evm:executors=1", "geth": "geth:executors=1"}
 PAIRS = [*((kind, kind) for kind in KINDS), ("embedded", "attested"), ("attested", "geth"), ("geth", "embedded")]

@@ -24,7 +24,7 @@ from sequencer.testing.conformance.client.samples import BINDING, Samples
 from tests.support.client_conformance import check_client
 from tests.support.cosmos import find_bank
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 OVERDRAFT = 10 * demo.INITIAL_BALANCE
 
 

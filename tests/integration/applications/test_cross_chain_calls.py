@@ -19,7 +19,7 @@ from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess, run_jso
 from tests.support.repository import ROOT
 from tests.support.tools import needs_chromium
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 PROVIDER = """
 window.ethereum = {

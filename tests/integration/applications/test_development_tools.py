@@ -15,7 +15,7 @@ from sequencer.testing.devnet.api import Devnet
 from tests.integration.applications.test_ethereum_tools import HERE, Project
 from tests.support.tools import NODE_MODULES, TOOL_PATH, needs_foundry, needs_node
 
-pytestmark = [pytest.mark.slow, needs_node, needs_foundry]
+pytestmark = [needs_node, needs_foundry]
 SENDER = "0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266"
 RECIPIENT = "0x" + "42" * 20
 
@@ -40,6 +40,7 @@ def test_hardhat_uses_fixtures_time_travel_impersonation_and_ignition(
     assert "4 passing" in output
 
 
+@pytest.mark.release
 def test_anvil_forks_a_state_that_is_a_thousand_blocks_old(url: str, tmp_path: Path) -> None:
     run = Project(tmp_path).run
     transfer = ("cast", "send", "--unlocked", "--from", SENDER, RECIPIENT, "--value", "7", "--rpc-url")

@@ -20,7 +20,7 @@ from sequencer.sdk.evm import Call, SyncEvmClient
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
 from tests.support.tools import SOLC, TOOL_PATH, needs_foundry, needs_node
 
-pytestmark = [pytest.mark.slow, needs_node, needs_foundry]
+pytestmark = [pytest.mark.release, needs_node, needs_foundry]
 HERE = Path(__file__).parent
 
 

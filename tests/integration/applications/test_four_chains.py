@@ -20,7 +20,7 @@ from sequencer.testing.devnet.ports import find_free_addresses
 from tests.support.cosmos import find_bank
 from tests.support.geth import needs_geth
 
-pytestmark = [pytest.mark.slow, needs_geth, pytest.mark.timeout(550)]
+pytestmark = [pytest.mark.release, needs_geth, pytest.mark.timeout(550)]
 
 VALIDATORS, EXECUTORS = map(int, os.environ.get("SEQUENCER_TEST_FOUR_CHAINS", "1,1").split(","))
 OPTIONS = ("--epoch-seconds", "4", "--retain", "60", "--set", "storage.retain_empty_heights=0")

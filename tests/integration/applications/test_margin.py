@@ -15,7 +15,7 @@ from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import run_json
 from tests.support.repository import load_snippets
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 def test_price_move_liquidates_on_both_rollups(virtual_devnet: Devnet) -> None:

@@ -27,7 +27,7 @@ from tests.support.agent_launcher import OWNER, POLICY
 from tests.support.devnet import DevnetProcess, run_json
 from tests.support.repository import load_snippets
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 GUIDE = load_snippets("Routing")
 KILL_POINTS = [

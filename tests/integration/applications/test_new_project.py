@@ -8,8 +8,6 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from sequencer.api.mnemonic import derive_key
 from sequencer.cli.main import main
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess
@@ -27,7 +25,6 @@ def test_directory_with_files_is_left_unchanged(tmp_path: Path) -> None:
     assert [path.read_text() for path in tmp_path.iterdir()] == ["mine"]
 
 
-@pytest.mark.slow
 @needs_node
 @needs_foundry
 def test_library_agrees_with_the_node_or_fails_and_the_script_leads_to_the_trace_of_an_abort(

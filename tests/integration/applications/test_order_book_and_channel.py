@@ -15,7 +15,7 @@ from sequencer.testing import Devnet
 from tests.support.devnet import run_json
 from tests.support.repository import load_snippets
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 def test_matcher_without_tokens_settles_each_match_in_one_transaction(virtual_devnet: Devnet) -> None:

@@ -15,7 +15,7 @@ from sequencer.testing.devnet.api import Devnet, wait_until
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS
 from tests.support.tools import needs_node
 
-pytestmark = [pytest.mark.slow, needs_node]
+pytestmark = [pytest.mark.release, needs_node]
 
 
 @pytest.fixture(scope="module")

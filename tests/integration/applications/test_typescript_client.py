@@ -18,7 +18,7 @@ from tests.support.repository import ROOT
 from tests.support.tools import needs_node
 from tests.support.typescript import SOURCE, TIMEOUT_SECONDS, TSC, compile_package, run_node
 
-pytestmark = [pytest.mark.slow, needs_node, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
+pytestmark = [needs_node, pytest.mark.timeout(2 * TIMEOUT_SECONDS)]
 
 ROLLUPS = "alpha:transfer,beta:amm,gamma:transfer:executors=1,blobs:data,evm-a:evm,evm-b:evm,outer:evm:executors=1"
 CLIENT_ROLLUP = "book:client:executors=1"
@@ -52,12 +52,14 @@ def test_tests_and_examples_type_check(package: Path) -> None:
     run_node(package, TSC, "--noEmit", "-p", "test")
 
 
+@pytest.mark.release
 def test_package_pins_the_versions_that_are_tested() -> None:
     manifest = json.loads((SOURCE / "package.json").read_text())
     installed = json.loads((ROOT / "package.json").read_text())["devDependencies"]
     assert {**manifest["dependencies"], **manifest["devDependencies"]}.items() <= installed.items()
 
 
+@pytest.mark.release
 def test_adapter_passes_every_case_of_its_handlers_and_skips_the_others(package: Path) -> None:
     adapter = "node dist/test/adapter.js"
     result = subprocess.run(
@@ -73,15 +75,18 @@ def test_adapter_passes_every_case_of_its_handlers_and_skips_the_others(package:
     assert {name for name in counts if counts[name]["passed"] and not counts[name]["skipped"]} == HANDLERS
 
 
+@pytest.mark.release
 def test_vectors_catch_every_mutant_that_a_small_file_can_reveal(package: Path) -> None:
     result = json.loads(run_node(package, "dist/test/mutation.js", DEFAULT_DIRECTORY))
     assert result["survivors"] == ["chain accepts files of any size"]  # Its case would have more than 8 MB.
 
 
+@pytest.mark.release
 def test_proof_file_above_the_size_limit_is_refused_before_decoding(package: Path) -> None:
     run_node(package, "dist/test/limits.test.js")
 
 
+@pytest.mark.release
 def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
     run_node(package, "dist/test/waiting.test.js")
 
@@ -90,6 +95,7 @@ def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(package: Pa
     run_node(package, "--experimental-websocket", "dist/test/devnet.test.js", RPC=rpc_url)
 
 
+@pytest.mark.release
 def test_examples_in_the_readme_commit(package: Path, rpc_url: str) -> None:
     program = "".join(re.findall(r"```js\n(.*?)```", (SOURCE / "README.md").read_text(), re.DOTALL))
     (package / "readme.js").write_text(program.replace("http://127.0.0.1:8600", rpc_url))
@@ -98,6 +104,7 @@ def test_examples_in_the_readme_commit(package: Path, rpc_url: str) -> None:
     assert re.fullmatch(r"\d+n", balance)
 
 
+@pytest.mark.release
 def test_A50_client_verifies_the_directory_and_solvency_in_later_epochs(package: Path, tmp_path: Path) -> None:
     with start_devnet(
         tmp_path, "--validators", "1", "--rollups", "alpha:executors=1,beta", "--epoch-seconds", "1"

@@ -20,7 +20,7 @@ from sequencer.sdk.evm import Call, EvmClient, SignedItem, verify_proof
 from tests.support.devnet import DevnetProcess
 from tests.support.tools import NODE_MODULES, needs_node
 
-pytestmark = [needs_node, pytest.mark.slow]  # The deployments need ten seconds of the gas budget.
+pytestmark = [needs_node, pytest.mark.release]  # The deployments need ten seconds of the gas budget.
 KEY = derive_key(1)
 OUTSIDER_KEY = derive_key(2)
 TRADER = get_address(KEY)

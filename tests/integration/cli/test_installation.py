@@ -18,7 +18,7 @@ from sequencer.testing.devnet.api import Devnet
 from tests.support.repository import ROOT
 
 TIMEOUT_SECONDS = 600
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(TIMEOUT_SECONDS)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(TIMEOUT_SECONDS)]
 
 GUIDE = (ROOT / "docs/installation.md").read_text()
 AS_TOOL, WITH_UV, WITH_PIP = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)

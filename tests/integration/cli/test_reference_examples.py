@@ -11,8 +11,6 @@ from sequencer import sdk, testing, vm
 from sequencer.cli.common import DEFAULT_RPC_URL
 from tests.support.repository import read_example
 
-pytestmark = pytest.mark.slow
-
 
 def test_example_bundle_and_example_vm_commit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "tally_vm.py").write_text(read_example(vm.VMDefinition))

@@ -17,7 +17,7 @@ from tests.support.cli import JsonCli
 from tests.support.terminal import WAIT_SECONDS, Terminal
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("staking", "Joining", "Leaving", "Rotating keys", "Keeping the stake key elsewhere")
 @pytest.mark.guide("staking", "Returning after a lost disk", "Slashing")
 def test_validators_join_rotate_leave_return_and_are_slashed_as_in_the_guide(
@@ -76,7 +76,7 @@ def make_evidence(home: Home, view: int) -> bytes:
     return encode_evidence(evidence)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("virtual_time")
 def test_K3_staking_example_adds_a_validator_and_slashes_a_double_voter(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,4 @@
-"""Follow the README's quick start and the guides. Other parts of the guides are beside the tests of their subjects."""
+"""Follow the tutorial and the guides. Other parts of the guides are beside the tests of their subjects."""
 
 from __future__ import annotations
 
@@ -21,13 +21,7 @@ from tests.support.tools import SOLC, needs_engine, needs_foundry, needs_node
 SWAP = "docs/examples/bundles/swap.json"
 
 
-@pytest.mark.guide("README", "Quick start")
-def test_quick_start_prints_what_the_readme_shows(terminal: Terminal) -> None:
-    terminal.run("sequencer devnet")
-    terminal.follow()
-
-
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.timeout(600)
 @pytest.mark.guide("README", "Quick start")
 def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Terminal) -> None:
@@ -52,14 +46,13 @@ def test_quick_start_works_while_one_validator_is_dead_or_paused(terminal: Termi
 
 @needs_engine
 @pytest.mark.guide("cross-chain-calls", "Try it")
-@pytest.mark.slow
+@pytest.mark.release
 def test_cross_chain_calls_print_what_the_guide_shows_without_foundry(terminal: Terminal) -> None:
     terminal.enter(f"PATH='{Path(sys.executable).parent}{os.pathsep}{os.defpath}'")
     terminal.run("sequencer devnet", "--validators 1")
     terminal.follow()
 
 
-@pytest.mark.slow
 @pytest.mark.guide("tutorial")
 def test_programs_and_commands_print_what_the_tutorial_shows(terminal: Terminal) -> None:
     text = (ROOT / "docs/tutorial.md").read_text()
@@ -71,7 +64,7 @@ def test_programs_and_commands_print_what_the_tutorial_shows(terminal: Terminal)
     terminal.follow()
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_engine
 @needs_node
 @needs_foundry
@@ -91,7 +84,7 @@ def test_commands_print_what_the_evm_guide_shows(terminal: Terminal) -> None:
     assert terminal.follow().has_printed("VALID  swap.proof", "…evm-b…")
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("bundles")
 @pytest.mark.guide("encrypted-bundles", "bundle.json")
 @pytest.mark.guide("light-client", "Verifying offline")
@@ -103,7 +96,7 @@ def test_commands_of_the_guides_to_bundles_and_accounts_succeed(terminal: Termin
     assert terminal.follow()["status"].startswith("committed")
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("data-rollups", "Publish and follow")
 def test_follower_prints_the_published_entries(terminal: Terminal) -> None:
     terminal.run("sequencer devnet", "--validators 1")
@@ -111,7 +104,7 @@ def test_follower_prints_the_published_entries(terminal: Terminal) -> None:
     terminal.run("bundle follow", replace={"12.": "….", "0x5b1c09e2…": terminal.devnet["accounts"][0]["address"]})
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("light-client", "Proof of solvency")
 def test_solvency_proof_of_a_devnet_account_verifies(terminal: Terminal) -> None:
     terminal.run("sequencer devnet", "--validators 1", {"--epoch-seconds 10": "--epoch-seconds 1"})
@@ -121,7 +114,7 @@ def test_solvency_proof_of_a_devnet_account_verifies(terminal: Terminal) -> None
     assert terminal.follow().has_printed("VALID  alice.proof")
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_engine
 @needs_foundry
 @pytest.mark.guide("migration", "Start from a working project", "Existing contracts", "Test controls")
@@ -138,7 +131,7 @@ def test_devnet_starts_from_the_state_of_anvil_and_obeys_its_controls(terminal: 
     assert call(f"{terminal.devnet['rpc']}/evm/evm-b", "eth_getCode", contract, "latest") == "0x5f00"
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("operations", "A local devnet")
 @pytest.mark.guide("fault-injection", "Inject faults by hand")
 def test_local_devnet_takes_faults_and_keeps_its_home(terminal: Terminal) -> None:
@@ -153,7 +146,7 @@ def test_local_devnet_takes_faults_and_keeps_its_home(terminal: Terminal) -> Non
     assert (Path("ready.json").exists(), Path("devnet-data/full0").exists()) == (False, True)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_node
 @pytest.mark.guide("fault-injection", "Run Byzantine validators", "Run your own node")
 def test_devnets_with_byzantine_and_foreign_nodes_execute_blocks(terminal: Terminal) -> None:

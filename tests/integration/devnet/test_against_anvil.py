@@ -35,7 +35,7 @@ from tests.support.tools import TOOL_PATH, needs_foundry
 from tests.support.upstream import ask, transact
 
 SEQUENCES = int(os.environ.get("SEQUENCER_TEST_SEQUENCES", "0"))
-pytestmark = [pytest.mark.slow, needs_foundry, pytest.mark.timeout(300 + 30 * SEQUENCES)]
+pytestmark = [pytest.mark.release, needs_foundry, pytest.mark.timeout(300 + 30 * SEQUENCES)]
 
 START_TIME = 4_000_000_000
 GAS = 300_000

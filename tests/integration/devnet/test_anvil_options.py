@@ -17,7 +17,7 @@ from sequencer.testing.rpc import call, call_batch, send
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS as SECONDS
 from tests.support.tools import TOOL_PATH, needs_foundry
 
-pytestmark = [pytest.mark.slow, needs_foundry]
+pytestmark = [pytest.mark.release, needs_foundry]
 MNEMONIC = "abandon " * 11 + "about"
 CHAIN_ID = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "eth_chainId"})
 ALLOWED = "https://ide.example"

@@ -25,7 +25,7 @@ from sequencer.testing.rpc import call
 from tests.support.terminal import Terminal
 from tests.support.waiting import sleep_between_polls
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 @pytest.mark.parametrize(("workload", "rate"), [("transfer", 20), ("bundle", 20), ("data", 1_001), ("erc20", 20)])

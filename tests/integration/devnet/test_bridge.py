@@ -21,7 +21,7 @@ from sequencer.testing.devnet.api import Devnet
 from tests.support.cli import JsonCli
 from tests.support.tools import TOOL_PATH, needs_foundry
 
-pytestmark = [needs_foundry, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [needs_foundry, pytest.mark.timeout(300)]
 
 
 @pytest.fixture(scope="module")
@@ -39,6 +39,7 @@ def cli(devnet: Devnet, capsys: pytest.CaptureFixture[str]) -> JsonCli:
     return JsonCli(capsys)
 
 
+@pytest.mark.release
 async def test_B7_outage_and_reorganization_neither_stop_ordering_nor_credit_a_deposit(devnet: Devnet) -> None:
     key = derive_key(2)
     victim = bytes(range(20))
@@ -88,6 +89,7 @@ def test_deposit_and_withdrawal_pass_through_a_faulty_provider(devnet: Devnet, c
         devnet.heal()
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("source", [("alpha", "3gwei", "--from", "alice"), ("evm-a", "3gwei")])
 def test_repeating_an_interrupted_withdrawal_withdraws_once(
     cli: JsonCli, monkeypatch: pytest.MonkeyPatch, source: tuple[str, ...]

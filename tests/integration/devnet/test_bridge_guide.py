@@ -15,7 +15,7 @@ from tests.support.geth import needs_geth
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_engine, needs_foundry
 
-pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
+pytestmark = [needs_engine, needs_foundry, pytest.mark.release]
 KEY = f"0x{derive_key(0).hex()}"
 BOB = f"0x{get_address(derive_key(1)).hex()}"
 

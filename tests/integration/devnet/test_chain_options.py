@@ -11,7 +11,7 @@ from sequencer.testing.rpc import call_batch
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS as SECONDS
 from tests.support.tools import needs_engine
 
-pytestmark = [pytest.mark.slow, needs_engine]
+pytestmark = needs_engine
 
 
 @pytest.mark.parametrize(

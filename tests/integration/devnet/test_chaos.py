@@ -24,7 +24,7 @@ from tests.support.geth import needs_geth
 from tests.support.terminal import Terminal
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(300)]
 SEED = 1
 MINUTES = 0.15
 ROLLUPS_WITH_EVM = f"{BUILTIN_ROLLUPS_WITH_EXECUTOR},{EVM_ROLLUPS}"

@@ -29,7 +29,7 @@ from sequencer.testing.chaos.runner import LONG_DEADLINE_OPTIONS
 from sequencer.testing.invariants import ObservedDecision
 from tests.support.waiting import pass_virtual_time
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 AUDIT_PERIOD_SECONDS = 4
 MAX_AUDITS = 10
 UNAUDITED_METHODS = {

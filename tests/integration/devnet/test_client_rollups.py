@@ -18,7 +18,7 @@ from tests.support.guides import read_blocks
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_chromium
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 @pytest.fixture(scope="module")

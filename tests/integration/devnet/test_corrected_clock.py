@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import pytest
-
 from sequencer.sdk import Account, BundleBuilder, Status, operation
 from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 from tests.support.tools import needs_engine
 
-pytestmark = [pytest.mark.slow, needs_engine]
+pytestmark = needs_engine
 
 MAX_SECONDS = 120
 

@@ -39,7 +39,7 @@ def test_guide_shows_the_example_verbatim() -> None:
     assert (EXAMPLE / "counter_vm.py").read_text() in (ROOT / "docs/guides/custom-vm.md").read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.parametrize("rollup", ["mine", "far"])
 def test_bundle_across_a_plugin_and_a_builtin_rollup_commits_or_aborts_as_a_whole(
     devnet: DevnetProcess, directory: Path, rollup: str, monkeypatch: pytest.MonkeyPatch
@@ -73,7 +73,7 @@ def test_bundle_across_a_plugin_and_a_builtin_rollup_commits_or_aborts_as_a_whol
     assert devnet.run("proof", "verify", str(proof), "--genesis", str(directory / "net/genesis.bin")).returncode == 0
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.skipif(shutil.which("uv") is None, reason="needs uv")
 @pytest.mark.guide("custom-vm")
 def test_plugin_state_from_the_guide_survives_a_crash_and_a_clean_restart(
@@ -104,7 +104,7 @@ def test_plugin_state_from_the_guide_survives_a_crash_and_a_clean_restart(
         assert read_counter(third) == 700
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_assets_that_move_to_a_plugin_without_load_count_as_conserved(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -35,7 +35,7 @@ from tests.support.devnet import COMMAND_TIMEOUT_SECONDS, DevnetProcess, start_d
 from tests.support.repository import ROOT
 from tests.support.tools import SOLC, TOOL_PATH, needs_chromium, needs_foundry, needs_node
 
-pytestmark = [needs_chromium, pytest.mark.slow]
+pytestmark = needs_chromium
 
 TIMEOUT_MS = 45_000
 PAYEE = b"\xbb" * 20
@@ -118,6 +118,7 @@ async def deploy_remotely(url: str) -> SignedItem:
     return item
 
 
+@pytest.mark.release
 def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network: DevnetProcess, page: Page) -> None:
     page.goto(network.ready["rpc"])
     page.get_by_role("link", name="Dashboard").click()
@@ -132,6 +133,7 @@ def test_start_page_of_a_node_links_to_a_live_dashboard_without_controls(network
     expect(page.locator("#slashings")).to_be_hidden()
 
 
+@pytest.mark.release
 def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page: Page) -> None:
     digest = network.call(network.ready["rpc"], "seq_getBlock", height=1)["digest"]
     page.goto(f"{network.ready['rpc']}/dashboard#1")
@@ -143,6 +145,7 @@ def test_search_finds_a_block_by_height_and_by_hash(network: DevnetProcess, page
     expect(page.locator("#details h2")).to_have_text("Sequencer block 1")
 
 
+@pytest.mark.release
 def test_encrypted_bundle_links_to_its_plaintext(network: DevnetProcess, page: Page, tmp_path: Path) -> None:
     (file := tmp_path / "bundle.json").write_text(EXAMPLE_DRAFT)
     result = network.run_json("bundle", "send", str(file), "--encrypt")
@@ -154,6 +157,7 @@ def test_encrypted_bundle_links_to_its_plaintext(network: DevnetProcess, page: P
     expect(page.locator("#details")).to_contain_text("decrypted after its block was finalized")
 
 
+@pytest.mark.release
 def test_markup_in_a_revert_reason_or_a_query_is_shown_as_text(network: DevnetProcess, page: Page) -> None:
     item = trio.run(send_reverting_bundle, network.ready["rpc"], HOSTILE_TEXT)
     page.set_viewport_size({"width": 390, "height": 800})
@@ -167,6 +171,7 @@ def test_markup_in_a_revert_reason_or_a_query_is_shown_as_text(network: DevnetPr
         assert page.evaluate("document.documentElement.scrollWidth") == 390
 
 
+@pytest.mark.release
 def test_sample_bundles_commit_and_abort_across_built_in_and_evm_rollups(network: DevnetProcess, page: Page) -> None:
     page.goto(network.ready["dashboard"])
     latest = page.locator("#transactions tbody tr").first
@@ -210,6 +215,7 @@ def test_quick_start_can_be_followed_from_a_shortened_id_to_the_balances(network
         expect(details.locator("h2")).to_have_text(title)
 
 
+@pytest.mark.release
 def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network: DevnetProcess, page: Page) -> None:
     token, committed, aborted = trio.run(bridge_tokens, network.ready["rpc"])
     sender = f"0x{get_address(derive_key(1)).hex()}"
@@ -253,6 +259,7 @@ def test_legs_show_their_calls_and_logs_and_link_to_addresses_and_blocks(network
     expect(title).to_have_text("Bundle")
 
 
+@pytest.mark.release
 def test_cross_chain_call_shows_both_chains_and_links_them(network: DevnetProcess, page: Page) -> None:
     source = f"0x{trio.run(deploy_remotely, network.ready['rpc']).hashes[0].hex()}"
     receipt = network.call(f"{network.ready['rpc']}/evm/evm-a", "eth_getTransactionReceipt", hash=source)
@@ -269,6 +276,7 @@ def test_cross_chain_call_shows_both_chains_and_links_them(network: DevnetProces
     expect(details.locator("h2")).to_have_text("Transaction")
 
 
+@pytest.mark.release
 @needs_node
 @needs_foundry
 def test_project_compiled_later_is_decoded_and_its_discarded_transactions_disappear(
@@ -348,6 +356,7 @@ def test_project_compiled_later_is_decoded_and_its_discarded_transactions_disapp
         page.goto("about:blank")
 
 
+@pytest.mark.release
 def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, page: Page) -> None:
     page.goto(network.ready["dashboard"])
     page.get_by_role("button", name="Partition").click()
@@ -359,6 +368,7 @@ def test_partition_stalls_the_chain_until_it_is_healed(network: DevnetProcess, p
     expect(page.locator("#health")).to_contain_text("Live")
 
 
+@pytest.mark.release
 def test_page_reads_from_another_node_when_its_node_is_killed(network: DevnetProcess, page: Page) -> None:
     page.goto(network.ready["dashboard"])
     expect(page.locator("#node")).to_contain_text("val")
@@ -369,6 +379,7 @@ def test_page_reads_from_another_node_when_its_node_is_killed(network: DevnetPro
     expect(page.get_by_role("button", name=f"Kill {first}")).to_be_visible()
 
 
+@pytest.mark.release
 def test_network_stays_live_and_no_button_moves_when_the_first_validator_is_cut_off(page: Page) -> None:
     with Devnet(rollups="alpha,evm-a:evm") as devnet:
         page.goto(devnet.ready["dashboard"])

@@ -11,7 +11,7 @@ from tests.support.devnet import start_devnet
 from tests.support.tools import needs_node
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.timeout(300)
 @needs_node
 async def test_script_passes_on_both_chains(tmp_path: Path) -> None:

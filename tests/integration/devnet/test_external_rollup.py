@@ -9,7 +9,6 @@ from fractions import Fraction
 from pathlib import Path
 from typing import Any
 
-import pytest
 import trio
 
 from examples.markets.routing import Holding, Order
@@ -22,8 +21,6 @@ from sequencer.sdk import Account, Client
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import DevnetProcess, run_json, start_devnet
-
-pytestmark = pytest.mark.slow
 
 SMALL = ("--validators", "1", "--rollups", "alpha,gamma:key_value:executors=1")
 

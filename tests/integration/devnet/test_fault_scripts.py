@@ -14,7 +14,7 @@ import pytest
 from tests.support.guides import read_blocks
 from tests.support.repository import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(600)]
 SCRIPTS = sorted((ROOT / "scripts/fault_injection").glob("[a-z]*.py"))
 
 

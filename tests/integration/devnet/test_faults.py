@@ -21,8 +21,6 @@ from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.errors import DevnetError
 from sequencer.testing.devnet.ports import find_free_addresses
 
-pytestmark = pytest.mark.slow
-
 MAX_SECONDS = 60
 LAG_BLOCKS = 6
 KILL = {"jsonrpc": "2.0", "id": 1, "method": "fault_kill", "params": {"node": "val0"}}

@@ -22,7 +22,7 @@ from tests.support.devnet import start_devnet
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 from tests.support.upstream import TRADER, Json, Proxy, ask, run_proxy, wait_for_receipt
 
-pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
+pytestmark = [needs_engine, needs_foundry, pytest.mark.release]
 
 PIN = 3
 REPORTER, DUMPED, EDITED, ALLOCATED, EMPTIED = (f"0x{digit * 40}" for digit in "abcde")

@@ -19,7 +19,7 @@ from sequencer.testing.rpc import call_batch
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 from tests.support.upstream import MAX_SECONDS, TRADER, Json, Proxy, ask, run_proxy, transact
 
-pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
+pytestmark = [needs_engine, needs_foundry, pytest.mark.release]
 
 SLOTS = 20
 LINKED = "0x" + "c2" * 20

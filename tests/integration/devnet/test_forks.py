@@ -56,7 +56,7 @@ from tests.support.upstream import (
     wait_for_receipt,
 )
 
-pytestmark = [needs_engine, needs_foundry, pytest.mark.slow]
+pytestmark = [needs_engine, needs_foundry, pytest.mark.release]
 MAX_REQUEST_RATIO = 1.2
 """The most requests that a fork may make for each distinct one of anvil."""
 STORE, READER, HASHES, POINTER, HOLDER = (f"0x{digit * 40}" for digit in "abcde")

@@ -9,7 +9,6 @@ import pytest
 from examples import mixed
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.timeout(400),
     pytest.mark.skipif(not shutil.which("geth"), reason="needs geth"),
 ]

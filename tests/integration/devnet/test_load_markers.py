@@ -9,7 +9,7 @@ from sequencer.sdk import Client
 from sequencer.testing import Devnet
 from sequencer.testing.load.mixed import read_markers
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 def test_markers_are_read_although_the_executor_lags_behind_the_validator() -> None:

@@ -14,7 +14,7 @@ from sequencer.testing.bench.hostile_programs import call, op, store_code
 from sequencer.testing.devnet.api import Devnet, wait_until
 from tests.support.devnet import COMMAND_TIMEOUT_SECONDS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 CONTRACT = "0x" + "c0" * 20
 REVERTING = "0x" + "c1" * 20
 

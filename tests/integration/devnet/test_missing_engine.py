@@ -23,7 +23,7 @@ from tests.support.devnet import start_devnet
 from tests.support.repository import ROOT
 from tests.support.tools import needs_engine
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 COMPILED_ENGINE = native.locate_engine()
 WORKING_CARGO = f"""

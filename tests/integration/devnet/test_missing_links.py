@@ -11,7 +11,6 @@ from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.devnet(rollups="alpha", full_nodes=1, profile="public", time="virtual", seed=1),
 ]
 

@@ -10,7 +10,7 @@ import pytest
 from sequencer.testing import Devnet
 from tests.support.devnet import run_cli
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 def test_mutant_keeps_half_of_an_aborted_bundle(tmp_path: Path) -> None:

@@ -24,8 +24,6 @@ from sequencer.testing import Devnet
 from sequencer.testing.rpc import call
 from tests.support.devnet import DevnetProcess, start_devnet
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def devnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevnetProcess]:

@@ -24,7 +24,7 @@ from tests.support.geth import needs_geth
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_foundry
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 KEY = derive_key(0)
 RECIPIENT = b"\x77" * 20

@@ -15,7 +15,7 @@ from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_chromium, needs_foundry
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(400)]
 
 
 @needs_foundry

@@ -12,7 +12,7 @@ from sequencer.testing import wait_until
 from tests.support.devnet import DevnetProcess, start_devnet
 from tests.support.plugins import write_distribution
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 SOURCE = """\
 from sequencer import vm

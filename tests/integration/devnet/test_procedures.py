@@ -15,7 +15,7 @@ from sequencer.testing.chaos.reconnection import check_mesh
 from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.devnet.virtual.small_limits import SMALL_LIMITS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 SLOW_BLOCKS = ("--param", "pace_ms=600", "--param", "batch_interval_ms=1000")
 """These save CPU time while a procedure waits."""
 

@@ -16,7 +16,7 @@ from sequencer.testing import Devnet
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 PAYEE = b"\x77" * 20
 GETH_DELAY_SECONDS = 10

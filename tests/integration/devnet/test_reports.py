@@ -25,7 +25,7 @@ from tests.support.guides import read_blocks
 from tests.support.terminal import Terminal
 from tests.support.tools import needs_chromium, needs_engine
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 @pytest.fixture(autouse=True)

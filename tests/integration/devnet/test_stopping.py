@@ -16,7 +16,7 @@ import pytest
 from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import start_devnet
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 SMALL = ("--validators", "2")
 

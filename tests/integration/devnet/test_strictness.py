@@ -13,7 +13,7 @@ from sequencer import sdk
 from sequencer.testing import Checker, Devnet, DevnetError, ViolationError, wait_until
 from sequencer.vm import discovery
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 MISTAKES = """
 from sequencer import vm
 from sequencer.testing.behaviours import Behaviour, get_own_vote

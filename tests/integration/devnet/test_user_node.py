@@ -20,7 +20,7 @@ VOTER = Path(__file__).parents[1] / "p2p/js/voter.mjs"
 
 
 @needs_node
-@pytest.mark.slow
+@pytest.mark.release
 def test_js_libp2p_peer_holds_its_seat_through_link_faults_a_pause_and_a_restart() -> None:
     def wait_for_block() -> None:
         devnet.wait_for_height(["val0"], devnet.get_height("val0") + 2, max_seconds=90)
@@ -43,7 +43,7 @@ def test_js_libp2p_peer_holds_its_seat_through_link_faults_a_pause_and_a_restart
     wait_until(lambda: not any(each.is_running() and each.status() != "zombie" for each in programs), 30, "their exits")
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_program_that_exits_at_once_fails_the_start_with_its_output() -> None:
     command = shlex.join([sys.executable, "-c", "raise SystemExit('no ' + 'luck')"])
     with (

@@ -105,7 +105,6 @@ def wait_until_committed(devnet: Devnet, ids: list[str]) -> None:
     assert list_unfinished(devnet, "full0", ids) == []
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_E1_all_validators_are_replaced_under_load_and_no_accepted_transaction_is_lost() -> None:
     with Devnet(rollups="alpha", full_nodes=1, options=["--epoch-seconds", "2"], time="virtual", seed=1) as devnet:

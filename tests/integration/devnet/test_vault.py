@@ -37,7 +37,7 @@ from tests.support.cli import JsonCli
 from tests.support.geth import needs_geth
 from tests.support.tools import TOOL_PATH, needs_engine, needs_foundry
 
-pytestmark = [needs_engine, needs_foundry, needs_geth, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [needs_engine, needs_foundry, needs_geth, pytest.mark.release, pytest.mark.timeout(300)]
 
 ROLLUPS = ("on-geth", "on-evm")
 

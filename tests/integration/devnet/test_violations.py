@@ -17,7 +17,7 @@ from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.invariants import Violation
 from sequencer.testing.reports.storage import FAILURES_VARIABLE
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 UNEVEN_METERS = """
 import contextlib, functools, os

@@ -165,7 +165,6 @@ def test_invalid_mode_is_refused(arguments: dict[str, Any], message: str) -> Non
         Devnet(**arguments)
 
 
-@pytest.mark.slow
 def test_real_process_refuses_a_power_cut_and_survives_stalled_writes() -> None:
     with Devnet(1, "alpha") as devnet:
         with pytest.raises(DevnetError, match='time="virtual"'):

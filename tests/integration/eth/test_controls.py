@@ -243,7 +243,6 @@ async def test_unlocked_account_signs_messages_and_typed_data(devnet: EthNode) -
     assert "EIP-712" in (await devnet.fail("eth_signTypedData_v4", signer, "{}"))[1]
 
 
-@pytest.mark.slow
 async def test_four_validators_agree_on_concurrent_controls_and_on_a_revert_after_a_restart(
     world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:

@@ -51,7 +51,6 @@ async def evm(homes: Homes, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Ev
         yield client
 
 
-@pytest.mark.slow
 async def test_A39_token_bundle_commits_and_aborts_on_external_and_embedded_rollups(
     homes: Homes, evm: EvmClient
 ) -> None:

@@ -111,7 +111,6 @@ async def test_only_set_time_can_go_below_the_head_of_another_chain(devnet: EthN
     assert (await read(devnet, "latest")).time == 1_001
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("is_development", [False, True])
 async def test_registered_chain_is_absent_from_earlier_blocks_and_never_reads_the_future(
     world: World, tmp_path: Path, http: httpx.AsyncClient, is_development: bool

@@ -23,7 +23,7 @@ from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import Homes
 from tests.support.tools import needs_engine
 
-pytestmark = [needs_engine, pytest.mark.slow]
+pytestmark = needs_engine
 ROLLUPS = "safe:evm:executors=1:security=optimistic"
 RECIPIENT = bytes([7]) * 20
 COUNT = 60

@@ -65,7 +65,7 @@ def list_cases(network_id: bytes, chain_id: int, can_impersonate: bool) -> list[
 
 
 on_every_kind = pytest.mark.parametrize(
-    "kind", ["evm", "evm:executors=1", pytest.param("geth:executors=1", marks=[needs_geth, pytest.mark.slow])]
+    "kind", ["evm", "evm:executors=1", pytest.param("geth:executors=1", marks=[needs_geth, pytest.mark.release])]
 )
 
 

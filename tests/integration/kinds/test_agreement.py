@@ -23,7 +23,7 @@ from tests.integration.kinds.random_requests import RandomUser
 from tests.support.geth import needs_geth
 from tests.support.repository import ROOT
 
-pytestmark = [pytest.mark.slow, needs_geth]
+pytestmark = [pytest.mark.release, needs_geth]
 SEEDS = range(int(os.environ.get("SEQUENCER_TEST_KIND_SEEDS", "1")))
 TIMESTAMP = 0x42
 NUMBER = 0x43

@@ -31,7 +31,7 @@ from tests.integration.kinds.differences import list_failing_checks
 from tests.support.geth import needs_geth
 from tests.support.tools import NODE_MODULES, needs_foundry, needs_node
 
-pytestmark = [pytest.mark.slow, needs_node, needs_foundry, needs_geth]
+pytestmark = [pytest.mark.release, needs_node, needs_foundry, needs_geth]
 SCRIPTS = APPLICATIONS.parent / "devnet/eth_acceptance"
 SCRIPT_SECONDS = 280
 CONCURRENT_SCENARIOS = 9

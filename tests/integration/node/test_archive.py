@@ -50,7 +50,6 @@ async def restart(homes: Homes, name: str, setting: str, value: str) -> None:
     await homes.start(name)
 
 
-@pytest.mark.slow
 async def test_node_that_becomes_an_archive_serves_every_old_state_and_trace_across_restarts(
     world: World, tmp_path: Path, http: httpx.AsyncClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -101,7 +100,6 @@ async def test_node_that_becomes_an_archive_serves_every_old_state_and_trace_acr
     assert caught.value.field == "storage.archive"
 
 
-@pytest.mark.slow
 async def test_R2_executor_and_new_archive_that_need_pruned_blocks_catch_up_from_an_archive(
     world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
@@ -150,7 +148,6 @@ async def test_archive_on_a_pruned_home_says_where_its_history_starts(
     assert (error["data"]["reason"], str(first) in error["message"]) == ("pruned", True)
 
 
-@pytest.mark.slow
 async def test_L7_executor_catches_up_after_an_outage_of_many_more_empty_blocks_than_the_retention(
     world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:

@@ -48,7 +48,6 @@ def test_all_nodes_execute_a_transaction_with_the_same_result(devnet: Devnet) ->
     assert len({devnet.get_commitment(name, receipt.height) for name in NAMES}) == 1
 
 
-@pytest.mark.slow
 @virtual_devnet(validators=4)
 def test_R1_nodes_killed_together_resume_the_same_chain_without_equivocating(devnet: Devnet) -> None:
     votes: dict[str, set[VoteRecord]] = {name: set() for name in NAMES}

@@ -32,8 +32,6 @@ from tests.support.homes import NAMES, Homes
 from tests.support.node_calls import get_height, send_transfer
 from tests.support.waiting import pass_virtual_time
 
-pytestmark = pytest.mark.slow
-
 FULL_NODES = int(os.environ.get("SEQUENCER_TEST_FULL_NODES", "4"))
 MAX_SECONDS = 90
 

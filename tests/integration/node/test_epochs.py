@@ -24,8 +24,6 @@ from tests.support.homes import Homes
 from tests.support.node_calls import get_height, get_metrics, read_log, send_transfer, wait_for_height
 from tests.support.waiting import sleep_between_polls
 
-pytestmark = pytest.mark.slow
-
 
 async def wait_for(homes: Homes, name: str, condition: Callable[[StatusResponse], bool]) -> StatusResponse:
     with trio.fail_after(60):

@@ -26,8 +26,6 @@ from tests.support.homes import Homes
 from tests.support.node_calls import get_commitments, get_height, get_metrics, wait_for_height
 from tests.support.waiting import sleep_between_polls
 
-pytestmark = pytest.mark.slow
-
 NAMES = ("val0", "val1")
 ROLLUPS = "alpha,gamma:key_value:executors=3"
 DECIDE_WITHIN = 256
@@ -281,6 +279,7 @@ async def pay_on_geth(homes: Homes, nonce: int, *executors: str) -> None:
                 certified = int(await read(homes, "val0", "system", f"certified/{rollup.id}") or 0)
 
 
+@pytest.mark.release
 @needs_geth
 async def test_A37_executor_of_geth_joins_with_an_empty_home_after_pruning(
     nursery: trio.Nursery, tmp_path: Path

@@ -20,7 +20,7 @@ from sequencer.protocol.host.execution_api import OpenClient
 from tests.support.geth import needs_geth
 from tests.support.geth_client import run_geth
 
-pytestmark = [pytest.mark.slow, needs_geth]
+pytestmark = [pytest.mark.release, needs_geth]
 
 LOOP = "0x5b5f56"
 CALL_WITH_A_MEGABYTE_FOREVER = "0x5b5f5f621000005f335afa505f56"

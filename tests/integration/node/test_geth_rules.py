@@ -24,7 +24,7 @@ from tests.support.core.geth_rollup import GENESIS, Network, make
 from tests.support.geth import needs_geth
 from tests.support.geth_client import run_geth
 
-pytestmark = [pytest.mark.slow, needs_geth]
+pytestmark = [pytest.mark.release, needs_geth]
 
 WITHDRAWAL_REQUESTS = bytes.fromhex("00000961ef480eb55e80d19ad83579a64c007002")
 CONSOLIDATION_REQUESTS = bytes.fromhex("0000bbddc7ce488642fb579f8b00f3a590007251")

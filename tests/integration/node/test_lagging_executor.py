@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
-
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS
 from sequencer.protocol.parameters import Parameters
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
-
-pytestmark = pytest.mark.slow
 
 MISSED_BLOCKS = 400
 VOTES = 'sequencer_events_total{event="gossip_verdicts_published"}'

@@ -24,7 +24,7 @@ from sequencer.testing.bench.slots import make_entry
 from sequencer.testing.devnet.process import LOG_FILE
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 
 @pytest.fixture

@@ -75,7 +75,6 @@ async def assert_needed_for_a_quorum(homes: Homes, stopped: str, *others: str) -
             assert not await client.call("seq_getEvidence", {})
 
 
-@pytest.mark.slow
 async def test_K2_validators_sign_with_keys_that_were_rotated_at_run_time_or_created_after_a_lost_disk(
     world: World, tmp_path: Path
 ) -> None:
@@ -90,7 +89,6 @@ async def test_K2_validators_sign_with_keys_that_were_rotated_at_run_time_or_cre
     assert not any(entry.get("peer") == "val1" for entry in read_log(homes, "val0") if entry["level"] == "warning")
 
 
-@pytest.mark.slow
 async def test_E6_stale_validator_and_a_full_node_with_only_a_seed_catch_up_through_open_hosts(
     world: World, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -141,7 +139,6 @@ def has_logged(homes: Homes, name: str, problem: str) -> bool:
     return any(entry["level"] == "warning" and problem in entry.get("problems", ()) for entry in read_log(homes, name))
 
 
-@pytest.mark.slow
 async def test_K2_validator_reports_a_key_that_was_registered_from_a_copy_and_signs_once_it_arrives(
     world: World, tmp_path: Path
 ) -> None:
@@ -161,7 +158,6 @@ async def test_K2_validator_reports_a_key_that_was_registered_from_a_copy_and_si
     assert "missing_key" not in await get_problems(homes, "val1")
 
 
-@pytest.mark.slow
 async def test_D1_validator_that_gets_its_key_back_within_an_epoch_continues_its_vote_log_and_its_lane(
     world: World, tmp_path: Path
 ) -> None:
@@ -184,7 +180,7 @@ async def test_D1_validator_that_gets_its_key_back_within_an_epoch_continues_its
     await assert_needed_for_a_quorum(homes, "val2", "val3", "val0", "val1")
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("staking", "Jailing")
 async def test_K5_jailed_validator_says_so_and_serves_again_after_unjail(
     nursery: trio.Nursery, tmp_path: Path, terminal: Terminal

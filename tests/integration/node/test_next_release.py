@@ -27,7 +27,7 @@ from tests.support.repository import ROOT
 from tests.support.terminal import WAIT_SECONDS, Job, Terminal
 from tests.support.tools import needs_foundry
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(600)]
 
 KEY = "0x" + derive_key(4).hex()
 OWNER = "0x" + get_address(derive_key(4)).hex()

@@ -30,7 +30,7 @@ UNSHARE = shlex.split("unshare --map-root-user --mount --net --pid --fork --kill
 TIMEOUT_SECONDS = 120
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("operations", "1. Each operator generates keys", "2. The coordinator assembles the genesis")
 @pytest.mark.guide("operations", "3. Each operator completes their home")
 def test_validator_starts_from_an_assembled_genesis(terminal: Terminal, capsys: pytest.CaptureFixture[str]) -> None:
@@ -48,7 +48,7 @@ def test_validator_starts_from_an_assembled_genesis(terminal: Terminal, capsys: 
     terminal.follow()
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("operations", "Keys and passphrases")
 def test_validator_runs_with_encrypted_keys(terminal: Terminal) -> None:
     terminal.follow()
@@ -56,7 +56,7 @@ def test_validator_runs_with_encrypted_keys(terminal: Terminal) -> None:
     terminal.wait_until_healthy(22003)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.guide("operations", "Validators on several hosts", "Configuration", "Behind nginx", "Full nodes")
 @pytest.mark.guide("operations", "Sending a bundle through the proxy", "Moving a validator", "Metrics and logs")
 @pytest.mark.timeout(600)

@@ -21,8 +21,6 @@ from sequencer.testing.devnet.configs import make_configs
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from sequencer.testing.devnet.ports import find_free_addresses
 
-pytestmark = pytest.mark.slow
-
 STDIN_CLOSED = b"sequencer: val0 stopped: standard input was closed\n"
 
 

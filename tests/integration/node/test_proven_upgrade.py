@@ -36,7 +36,6 @@ from tests.support.node_calls import get_commitments, get_height
 from tests.support.upgrades import Operators, commit_transfer
 from tests.support.waiting import pass_virtual_time
 
-pytestmark = pytest.mark.slow
 Capture = pytest.CaptureFixture[str]
 with_full_node = pytest.mark.devnet(
     1, "alpha", full_nodes=1, options=["--epoch-seconds", "1"], profile="public", time="virtual", seed=1

@@ -35,8 +35,8 @@ from tests.support.upgrades import Operators, commit_transfer
 from tests.support.waiting import sleep_between_polls
 
 
+@pytest.mark.release
 @pytest.mark.guide("upgrades", "init --home e ")
-@pytest.mark.slow
 async def test_U2_network_that_lost_its_quorum_continues_with_one_old_validator_and_one_new(
     tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str], terminal: Terminal
 ) -> None:
@@ -91,7 +91,6 @@ def delete_journals(home: Path) -> None:
         (home / name).unlink(missing_ok=True)
 
 
-@pytest.mark.slow
 async def test_U4_executor_forgets_the_transfer_above_the_export_in_recoveries_before_and_after_an_upgrade(
     tmp_path: Path, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -116,7 +115,7 @@ async def test_U4_executor_forgets_the_transfer_above_the_export_in_recoveries_b
         await operators.upgrade_all(names)
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_geth
 async def test_U4_geth_forgets_the_blocks_above_the_export(
     tmp_path: Path, nursery: trio.Nursery, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
@@ -150,7 +149,6 @@ async def test_U4_geth_forgets_the_blocks_above_the_export(
     await homes.kill(*names)
 
 
-@pytest.mark.slow
 async def test_U4_clients_of_a_continuation_find_a_waiting_bundle_and_the_head_of_an_external_evm_rollup(
     tmp_path: Path,
     world: World,
@@ -215,7 +213,7 @@ ETHER = 10**9
 WAIT_SECONDS = 120
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_foundry
 @pytest.mark.timeout(400)
 @pytest.mark.guide(

@@ -85,7 +85,6 @@ async def test_A50_bundle_methods_are_served_before_an_ethereum_rollup_registers
     await homes.kill()
 
 
-@pytest.mark.slow
 async def test_A52_registered_rollups_survive_a_new_key_a_restart_and_a_continuation(
     tmp_path: Path, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -17,8 +17,6 @@ from tests.support.homes import NAMES, Homes
 from tests.support.node_calls import get_gold, get_height, get_metrics, read_log, sign_transfer, wait_for_height
 from tests.support.waiting import sleep_between_polls
 
-pytestmark = pytest.mark.slow
-
 FULL = "full0"
 RETAIN = 8
 

@@ -56,7 +56,6 @@ async def plan_next_release(operators: Operators, last_epoch: int) -> Path:
     return plan
 
 
-@pytest.mark.slow
 async def test_U1_every_role_upgrades_twice_in_place_and_keeps_its_settings_and_blocks(
     tmp_path: Path, world: World, capsys: Capture
 ) -> None:
@@ -148,7 +147,6 @@ async def test_U1_validator_that_gets_the_plan_after_the_halt_follows_with_the_t
         assert (await client.wait_for_final(transfer.id, 90)).status is Status.COMMIT
 
 
-@pytest.mark.slow
 async def test_U4_nodes_that_were_offline_reach_the_halt_over_libp2p_from_peers_that_have_upgraded(
     tmp_path: Path, world: World, capsys: Capture
 ) -> None:
@@ -168,7 +166,6 @@ async def test_U4_nodes_that_were_offline_reach_the_halt_over_libp2p_from_peers_
     assert not [entry for name in (*NAMES, *late) for entry in read_log(homes, name) if entry["event"] == "peer_banned"]
 
 
-@pytest.mark.slow
 async def test_U4_executor_that_is_behind_upgrades_with_the_export_of_another_node(
     tmp_path: Path, world: World, capsys: Capture
 ) -> None:
@@ -196,7 +193,6 @@ async def test_U4_executor_that_is_behind_upgrades_with_the_export_of_another_no
     assert await get_gold(homes, "alpha-0", "bob") == USER_BALANCE + 6
 
 
-@pytest.mark.slow
 async def test_U4_executor_and_archive_that_missed_a_transfer_and_two_upgrades_follow_with_their_exports(
     tmp_path: Path, world: World, capsys: Capture
 ) -> None:
@@ -244,7 +240,6 @@ async def test_U4_validator_with_a_mistaken_plan_takes_the_right_one_and_never_r
     assert (await send_transfer(homes, "val1", 1)).status is Status.COMMIT
 
 
-@pytest.mark.slow
 async def test_U4_validator_that_upgraded_alone_returns_to_its_network_with_its_votes(
     tmp_path: Path, world: World, capsys: Capture
 ) -> None:
@@ -269,7 +264,6 @@ class Killed(BaseException):
     """Stands for the end of the process."""
 
 
-@pytest.mark.slow
 async def test_U4_switch_that_is_killed_before_any_rename_completes_at_the_next_start(
     tmp_path: Path, world: World, capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -310,7 +304,7 @@ async def test_U4_switch_that_is_killed_before_any_rename_completes_at_the_next_
     assert renames > 8
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_foundry
 @needs_geth
 @pytest.mark.timeout(400)

@@ -38,8 +38,6 @@ from tests.support.node_calls import get_commitments, get_height, wait_for_heigh
 from tests.support.store import corrupt_frame, hash_tree
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.slow
-
 NAMES = ("val0", "gamma-0")
 ROLLUPS = "alpha,evm-a:evm,evm-b:evm,feed:data,gamma:key_value:executors=1"
 

@@ -9,7 +9,6 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
 import trio
 
 from p2p.network import FollowerUp, GossipArrived, NetworkConfig, RemotePeer
@@ -31,7 +30,7 @@ from tests.support.waiting import wait_until
 JS_DIRECTORY = Path(__file__).parent / "js"
 JS_PEER_ID = get_peer(1, "open").peer_id
 
-pytestmark = [pytest.mark.slow, needs_node]
+pytestmark = needs_node
 
 
 def make_full_node(*peers: RemotePeer) -> NetworkConfig:

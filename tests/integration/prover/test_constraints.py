@@ -23,7 +23,7 @@ from sequencer.protocol.validity.tree import Leaf
 from tests.support.errors import raises
 from tests.support.tools import needs_prover
 
-pytestmark = [pytest.mark.slow, needs_prover]
+pytestmark = [pytest.mark.release, needs_prover]
 
 # Keys that differ in one limb only, so that comparisons must carry through the others.
 POOR = 5 << 124

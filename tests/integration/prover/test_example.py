@@ -8,7 +8,7 @@ from tests.support.terminal import Terminal
 from tests.support.tools import needs_prover
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.timeout(1_200)
 @needs_prover
 @pytest.mark.guide("secured-rollups", "example validity")
@@ -16,7 +16,7 @@ def test_example_validity_releases_only_the_honest_export_and_ends_with_one_proo
     terminal.follow()
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_prover
 @pytest.mark.guide("secured-rollups", "Run a prover")
 def test_prover_without_once_waits_for_steps(terminal: Terminal) -> None:

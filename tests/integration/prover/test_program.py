@@ -12,7 +12,7 @@ from tests.support.errors import raises
 from tests.support.tools import needs_prover
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_prover
 def test_circuits_have_the_pinned_keys() -> None:
     with ProverProgram(build_prover()) as program:
@@ -20,7 +20,7 @@ def test_circuits_have_the_pinned_keys() -> None:
     assert is_pinned, "run scripts/pin_verifier_keys.py"
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @needs_prover
 def test_death_of_the_program_is_reported() -> None:
     with ProverProgram(build_prover()) as program:

@@ -163,7 +163,7 @@ async def proxy(server: RunningServer, tmp_path: Path) -> AsyncIterator[str]:
             nursery.cancel_scope.cancel()
 
 
-@pytest.mark.slow
+@pytest.mark.release
 async def test_clients_work_through_nginx_and_report_its_failures(
     server: RunningServer, proxy: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

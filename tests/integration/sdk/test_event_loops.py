@@ -67,7 +67,6 @@ def run_script(source: str) -> str:
     return result.stdout
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("marker", ["asyncio.run", "SyncClient"])
 def test_example_in_the_guide_funds_a_new_key_and_commits(url: str, marker: str) -> None:
     (source,) = (each for each in read_fenced(read_document("docs/guides/bundles.md"), "python") if marker in each)

@@ -183,7 +183,6 @@ async def test_plaintext_with_a_nonce_hides_its_sender_and_outlives_its_encrypte
     assert outcome.item.valid_until > 2**40  # A node that holds the bundle back cannot make the plaintext expire.
 
 
-@pytest.mark.slow
 def test_encrypted_bundle_from_the_command_line_reports_its_fee(devnet: DevnetProcess) -> None:
     command = (
         "bundle",
@@ -211,7 +210,6 @@ async def test_unknown_rollup_and_expired_bundle_are_refused(client: EvmClient) 
         await client.send_bundle([Call("evm-a", OWNER, key=KEY)], valid_until=1)
 
 
-@pytest.mark.slow
 def test_faucet_funds_an_ethereum_address_on_every_chain(devnet: DevnetProcess) -> None:
     address = "0x" + "09" * 20
     expected = {"address": address, "evm-a/wei": str(10**20), "evm-b/wei": str(10**20)}
@@ -219,7 +217,6 @@ def test_faucet_funds_an_ethereum_address_on_every_chain(devnet: DevnetProcess) 
     assert devnet.run_json("account", "balance", address) == expected
 
 
-@pytest.mark.slow
 def test_account_commands_move_ether_and_tokens_but_not_through_an_address_without_code(devnet: DevnetProcess) -> None:
     payee, key = "0x" + "0c" * 20, ("--private-key", KEY.hex())
     creation = ("--leg", "evm-b", "--create", "Token", "Gold", "GLD", "0x" + OWNER.hex(), "9")
@@ -257,7 +254,6 @@ async def test_unknown_ethereum_method_names_the_remedy(client: EvmClient) -> No
         await client.request("evm-a", "eth_sendTransaction", {"from": "0x" + "11" * 20})
 
 
-@pytest.mark.slow
 def test_devnet_reports_the_endpoints_and_a_bundle_from_the_command_line(devnet: DevnetProcess) -> None:
     endpoints = {rollup["chain_id"]: rollup["eth_rpc"] for rollup in devnet.ready["rollups"] if "eth_rpc" in rollup}
     assert {chain_id: devnet.call(url, "eth_chainId") for chain_id, url in endpoints.items()} == {

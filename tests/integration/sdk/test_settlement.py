@@ -62,7 +62,7 @@ from tests.support.cli import JsonCli
 from tests.support.homes import find_validator_address
 from tests.support.tools import needs_foundry
 
-pytestmark = [pytest.mark.slow, needs_foundry, pytest.mark.usefixtures("no_retry_delays")]
+pytestmark = [pytest.mark.release, needs_foundry, pytest.mark.usefixtures("no_retry_delays")]
 
 KEY, RIVAL_KEY = derive_key(0), derive_key(1)
 SENDER = get_address(KEY)

@@ -71,7 +71,6 @@ async def test_K3_evidence_file_slashes_its_signer_once_and_nobody_else(server: 
     await server.result("seq_getSlashings")
 
 
-@pytest.mark.slow
 async def test_K3_command_submits_the_json_that_seq_get_evidence_returns(server: RunningServer, tmp_path: Path) -> None:
     server.node.evidence = (make_evidence(server.node.amended_genesis, 3),)
     (tmp_path / "evidence.json").write_text(json.dumps(await server.call("seq_getEvidence")))

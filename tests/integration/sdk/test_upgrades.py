@@ -29,7 +29,7 @@ from tests.support.geth import needs_geth
 from tests.support.tools import needs_node
 from tests.support.typescript import compile_package, run_node
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.release
 
 FEES = (500, 2_000)
 OPTIONS = ("--epoch-seconds", "2")

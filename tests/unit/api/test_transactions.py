@@ -71,7 +71,6 @@ BUNDLES = st.builds(
 SIGNATURES = st.lists(st.binary(min_size=64, max_size=64), min_size=1, max_size=3).map(tuple)
 
 
-@pytest.mark.slow
 @settings(max_examples=40)
 @given(st.builds(SignedBundle, BUNDLES, SIGNATURES))
 def test_object_form_round_trips_to_the_same_bytes(signed: SignedBundle) -> None:

@@ -74,7 +74,7 @@ def commit_plain(chain: SolanaChain, *transactions: bytes) -> None:
     chain.commit_block(make_block(chain, *transactions, binding=None))
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_A59_A60_solana_passes_every_check_from_any_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("PYTHONPATH", raising=False)

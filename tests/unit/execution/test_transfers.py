@@ -60,7 +60,6 @@ def test_A19_send_is_credited_at_the_height_of_its_commit(source: int) -> None:
     assert_conserved(pair.executor)
 
 
-@pytest.mark.slow
 def test_A19_system_state_is_as_large_after_10_000_deliveries_as_after_ten() -> None:
     chain = ExternalHarness()
     sizes = []

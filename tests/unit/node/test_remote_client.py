@@ -215,7 +215,6 @@ async def test_A60_slow_commit_gets_more_time_with_each_attempt(
         assert await client.call(execution.COMMIT, []) == "done"
 
 
-@pytest.mark.slow
 async def test_A60_client_that_hangs_is_reported_and_replaced_and_a_wrong_secret_is_named(
     tmp_path: Path, nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch
 ) -> None:

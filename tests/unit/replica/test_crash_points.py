@@ -19,8 +19,6 @@ from tests.support.core.replicas import (
     make_bundle,
 )
 
-pytestmark = pytest.mark.slow
-
 
 def run_until_crash(victims: tuple[int, ...], effect_count: int) -> ReplicaCluster:
     """Run a workload in which each victim crashes after about `effect_count` effects."""

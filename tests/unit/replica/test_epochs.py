@@ -87,7 +87,6 @@ def test_E4_closing_block_becomes_final_through_a_descendant_that_is_not_execute
 
 
 @pytest.mark.usefixtures("rotating_committee")
-@pytest.mark.slow
 def test_E5_all_validators_are_replaced_under_load_and_no_transaction_is_lost() -> None:
     cluster = ReplicaCluster(GENESIS, range(8))
     ids = []

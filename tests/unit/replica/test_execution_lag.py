@@ -69,7 +69,6 @@ def test_O1_bundle_behind_a_slow_transaction_commits_and_no_view_times_out(genes
     assert cluster.count_nullify_votes() == 0
 
 
-@pytest.mark.slow
 def test_O1_bundles_between_slow_transactions_commit(genesis: Genesis) -> None:
     cluster = SlowCluster(genesis)
     for index in range(2):

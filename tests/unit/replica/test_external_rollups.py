@@ -140,7 +140,6 @@ def test_A13_rollup_is_suspended_after_a_timeout_and_resumes_when_its_executors_
     assert cluster.run_until_decided(third, until_ms=cluster.now_ms + 20_000)[0].status is Status.COMMIT
 
 
-@pytest.mark.slow
 def test_A55_fast_blocks_do_not_time_out_distant_executors(cluster: ExecutorCluster) -> None:
     """Correct executors that are 100 ms away meet the shortest deadline."""
     post = cluster._post

@@ -32,8 +32,6 @@ from sequencer.replica.certification import certifier
 from tests.support.core.committee import SigningCommittee, at, make_genesis, name_digest, set_tip
 from tests.support.core.replicas import ReplicaCluster, make_bundle
 
-pytestmark = pytest.mark.slow
-
 GROUP = SigningCommittee()
 SKIPPED = (
     "_config",

@@ -71,7 +71,7 @@ def test_T5_dead_validator_does_not_lower_the_block_rate() -> None:
     assert cluster.heights[0] - before >= 18
 
 
-@pytest.mark.parametrize("outage_ms", [1_000, 3_000, pytest.param(25_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("outage_ms", [1_000, 3_000, 25_000])
 def test_R2_L6_validator_restarted_under_load_catches_up_without_waiting_for_a_retry(outage_ms: int) -> None:
     cluster = LoadedCluster()
     cluster.load(500)

@@ -7,7 +7,7 @@ import pytest
 from scripts.compare_with_anvil import PRECOMPILES, compare
 from tests.support.tools import TOOL_PATH, needs_foundry
 
-pytestmark = [pytest.mark.slow, needs_foundry]
+pytestmark = [pytest.mark.release, needs_foundry]
 
 
 @pytest.fixture(autouse=True)

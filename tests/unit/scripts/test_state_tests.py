@@ -35,7 +35,7 @@ def first_test() -> Json:
     return next(load_tests(DATA))
 
 
-@pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.timeout(600)
 def test_A33_state_tests_pass_unless_a_rule_has_changed_since_they_were_recorded() -> None:
     passed = 0

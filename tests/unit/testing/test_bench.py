@@ -60,7 +60,7 @@ def test_data_transaction_counts_once_per_distinct_entry(max_weight: int, entrie
     assert [len(entry) for entry in set(bundle.legs[0].entries)] == [512] * entries
 
 
-@pytest.mark.slow
+@pytest.mark.release
 def test_genesis_with_the_most_accounts_is_valid() -> None:
     genesis = make_genesis("bundle", [number.to_bytes(32, "big") for number in range(MAX_ACCOUNTS)])
     assert len(Genesis.from_bytes(genesis.to_bytes()).fee_balances) > MAX_ACCOUNTS

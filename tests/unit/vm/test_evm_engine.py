@@ -217,7 +217,7 @@ def generate_code(rng: Random) -> bytes:
     return code[: rng.randrange(len(code) // 2, 2 * len(code))]
 
 
-@pytest.mark.parametrize("seeds", [range(300), pytest.param(range(300, 5_000), marks=pytest.mark.slow)], ids=str)
+@pytest.mark.parametrize("seeds", [range(300), range(300, 5_000)], ids=str)
 def test_A34_random_programs_end_with_a_result_and_create_no_ether(seeds: range) -> None:
     errors = set()
     for seed in seeds:
@@ -231,7 +231,6 @@ def test_A34_random_programs_end_with_a_result_and_create_no_ether(seeds: range)
     assert {None, "out of gas", "invalid opcode", "execution reverted"} <= errors
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_A34_hostile_program_is_included_and_runs_in_slices(name: str) -> None:
     program = PROGRAMS[name]

@@ -281,7 +281,6 @@ def draw_value(random: Random, key: str, value: StateValue | None) -> StateValue
     return draw_bytes(random, random.randint(1, 32))
 
 
-@pytest.mark.slow
 def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None:
     evm = CheckedEvm(CONTRACTS)
     random = Random(0)
@@ -302,7 +301,6 @@ def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None
     assert evm.state.get(SLOT_KEY) == b"\1"
 
 
-@pytest.mark.slow
 def test_W9_mutated_witness_gives_no_result_or_the_true_one(evm: CheckedEvm) -> None:
     step = evm.make_call(CONTRACT)
     random = Random(0)

@@ -18,7 +18,7 @@ SOURCE = Path(__file__).parent / "forge/Settlement.t.sol"
 
 @needs_node
 @needs_foundry
-@pytest.mark.slow
+@pytest.mark.release
 def test_B1_B2_B6_B9_B10_every_forge_test_passes(tmp_path: Path) -> None:
     environment = {**os.environ, "PATH": TOOL_PATH, "HOME": str(tmp_path), "FOUNDRY_SOLC": str(SOLC)}
     environment["FOUNDRY_FUZZ_FAILURE_PERSIST_DIR"] = environment["FOUNDRY_TEST_FAILURES_FILE"] = str(

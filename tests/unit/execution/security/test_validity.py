@@ -366,7 +366,7 @@ def test_Z6_proof_with_a_repeated_rollup_or_void_step_or_an_unreduced_root_is_ma
             decode(encode(ValidityProof(rollups, b"")), UploadContent, "upload")
 
 
-@pytest.mark.parametrize("count", [50, pytest.param(1_500, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [50, 1_500])
 def test_Z6_mutated_uploads_change_nothing_but_the_senders_deposit_and_fee(
     circuits: SimulatedCircuits, count: int
 ) -> None:

@@ -274,7 +274,6 @@ def test_U4_store_that_has_moved_on_refuses_its_old_genesis(home: Path) -> None:
 
 
 @pytest.mark.parametrize("case", ["upgrade", "recovery", "earlier format", "diverged"])
-@pytest.mark.slow
 def test_U4_continuation_resumes_after_a_kill_at_every_write(home: Path, case: str) -> None:
     genesis = UPGRADE if case in ("upgrade", "earlier format") else RECOVERY
     if case == "earlier format":

@@ -45,8 +45,6 @@ from tests.support.store import (
     make_vote,
 )
 
-pytestmark = pytest.mark.slow
-
 HEIGHTS = 40
 CRASH_STRIDE = 43
 """The number of steps between crash points, which gives about 20 crashes of each kind."""

@@ -19,8 +19,6 @@ from sequencer.protocol.host.recovery import RecordKind
 from tests.support.store import ChainBuilder, make_batch, make_commitment_certificate, make_home, make_vote
 from tests.unit.node.store.test_snapshots import STATE, make_peer_manifest
 
-pytestmark = pytest.mark.slow
-
 
 class DiskModel:
     """Tracks the durable content of each file.

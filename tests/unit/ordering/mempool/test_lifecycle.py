@@ -351,7 +351,6 @@ def test_no_timer_stays_due_after_it_has_fired() -> None:
         assert after is None or after > pool.now_ms
 
 
-@pytest.mark.slow
 def test_I11_executed_transactions_do_not_accumulate_in_any_table() -> None:
     pool = MempoolHarness()
     for sequence in range(3_000):

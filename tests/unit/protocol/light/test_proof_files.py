@@ -45,7 +45,6 @@ from tests.support.core.proof_files import (
 from tests.support.errors import raises
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", PROOF_FILES)
 def test_file_with_any_corrupted_byte_is_rejected(name: str) -> None:
     data = PROOF_FILES[name]()

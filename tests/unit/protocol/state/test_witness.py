@@ -35,7 +35,6 @@ def repeat_subtree(depth: int) -> tuple[bytes, list[bytes]]:
     return digest, nodes
 
 
-@pytest.mark.slow
 def test_W9_random_updates_give_the_root_of_the_full_tree() -> None:
     random = Random(0)
     tree = StateTree()

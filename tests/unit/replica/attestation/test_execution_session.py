@@ -198,7 +198,6 @@ async def test_A38_client_that_diverges_from_a_certified_hash_freezes_its_execut
     assert (good.engine.disputes, good.engine.is_frozen(GAMMA), bad.engine.is_frozen(GAMMA)) == ((), False, True)
 
 
-@pytest.mark.slow
 async def test_A38_state_does_not_grow_over_10_000_transactions() -> None:
     network = Network(gamma := Executor(client := NonceClient()))
     sizes = []
