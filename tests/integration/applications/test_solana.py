@@ -11,9 +11,9 @@ from sequencer.sdk import LocalError
 from tests.support.terminal import Terminal
 
 
-@pytest.mark.slow
-@pytest.mark.guide("README", "example solana")
-def test_solana_swap_commits_and_aborts_as_the_readme_shows(terminal: Terminal) -> None:
+@pytest.mark.release
+@pytest.mark.guide("your-chain", "example solana")
+def test_solana_swap_commits_and_aborts_as_the_guide_shows(terminal: Terminal) -> None:
     job = terminal.run("example solana")
     assert job.has_printed("  solana  alice 1,000,010  bob   999,990", "  alpha   alice   999,986  bob 1,000,014")
 

@@ -39,7 +39,7 @@ COMPILE = """
 const load = (path) => ({ contents: fs.readFileSync(fs.existsSync(path) ? path : require.resolve(path), "utf8") });
 process.stdout.write(require("solc").compile(fs.readFileSync(0, "utf8"), { import: load }));
 """
-README_TRADER = """
+GUIDE_TRADER = """
 import {CALLS} from "sequencer/api/contracts/src/ICalls.sol";
 import {Pool, Token} from "sequencer/api/contracts/src/examples/Pool.sol";
 
@@ -147,9 +147,10 @@ def test_flash_swap_needs_no_capital_and_changes_neither_chain_unless_it_repays(
 
 
 @needs_node
-def test_call_in_the_readme_swaps_on_the_other_chain_or_is_undone(chains: Chains) -> None:
-    snippet = (ROOT / "README.md").read_text().partition("```solidity")[2].partition("```")[0]
-    trader = chains.create2(CHAIN_A, compile_contract("Trader", README_TRADER.replace("SNIPPET", snippet)))
+def test_first_call_in_the_guide_swaps_on_the_other_chain_or_is_undone(chains: Chains) -> None:
+    guide = (ROOT / "docs/guides/cross-chain-calls.md").read_text()
+    snippet = guide.partition("```solidity")[2].partition("```")[0]
+    trader = chains.create2(CHAIN_A, compile_contract("Trader", GUIDE_TRADER.replace("SNIPPET", snippet)))
     gold, dollar = (chains.create2(CHAIN_B, make_bridged_token(ids)) for ids in ([902], [902, 901]))
     pool = chains.create2(CHAIN_B, load_contract("Pool").bytecode + encode_call("(address,address)", gold, dollar))
     for token, owner in ((gold, pool), (dollar, pool), (gold, compute_alias(CHAIN_A, trader))):
@@ -209,7 +210,7 @@ def test_gateway_reverts_if_the_destination_has_none() -> None:
 
 
 @needs_node
-@pytest.mark.slow
+@pytest.mark.release
 def test_openzeppelin_bridge_runs_on_the_gateway_and_accepts_no_forged_delivery(
     chains: Chains, bridgeable_initcode: bytes
 ) -> None:

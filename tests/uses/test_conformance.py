@@ -1,0 +1,13 @@
+"""The README's conformance run, on a machine that has not compiled the EVM engine."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.terminal import Terminal
+
+
+@pytest.mark.usefixtures("no_engine")
+@pytest.mark.guide("README", "Test conformance")
+def test_node_passes_the_conformance_run_of_the_readme(terminal: Terminal) -> None:
+    terminal.follow()

@@ -1,0 +1,24 @@
+"""The README's fault script and the simulator, on a machine that has not compiled the EVM engine."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.guides import read_blocks
+from tests.support.terminal import Terminal
+
+pytestmark = pytest.mark.usefixtures("no_engine")
+
+
+@pytest.mark.guide("README", "Inject faults")
+def test_fault_script_prints_what_the_readme_shows(terminal: Terminal) -> None:
+    (script,) = read_blocks("README", "Inject faults", "python")
+    Path("power_cut.py").write_text(script)
+    terminal.follow()
+
+
+def test_simulator_passes_a_seed_with_its_default_options(terminal: Terminal) -> None:
+    report = terminal.enter("sequencer simulate --seeds 0:1 --json").result
+    assert (report["seeds"], report["violations"]) == (1, [])

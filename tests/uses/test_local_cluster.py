@@ -1,0 +1,13 @@
+"""The README's quick start, on real processes."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.terminal import Terminal
+
+
+@pytest.mark.guide("README", "Quick start")
+def test_quick_start_prints_what_the_readme_shows(terminal: Terminal) -> None:
+    terminal.run("sequencer devnet")
+    terminal.follow()
