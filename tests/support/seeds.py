@@ -1,4 +1,4 @@
-"""Divide the seeds of a randomized test between the default run and the slow run."""
+"""Divide the seeds of a randomized test between CI and the release check."""
 
 from __future__ import annotations
 
@@ -6,6 +6,6 @@ import pytest
 
 
 def with_seeds(count: int, *, default: int) -> pytest.MarkDecorator:
-    """Run a test for each `seed` below `count`, and mark all but the first `default` as slow."""
-    seeds = [pytest.param(seed, marks=() if seed < default else pytest.mark.slow) for seed in range(count)]
+    """Run a test for each `seed` below `count`, and leave all but the first `default` to the release check."""
+    seeds = [pytest.param(seed, marks=() if seed < default else pytest.mark.release) for seed in range(count)]
     return pytest.mark.parametrize("seed", seeds)

@@ -24,6 +24,9 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from tests.support.core import execution
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
 
 CONTRACT = bytes([7]) * 20
 STORE_TIMESTAMP = bytes.fromhex("425f55")

@@ -44,6 +44,9 @@ from tests.support.core.evm import (
     sign,
 )
 from tests.support.core.execution import make_child, make_leg, sign_certificate
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
 
 COUNTER, REVERTER, LOOP, CREATOR = (number.to_bytes(20) for number in (0x1100, 0x1200, 0x1300, 0x1400))
 CONTRACTS = {

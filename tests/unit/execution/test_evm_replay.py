@@ -27,6 +27,9 @@ from sequencer.vm.interface import BlockContext
 from tests.support.core.claims import ClaimsHarness
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
 
 PROBE = (0xC0DE).to_bytes(20)
 REVERTER = (0xDEAD).to_bytes(20)

@@ -54,6 +54,7 @@ from tests.support.core.external_rollups import (
     yes_verdict,
 )
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
+from tests.support.tools import needs_engine
 
 EVM_ALICE = evm.ALICE.rjust(32, b"\0")
 EVM_ROLLUP = evm.ROLLUPS[evm.CHAIN_A]
@@ -153,6 +154,7 @@ def test_B5_nothing_but_a_deposit_creates_ether() -> None:
     assert bridge.run_bytes(bridge.certify(deposit(BETA, 1))) == ["RESERVE"]
 
 
+@needs_engine
 def test_B5_genesis_with_an_l1_and_unbacked_ether_is_rejected() -> None:
     genesis = add_l1(evm.make_evm_genesis())
     funded = replace(genesis.rollups[0], state=((f"balance/eth/{ALICE.hex()}", 1),))
@@ -177,6 +179,7 @@ def enter_evm(harness: evm.EvmHarness, *entries: Entry) -> list[str]:
     return describe(block)[1:]
 
 
+@needs_engine
 def test_B5_deposit_to_an_evm_rollup_credits_wei_and_seals_a_block() -> None:
     harness = evm.EvmHarness(add_l1(evm.make_evm_genesis()))
     entries = (deposit(EVM_ROLLUP, 5, EVM_ALICE), deposit(EVM_ROLLUP, 2, b"\1" + EVM_ALICE[1:]))

@@ -17,6 +17,9 @@ from sequencer.sdk.abi import encode_call
 from sequencer.testing.devnet.accounts import make_evm_state
 from sequencer.vm.evm.engine import Engine
 from sequencer.vm.evm.execution import Environment, Tracer, run_to_end
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
 
 CHAINS = (901, 902, 903)
 CONTRACT = b"\x77" * 20

@@ -37,6 +37,9 @@ from tests.support.core.evm import (
     make_evm_genesis,
     sign,
 )
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
 
 RECORDER, WRITER, LOGGER, CREATOR, REVERTER, EMPTY, DELEGATOR, SWITCH_DELEGATOR, SWITCH_CALLER = (
     (0x1100 + index).to_bytes(20) for index in range(9)

@@ -34,6 +34,7 @@ from tests.support.core.claims import EVM, OTHER_PAYEE, PAYEE, RECOVERY, ClaimsH
 from tests.support.core.execution import ALICE, ALPHA, BETA, BOB, GENESIS, make_genesis, make_leg, transfer
 from tests.support.core.external_rollups import DELTA, declare, write_leg
 from tests.support.core.inbox import L1_SENDER
+from tests.support.tools import needs_engine
 
 WITHDRAWAL, BALANCE, IN_TRANSIT, REMAINDER = ClaimKind
 
@@ -51,6 +52,7 @@ def call_withdrawals(nonce: int, wei: int, data: bytes = b"") -> bytes:
     return evm.encode_plain(Transaction(sender=evm.ALICE, to=WITHDRAWALS_ADDRESS, data=data, **fields))  # type: ignore[arg-type]
 
 
+@needs_engine
 def test_S10_withdrawals_accumulate_under_one_id_and_leave_the_balance() -> None:
     chain = ClaimsHarness()
     chain.enter(deposit(ALPHA, 100))
@@ -67,6 +69,7 @@ def test_S10_withdrawals_accumulate_under_one_id_and_leave_the_balance() -> None
     assert len(set(after)) == 2
 
 
+@needs_engine
 def test_S10_external_rollup_refuses_a_withdrawal() -> None:
     chain = ClaimsHarness(runs=frozenset([DELTA]))
     chain.enter(deposit(DELTA, 100))
@@ -74,6 +77,7 @@ def test_S10_external_rollup_refuses_a_withdrawal() -> None:
     assert failure.code == "NO_BRIDGE"
 
 
+@needs_engine
 def test_S10_wallet_withdraws_from_an_evm_rollup_and_its_gas_goes_to_the_remainder() -> None:
     chain = ClaimsHarness()
     funds = 10**9
@@ -90,6 +94,7 @@ def test_S10_wallet_withdraws_from_an_evm_rollup_and_its_gas_goes_to_the_remaind
     assert list_payable(claims, RECOVERY) == [(REMAINDER, burned)]
 
 
+@needs_engine
 def test_S2_account_that_delegates_to_a_contract_keeps_its_claim() -> None:
     chain = ClaimsHarness()
     chain.enter(deposit(EVM, 10**9, evm.ALICE), deposit(EVM, 7, evm.BOB))
@@ -100,6 +105,7 @@ def test_S2_account_that_delegates_to_a_contract_keeps_its_claim() -> None:
     assert list_payable(claims, evm.BOB) == [(BALANCE, 7)]
 
 
+@needs_engine
 def test_S6_selfdestruct_tips_dust_and_borrowed_withdrawal_code_create_no_ether() -> None:
     chain = ClaimsHarness()
     funds = 10**9
@@ -129,6 +135,7 @@ def test_S6_selfdestruct_tips_dust_and_borrowed_withdrawal_code_create_no_ether(
     assert list_payable(claims, WITHDRAWALS_ADDRESS) == list_payable(claims, bytes(20)) == []
 
 
+@needs_engine
 def test_S5_checkpoint_reports_the_ether_tree_also_after_a_restart() -> None:
     chain = ClaimsHarness()
     assert chain.enter(deposit(ALPHA, 5), deposit(99, 7)) == ["COMMIT", "BAD_DESTINATION"]
@@ -140,6 +147,7 @@ def test_S5_checkpoint_reports_the_ether_tree_also_after_a_restart() -> None:
     assert bridge.ether_total == 12
 
 
+@needs_engine
 def test_S2_executor_and_validator_agree_while_a_bundle_and_a_deposit_wait() -> None:
     roots = set()
     for chain in (ClaimsHarness(), ClaimsHarness(runs=frozenset([DELTA]))):
@@ -158,6 +166,7 @@ def test_S2_executor_and_validator_agree_while_a_bundle_and_a_deposit_wait() -> 
     assert len(roots) == 1
 
 
+@needs_engine
 def test_S9_payable_epochs_start_at_the_anchored_one_and_end_there_after_a_freeze() -> None:
     chain = ClaimsHarness()
 
@@ -180,6 +189,7 @@ def test_large_state_is_assigned_in_several_steps() -> None:
     assert chain.steps > 4
 
 
+@needs_engine
 def test_S12_new_exit_address_redirects_unchanged_balances_and_deposits_across_restarts() -> None:
     chain = ClaimsHarness()
     chain.enter(deposit(ALPHA, 100), deposit(BETA, 20))

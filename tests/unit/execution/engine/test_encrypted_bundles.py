@@ -51,6 +51,9 @@ from tests.support.core.execution import (
     transfer,
     verify_token,
 )
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
 
 GENESIS = add_encryption_keys(evm.make_evm_genesis())
 OTHER_RECIPIENTS = pvss.Recipients((pvss.derive_public_key(get_decryption_key(9)),), 1)

@@ -44,6 +44,7 @@ from tests.support.core.external_rollups import DELTA, EPSILON, EXECUTOR_SIGNERS
 from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
 from tests.support.core.validity import VALIDITY_GENESIS, ValidityLog, pay
 from tests.support.errors import raises
+from tests.support.tools import needs_engine
 from tests.support.validity import (
     AGGREGATE_PATH,
     EPSILON_STEPS,
@@ -53,6 +54,8 @@ from tests.support.validity import (
     NETWORK_ID,
 )
 from tests.support.validity import make_ledger as make_recorded_ledger
+
+pytestmark = needs_engine
 
 TRANSFER = pay("transfer", "USD", BOB, 1)
 RICH = tuple((account, 10**12) for account, _ in VALIDITY_GENESIS.fee_balances)
