@@ -51,6 +51,17 @@ def test_faulty_executors_act_and_violate_no_invariant(behaviour: str) -> None:
     assert result.external["recoveries_checked"]
 
 
+@pytest.mark.release
+def test_I19_lagging_executor_whose_rollup_has_not_started_must_follow_the_chain() -> None:
+    parameters = replace(PARAMETERS, retain_heights=6, snapshot_interval_heights=6)
+    simulation = Simulation(HONEST_SEED, SimulationOptions(external="always", epochs="always", parameters=parameters))
+    reference = simulation.reference
+    seats = reference.network.item_rules.executor_sets
+    (newcomer,) = [node for node in simulation.executors.nodes if node.identity.rollup not in seats]
+    reference.block = reference.block._replace(height=100)
+    assert newcomer in simulation.executors.recovery.list_following()
+
+
 def test_I15_run_with_executors_is_repeatable_and_exercises_every_feature() -> None:
     result = run_seed(33, CALM)
     assert result.violations == ()
