@@ -186,18 +186,20 @@ def test_prover_cannot_be_compiled_without_rust() -> None:
 
 
 @pytest.mark.parametrize(
-    ("script", "is_ci", "summary"),
+    ("is_built", "is_ci", "summary"),
     [
-        pytest.param(WORKING_CARGO, "false", "1 passed", marks=needs_engine, id="compiled"),
-        pytest.param(None, "false", "1 skipped", id="skipped"),
-        pytest.param(None, "true", "1 failed", id="mandatory in CI"),
+        pytest.param(True, "false", "1 passed", marks=needs_engine, id="compiled"),
+        pytest.param(False, "false", "1 skipped", id="skipped"),
+        pytest.param(False, "true", "1 failed", id="mandatory in CI"),
     ],
 )
 def test_evm_test_runs_after_a_build_and_is_otherwise_skipped_except_in_ci(
-    cargo: Cargo, monkeypatch: pytest.MonkeyPatch, script: str | None, is_ci: str, summary: str
+    cargo: Cargo, monkeypatch: pytest.MonkeyPatch, is_built: bool, is_ci: str, summary: str
 ) -> None:
-    if script is not None:
-        cargo.install(script)
+    cargo.install(WORKING_CARGO)
+    if is_built:
+        assert run_command("build").returncode == 0
     monkeypatch.setenv("CI", is_ci)
     result = run_python("-m", "pytest", "-n0", "tests/unit/replica/test_execution_lag.py", "-k", "dead_executors")
     assert summary in result.stdout
+    assert cargo.count_runs() == int(is_built), "pytest must not start a build"
