@@ -58,12 +58,12 @@ class Devnet:
 
     With `time="virtual"`, the same nodes run inside the calling process, and `seed` determines the whole run. Within
     the block, `time.sleep`, threads, sockets and `trio.run` then belong to that virtual network. Only this mode has
-    power cuts. It raises `DevnetError` for whatever needs another program, such as geth, or a VM plug-in.
+    power cuts and CPU costs. It raises `DevnetError` for whatever needs another program, such as geth.
 
     If the block raises an exception, the logs and the stores are kept in `.sequencer/failures`, with a report.
 
     A fault is in effect when its method returns, and lasts until `heal`, even if the node restarts. Network faults
-    affect what a node sends to its peers and never its RPC server. For `delay`, `loss`, `bandwidth` and `clock_skew`,
+    affect what a node sends to its peers and never its RPC server. For a fault with an amount, such as `delay`,
     a second call replaces the amount, and 0 removes the fault. All fault methods raise the errors of `control`.
 
     With `--l1`, the nodes and the relayer reach the L1 through a provider at `ready["l1"]["provider"]`, which the `l1_`
@@ -269,7 +269,9 @@ class Devnet:
             unchecked.append("the loss of unsynced data, which needs virtual time")
         else:
             mode = f"virtual time with seed {self.seed} and trace hash {self.trace_hash}"
-            unchecked.append("CPU limits and races between threads, which need real processes")
+            unchecked.append("real CPU limits and races between threads, which need real processes")
+            for name in activity["plugins"]:
+                unchecked.append(f"the determinism of the plug-in {name}, which needs real processes")
         summary = {"Exercised": [mode, *activity["exercised"]], "Checked": self.checked, "Not checked": unchecked}
         for title, phrases in summary.items():
             if phrases:
@@ -412,6 +414,15 @@ class Devnet:
         """Set a node's wall clock ahead, or behind if `seconds` is negative. Timers are unaffected."""
         self.control("fault_clock_skew", node=node, seconds=seconds)
 
+    def cpu_cost(self, node: str, milliseconds: float) -> None:
+        """Make a node's single processor need this long, at most 1,000 ms, for each unit of work.
+
+        A unit is one event that the replica handles, such as a message, a timer or a submission, or one run of a leg
+        or an Ethereum transaction. Every run counts, also a speculative or simulated one. While the processor is busy,
+        the node does nothing else, not even answer RPC, and what it has sent meanwhile waits. This needs virtual time.
+        """
+        self.control("fault_cpu_cost", node=node, milliseconds=milliseconds)
+
     def disk_errors(self, node: str) -> None:
         """Make a node's file syncs fail with EIO. It stops at its next sync (D2), and cannot run again until `heal`."""
         self.control("fault_disk_errors", node=node)
@@ -482,10 +493,14 @@ class Devnet:
         return [node["rpc"] for node in honest or nodes]
 
     def client(self) -> SyncClient:
-        """Return an SDK client that sends each call to a node of `list_urls` that can answer. Use it with `with`."""
+        """Return an SDK client that trusts the devnet's current genesis. Use it with `with`.
+
+        It sends each call to a node of `list_urls` that can answer.
+        """
+        from sequencer.api.genesis_file import read_genesis
         from sequencer.sdk.blocking import SyncClient
 
-        return SyncClient(self.list_urls())
+        return SyncClient(self.list_urls(), read_genesis(Path(self.ready["genesis"])))
 
     def get_home(self, name: str) -> Path:
         return Path(self.get_node(name)["home"])

@@ -18,6 +18,7 @@ FaultKind: TypeAlias = Literal[
     "loss",
     "bandwidth",
     "clock_skew",
+    "cpu_cost",
     "disk_errors",
     "stall_writes",
     "l1_errors",
@@ -61,6 +62,8 @@ class NodeFaults(Struct, frozen=True):
     bytes_per_second: int = 0
     """0 means unlimited."""
     clock_skew_seconds: float = 0.0
+    cpu_cost_seconds: float = 0.0
+    """The processor time for each unit of work, which `Devnet.cpu_cost` defines."""
     has_disk_errors: bool = False
     has_stalled_writes: bool = False
     inbound: tuple[tuple[frozenset[str], NodeFaults], ...] = ()
@@ -75,10 +78,11 @@ def get_node_faults(
     unreachable = {other for fault in own for other in fault.list_unreachable(name)}
     return NodeFaults(
         unreachable_peer_ids=frozenset(peer_id for other in unreachable for peer_id in peer_ids[other]),
-        delay_seconds=sum(fault.milliseconds or 0 for fault in own) / 1000,
+        delay_seconds=sum(fault.milliseconds or 0 for fault in own if fault.kind == "delay") / 1000,
         loss=sum(fault.fraction or 0 for fault in own),
         bytes_per_second=sum(fault.bytes_per_second or 0 for fault in own),
         clock_skew_seconds=sum(fault.seconds or 0 for fault in own),
+        cpu_cost_seconds=sum(fault.milliseconds or 0 for fault in own if fault.kind == "cpu_cost") / 1000,
         has_disk_errors=any(fault.kind == "disk_errors" for fault in own),
         has_stalled_writes=any(fault.kind == "stall_writes" for fault in own),
         inbound=tuple(_get_inbound_faults(sender, name, faults, peer_ids) for sender in user_nodes),

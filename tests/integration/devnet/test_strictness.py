@@ -62,7 +62,7 @@ def install_mistakes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
 def call_plugin(devnet: Devnet, operation: str) -> None:
     with devnet.client() as client:
         alice = sdk.Account(client.get_dev_accounts()[0].seed)
-        builder = sdk.BundleBuilder(client.fetch_genesis()).add_leg("mine", alice, [sdk.operation(operation)])
+        builder = sdk.BundleBuilder(client.genesis).add_leg("mine", alice, [sdk.operation(operation)])
         client.transact(builder, alice)
 
 
@@ -90,22 +90,36 @@ def test_program_that_never_signs_fails_the_run(tmp_path: Path) -> None:
         pass
 
 
-def test_plugin_that_raises_or_is_never_called_fails_the_run() -> None:
-    with pytest.raises(DevnetError, match="KeyError"), Devnet(1, "mine:raffle") as devnet:
+@pytest.mark.parametrize(("time", "seed"), [("real", None), ("virtual", 1)])
+def test_plugin_that_raises_or_is_never_called_fails_the_run(
+    time: Literal["real", "virtual"], seed: int | None
+) -> None:
+    with pytest.raises(DevnetError, match="KeyError"), Devnet(1, "mine:raffle", time=time, seed=seed) as devnet:
         call_plugin(devnet, "crash")
-    with pytest.raises(DevnetError, match="mine never got a transaction"), Devnet(1, "mine:raffle"):
+    unused = Devnet(1, "mine:raffle", time=time, seed=seed)
+    with pytest.raises(DevnetError, match="mine never got a transaction"), unused:
         pass
 
 
-def test_plugin_that_depends_on_the_hash_seed_breaks_agreement_and_is_refused_in_virtual_time(
-    monkeypatch: pytest.MonkeyPatch,
+def test_plugin_survives_a_power_cut_in_virtual_time_and_its_determinism_is_not_checked(
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
+    with Devnet(1, "mine:raffle:executors=1", time="virtual", seed=1) as devnet:
+        call_plugin(devnet, "shuffle")
+        devnet.power_cut("mine-0")
+        devnet.heal()
+        with devnet.client() as client:
+            wait_until(
+                lambda: client.get_state_proof("state", rollup="mine", key="winners").value is not None, 10, "the state"
+            )
+    assert "the determinism of the plug-in raffle" in capsys.readouterr().err.partition("Not checked")[2]
+
+
+def test_plugin_that_depends_on_the_hash_seed_breaks_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONHASHSEED", "0")
     devnet = Devnet(1, "mine:raffle", full_nodes=1)
     with pytest.raises(ViolationError, match="Agreement"), devnet, Checker(devnet):
         call_plugin(devnet, "shuffle")
-    with pytest.raises(DevnetError, match="needs real processes"), Devnet(1, "mine:raffle", time="virtual"):
-        pass
 
 
 def test_passing_run_says_what_it_has_not_checked(capsys: pytest.CaptureFixture[str]) -> None:
@@ -115,6 +129,7 @@ def test_passing_run_says_what_it_has_not_checked(capsys: pytest.CaptureFixture[
         devnet.power_cut("val0", at_sync=1_000)
     summary = capsys.readouterr().err
     assert "faults: 1 restart." in summary
+    assert "plug-in" not in summary
     assert "Not checked: a power_cut of val0 whose sync never came; the guarantees, because no Checker ran" in summary
 
 

@@ -21,6 +21,7 @@ import httpx
 import pytest
 import trio
 
+from sequencer import sdk
 from sequencer.sdk import Client
 from sequencer.testing import Checker, Devnet, DevnetError, wait_until
 
@@ -35,6 +36,7 @@ def test_runs_have_the_same_hash_only_if_they_have_the_same_seed() -> None:
     hashes = []
     for seed in (1, 2, 1):
         with make_devnet(seed, full_nodes=1) as devnet:
+            devnet.cpu_cost("full0", 5)
             devnet.wait_for_height(devnet.nodes, 3)
         hashes.append(devnet.trace_hash)
     assert hashes[0] == hashes[2] != hashes[1]
@@ -79,6 +81,55 @@ def test_node_with_stalled_writes_stores_no_block_until_it_is_healed(devnet: Dev
         devnet.wait_for_height(["val0"], height + 2, max_seconds=5)
     devnet.heal()
     devnet.wait_for_height(["val0"], height + 2)
+
+
+def measure_bundle(devnet: Devnet, legs: int) -> float:
+    """Return the virtual seconds until a bundle with this many legs on alpha has committed."""
+    with devnet.client() as client:
+        alice = sdk.Account(client.get_dev_accounts()[0].seed)
+        builder = sdk.BundleBuilder(client.genesis)
+        for leg in range(legs):
+            builder.add_leg("alpha", alice, [sdk.operation("set", f"kv/{leg}", 1)])
+        started = time.monotonic()
+        client.transact(builder, alice)
+        return time.monotonic() - started
+
+
+@small_devnet
+def test_cpu_cost_is_paid_for_events_and_legs_until_it_is_removed(devnet: Devnet) -> None:
+    devnet.cpu_cost("val0", 1_000)
+    devnet.cpu_cost("val0", 20)
+    assert devnet.faults == [{"kind": "cpu_cost", "nodes": ["val0"], "milliseconds": 20}]
+    one_leg = measure_bundle(devnet, legs=1)
+    assert one_leg > 3 * 0.02
+    assert measure_bundle(devnet, legs=16) > max(one_leg, 16 * 0.02)
+    devnet.cpu_cost("val0", 0)
+    assert devnet.faults == []
+    assert measure_bundle(devnet, legs=16) < one_leg
+    spans = devnet.make_report().nodes[0].faults
+    assert "cpu_cost val0 milliseconds=20" in [span.label for span in spans]
+
+
+@small_devnet
+def test_busy_node_answers_nothing_until_it_is_healed(devnet: Devnet) -> None:
+    devnet.cpu_cost("val0", 1_000)
+    wait_until(lambda: not devnet.is_responding("val0"), 10, "the node to be busy")
+    assert devnet.states["val0"] == "running"
+    devnet.heal()
+    assert devnet.call("val0", "seq_status", max_seconds=0.05)
+
+
+@pytest.mark.devnet(1, "alpha", options=["--epoch-seconds", "1"], time="virtual", seed=1)
+def test_client_knows_the_genesis_before_and_after_an_upgrade(devnet: Devnet) -> None:
+    with devnet.client() as client:
+        first = client.genesis
+        assert not client.get_evidence()
+    devnet.schedule_upgrade("idle_ms=400")
+    devnet.wait_for_upgrade()
+    with devnet.client() as client:
+        assert client.genesis.hash != first.hash
+        assert client.genesis.parameters.idle_ms == 400
+        assert not client.get_evidence()
 
 
 @small_devnet
@@ -165,10 +216,12 @@ def test_invalid_mode_is_refused(arguments: dict[str, Any], message: str) -> Non
         Devnet(**arguments)
 
 
-def test_real_process_refuses_a_power_cut_and_survives_stalled_writes() -> None:
+def test_real_process_refuses_virtual_faults_and_survives_stalled_writes() -> None:
     with Devnet(1, "alpha") as devnet:
         with pytest.raises(DevnetError, match='time="virtual"'):
             devnet.power_cut("val0")
+        with pytest.raises(DevnetError, match='time="virtual"'):
+            devnet.cpu_cost("val0", 1)
         devnet.stall_writes("val0")
         # The kernel lists a process that waits for a lock behind an arrow.
         waiter = re.compile(rf"-> FLOCK .* {devnet.get_pid('val0')} ")

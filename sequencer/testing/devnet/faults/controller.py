@@ -163,7 +163,10 @@ class FaultController:
     async def degrade(self, fault: Fault) -> None:
         """Replace one node's fault of the same kind. An amount of 0 removes it."""
         (node,) = fault.nodes
-        self._find(node)  # This rejects an unknown name.
+        child = self._children[self._find(node)]
+        if fault.kind == "cpu_cost" and child.pid:
+            message = 'cpu_cost: a real process runs at the speed of this machine; use Devnet(time="virtual")'
+            raise DevnetError(message, "needs_virtual_time")
         if fault.kind in ("disk_errors", "stall_writes"):
             self._check_syncs(node)
         self._check_user_nodes(fault)

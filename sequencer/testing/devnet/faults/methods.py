@@ -53,6 +53,10 @@ class _ClockSkew(_Node, frozen=True):
     seconds: Annotated[float, Meta(ge=-MAX_SKEW_SECONDS, le=MAX_SKEW_SECONDS)]
 
 
+class _CpuCost(_Node, frozen=True):
+    milliseconds: Annotated[float, Meta(ge=0, le=1_000)]
+
+
 class _L1Errors(StrictStruct, frozen=True):
     fraction: Annotated[float, Meta(ge=0, le=1)]
 
@@ -90,6 +94,7 @@ async def invoke(controller: FaultController, method: str, params: Params) -> ob
         "fault_loss": (_Loss, degrade("loss")),
         "fault_bandwidth": (_Bandwidth, degrade("bandwidth")),
         "fault_clock_skew": (_ClockSkew, degrade("clock_skew")),
+        "fault_cpu_cost": (_CpuCost, degrade("cpu_cost")),
         "fault_disk_errors": (_Node, degrade("disk_errors")),
         "fault_stall_writes": (_Node, degrade("stall_writes")),
         "fault_l1_errors": (_L1Errors, degrade_l1("l1_errors")),

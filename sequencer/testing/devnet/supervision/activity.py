@@ -72,7 +72,10 @@ class Activity:
             self._crashes.setdefault(child.name, f"{child.name} crashed; {read_log_tail(child.home, CRASH_LOG_LINES)}")
 
     async def serve(self, method: str, params: Params) -> object:
-        """Return lists of phrases: what was `exercised` or `unused`, the `crashes` and the `missed_power_cuts`."""
+        """Return lists of phrases: what was `exercised` or `unused`, the `crashes` and the `missed_power_cuts`.
+
+        `plugins` has the names of the VM plug-ins in the genesis.
+        """
         for child in self.children:
             if not child.is_running:
                 self.on_exit(child)
@@ -92,6 +95,7 @@ class Activity:
             "missed_power_cuts": [f"a power_cut of {name} whose sync never came" for name in spared],
             "crashes": [*self._crashes.values(), *self._list_vm_errors()[:1]],
             "unused": list(self._list_unused()),
+            "plugins": [rollup.vm for rollup in self.homes[0].genesis.rollups if rollup.plugin is not None],
         }
         return to_json(result)
 

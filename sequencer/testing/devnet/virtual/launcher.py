@@ -61,9 +61,6 @@ class VirtualLauncher:
     def check_homes(self, homes: Sequence[Home]) -> None:
         """Raise `NeedsRealProcessesError` if one of these nodes cannot run in virtual time."""
         for rollup in (rollup for home in homes for rollup in home.genesis.rollups):
-            if rollup.plugin is not None:
-                reason = "whose nondeterminism would stay hidden if all nodes shared one interpreter"
-                raise NeedsRealProcessesError(f"the VM plug-in {rollup.vm}, {reason},")
             if rollup.vm in (GETH_VM, CLIENT_VM):
                 raise NeedsRealProcessesError(f"the execution client of the rollup {rollup.name}")
 

@@ -72,7 +72,7 @@ class VirtualNode(NodeHandle, ReportSender):
     def state(self) -> NodeState:
         if self.machine.is_dead:
             return "dead"
-        return "running" if self.machine.paused_tasks is None else "paused"
+        return "paused" if self.machine.is_paused else "running"
 
     async def _supervise(self) -> None:
         """Run the machine's tasks, and kill them if the world ends first. This task is never paused."""
@@ -110,7 +110,7 @@ class VirtualNode(NodeHandle, ReportSender):
             output.write(f"The limits of this run are {self._limits}.\n")
         hooks = NodeHooks(
             make_network=self._make_network,
-            read_busy_seconds=lambda: 0.0,
+            read_busy_seconds=self.machine.read_busy_seconds,
             has_writer_thread=False,
             limits=self._limits,
             console=output,
@@ -153,10 +153,16 @@ class VirtualNode(NodeHandle, ReportSender):
         self.faults = faults
         self._interface.update(faults)
         self.machine.clock_skew_seconds = faults.clock_skew_seconds
+        self._set_cpu_cost(faults.cpu_cost_seconds)
         if not faults.has_stalled_writes:
             self._end_stall()
         elif self.machine.stall_ended is None:
             self.machine.stall_ended = trio.Event()
+
+    def _set_cpu_cost(self, seconds: float) -> None:
+        self.machine.cpu_cost_seconds = seconds
+        if not seconds:
+            self._world.scheduler.end_work(self.machine)
 
     def _end_stall(self) -> None:
         if self.machine.stall_ended is not None:
@@ -168,12 +174,13 @@ class VirtualNode(NodeHandle, ReportSender):
         await trio.lowlevel.checkpoint()
 
     async def pause(self) -> None:
-        self.machine.paused_tasks = self.machine.paused_tasks or []
+        self.machine.is_paused = True
         await trio.lowlevel.checkpoint()
 
     async def resume(self, faults: NodeFaults) -> None:
         self.send_faults(faults)
-        self._world.scheduler.resume(self.machine)
+        self.machine.is_paused = False
+        self._world.scheduler.release(self.machine)
         await trio.lowlevel.checkpoint()
 
     def _on_sync(self) -> None:
@@ -212,8 +219,9 @@ class VirtualNode(NodeHandle, ReportSender):
 
     def _cancel(self) -> None:
         self._scope.cancel()
+        self.machine.is_paused = False
+        self._set_cpu_cost(0)
         self._end_stall()
-        self._world.scheduler.resume(self.machine)
 
     def _disconnect(self, *, is_silent: bool) -> None:
         self.machine.is_dead = True

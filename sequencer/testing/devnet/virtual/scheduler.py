@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
-from contextvars import ContextVar, copy_context
+from contextvars import Context, ContextVar, copy_context
 from dataclasses import dataclass, field
 from importlib import import_module
 from typing import Any, TypeVar
@@ -54,13 +54,33 @@ class Machine:
     clock_skew_seconds: float = 0.0
     is_dead: bool = False
     """Set once it is killed. Its tasks then unwind, without any effect on the network or the disk."""
-    paused_tasks: list[Task] | None = None
-    """The tasks that wait for it to resume, or None if it is not paused."""
+    is_paused: bool = False
+    cpu_cost_seconds: float = 0.0
+    """The time that its processor needs for each unit of work."""
+    busy: trio.CancelScope | None = None
+    """While its processor is busy, the scope whose deadline is the end of that work."""
+    busy_seconds: float = 0.0
+    """The processor time of all its work so far, including the part that is still ahead."""
+    held_tasks: list[Task] = field(default_factory=list)
+    """The tasks that are runnable, but wait because the machine is held."""
+    held_output: list[Callable[[], None]] = field(default_factory=list)
+    """The transmissions that wait for the same reason."""
     on_sync: Callable[[], None] = lambda: None
     """Called before each sync of a file or a directory. It may raise `OSError`, or kill the machine."""
     sync_count: int = 0
     stall_ended: trio.Event | None = None
     """While its writes are stalled, the event for which a worker thread waits if it has synced."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether its tasks and its output must wait."""
+        return self.is_paused or self.busy is not None
+
+    def read_busy_seconds(self) -> float:
+        """Return the time for which its processor has worked so far."""
+        if self.busy is None:
+            return self.busy_seconds
+        return self.busy_seconds - max(0, self.busy.deadline - trio.current_time())
 
 
 MACHINE: ContextVar[Machine | None] = ContextVar("machine", default=None)
@@ -226,14 +246,14 @@ class Lock:
 
 
 class _RunQueue(deque[Task]):
-    """trio's queue of runnable tasks, which holds back those of paused machines."""
+    """trio's queue of runnable tasks, which holds back those of held machines."""
 
     def append(self, task: Task) -> None:
         machine = task.context.get(MACHINE)
-        if machine is None or machine.paused_tasks is None:
+        if machine is None or not machine.is_held:
             super().append(task)
         else:
-            machine.paused_tasks.append(task)
+            machine.held_tasks.append(task)
 
 
 class TaskOrder(random.Random):
@@ -332,10 +352,36 @@ class WorldScheduler:
         thread_id = ctypes.c_ulong(self.running_thread)
         ctypes.pythonapi.PyThreadState_SetAsyncExc(thread_id, ctypes.py_object(StuckError))
 
-    def resume(self, machine: Machine) -> None:
-        """Let the tasks of a machine run again, if it is paused."""
-        self._run_queue.extend(machine.paused_tasks or ())
-        machine.paused_tasks = None
+    def release(self, machine: Machine) -> None:
+        """Send a machine's held output and let its tasks run again, unless it is still held."""
+        if machine.is_held:
+            return
+        for transmit in machine.held_output:
+            transmit()
+        machine.held_output.clear()
+        self._run_queue.extend(machine.held_tasks)
+        machine.held_tasks.clear()
+
+    def charge(self, machine: Machine) -> None:
+        """Hold a machine for the time of one more unit of work, which its present step does at once."""
+        if machine.busy is None:
+            machine.busy = trio.CancelScope(deadline=self.clock.current_time())
+            # In the caller's context, the new task would belong to the machine, and would be held too.
+            Context().run(self.nursery.start_soon, self._wait_for_work, machine, machine.busy)
+        machine.busy.deadline += machine.cpu_cost_seconds
+        machine.busy_seconds += machine.cpu_cost_seconds
+
+    async def _wait_for_work(self, machine: Machine, busy: trio.CancelScope) -> None:
+        with busy:
+            await trio.sleep_forever()
+        if machine.busy is busy:
+            self.end_work(machine)
+
+    def end_work(self, machine: Machine) -> None:
+        """Make a machine's processor idle now, even if work remains."""
+        machine.busy_seconds = machine.read_busy_seconds()
+        machine.busy = None
+        self.release(machine)
 
     def count_runnable_tasks(self) -> int:
         """Count the tasks of the caller's machine that will run in the next round."""

@@ -15,6 +15,7 @@ import os
 import socket
 from collections import defaultdict, deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Self, TypeAlias
 
 import trio
@@ -68,6 +69,12 @@ class Tcp:
 
     def transmit(self, sender: Socket, receiver: Socket, segment: bytes | _Signal) -> None:
         """Schedule the arrival of a segment, behind the earlier ones of its connection."""
+        if sender.machine is not None and sender.machine.is_held:
+            sender.machine.held_output.append(partial(self._transmit, sender, receiver, segment))
+        else:
+            self._transmit(sender, receiver, segment)
+
+    def _transmit(self, sender: Socket, receiver: Socket, segment: bytes | _Signal) -> None:
         link = f"{sender.machine and sender.machine.name} {receiver.machine and receiver.machine.name}"
         if sender.machine and receiver.machine and isinstance(segment, bytes):
             self.record(f"{link} {len(segment)}")  # The content depends on keys that OpenSSL draws.

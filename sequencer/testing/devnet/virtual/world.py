@@ -1,7 +1,7 @@
 """Open a world: replace the functions through which Python code reaches the operating system, and restore them.
 
-All patches of virtual time are in this module, and none changes code of this project. A replacement calls the original
-function in any thread outside the world, so it is harmless if a library keeps a reference to it.
+All patches of virtual time are in this module, and only those that count a processor's work wrap code of this project.
+A replacement calls the original function in any thread outside the world, so a library may keep a reference to it.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ from sequencer.testing.devnet.virtual.scheduler import (
     current,
 )
 from sequencer.testing.devnet.virtual.tcp import Socket, SocketFactory, Tcp
+from sequencer.vm.builtin.interpreter import BuiltinVM
 
 START_SECONDS = 1_800_000_000
 """The Unix time at which every world begins."""
@@ -209,6 +210,29 @@ def _draw_bytes(world: World, original: Callable[[int], bytes], size: int) -> by
 def _hash_peer_id(world: World, original: object, peer_id: Any) -> int:
     """Give libp2p's sets of peers the same order in every interpreter."""
     return crc32(peer_id.to_bytes())
+
+
+# Processors
+
+
+@_replaces(
+    "sequencer.replica.replica.Replica.handle",
+    "sequencer.vm.builtin.interpreter.BuiltinVM.execute_leg",
+    "sequencer.vm.evm.vm.EvmVM.execute_transaction",
+)
+def _do_work(world: World, original: Callable[..., _T], *arguments: Any, **keywords: Any) -> _T:
+    """Charge the caller's machine for one unit of work."""
+    machine = MACHINE.get()
+    if machine is not None and machine.cpu_cost_seconds:
+        world.scheduler.charge(machine)
+    return original(*arguments, **keywords)
+
+
+@_replaces("sequencer.vm.plugin.CheckedVM.execute_leg")
+def _run_plugin_leg(world: World, original: Callable[..., _T], vm: Any, *arguments: Any, **keywords: Any) -> _T:
+    if isinstance(vm._vm, BuiltinVM):  # That class charges for the leg itself.
+        return original(vm, *arguments, **keywords)
+    return _do_work(world, original, vm, *arguments, **keywords)
 
 
 # Threads and event loops
