@@ -12,7 +12,9 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 from time import monotonic
 from typing import Any
@@ -24,6 +26,8 @@ import trio
 from sequencer import sdk
 from sequencer.sdk import Client
 from sequencer.testing import Checker, Devnet, DevnetError, wait_until
+from sequencer.testing.devnet.virtual.disk import TAIL_BYTES, CrashImage, FileSystem
+from sequencer.testing.devnet.virtual.scheduler import MACHINE
 
 small_devnet = pytest.mark.devnet(1, "alpha", time="virtual", seed=1)
 
@@ -81,6 +85,89 @@ def test_node_with_stalled_writes_stores_no_block_until_it_is_healed(devnet: Dev
         devnet.wait_for_height(["val0"], height + 2, max_seconds=5)
     devnet.heal()
     devnet.wait_for_height(["val0"], height + 2)
+
+
+@pytest.mark.devnet(1, "alpha", full_nodes=1, time="virtual", seed=1)
+def test_block_whose_sync_hangs_is_not_served_so_a_power_cut_forks_nothing(devnet: Devnet) -> None:
+    devnet.wait_for_height(["full0"], 3)
+    devnet.stall_writes("val0")
+    time.sleep(6)
+    height = devnet.get_height("full0")
+    followed = devnet.get_commitment("full0", height)
+    assert devnet.is_responding("val0")
+    devnet.power_cut("val0")
+    devnet.heal()
+    devnet.wait_for_height(["val0"], height + 2)
+    assert devnet.get_commitment("val0", height) == followed
+
+
+def start_on_node(devnet: Devnet, function: Callable[[], object], *, is_job: bool) -> None:
+    """Make val0 call a function on its event loop or in a worker thread, and give it time for that."""
+    assert devnet._launcher is not None
+    launcher = devnet._launcher
+
+    async def call() -> None:
+        MACHINE.set(launcher.nodes["val0"].machine)
+        if is_job:
+            await trio.to_thread.run_sync(function)
+        else:
+            function()
+
+    launcher.world.scheduler.call_soon(launcher.world.scheduler.nursery.start_soon, call)
+    time.sleep(0.1)
+
+
+@small_devnet
+@pytest.mark.parametrize("is_job", [True, False])
+def test_code_that_needs_the_lock_of_a_hanging_job_has_no_effect_before_a_kill(devnet: Devnet, is_job: bool) -> None:
+    locks = []
+    start_on_node(devnet, lambda: locks.append(threading.Lock()), is_job=False)
+    before = devnet.get_home("val0") / "before"
+    after = devnet.get_home("val0") / "after"
+
+    def sync() -> None:
+        with locks[0], before.open("w") as file:
+            os.fsync(file)
+
+    def write() -> None:
+        with locks[0]:
+            after.touch()
+
+    devnet.stall_writes("val0")
+    start_on_node(devnet, sync, is_job=True)
+    start_on_node(devnet, write, is_job=is_job)
+    assert devnet.is_responding("val0") == is_job  # A task that waits for the lock blocks the event loop.
+    devnet.kill("val0")
+    assert before.exists()
+    assert not after.exists()
+
+
+@small_devnet
+def test_power_cut_at_a_sync_that_would_hang_stops_the_node(devnet: Devnet) -> None:
+    devnet.stall_writes("val0")
+    devnet.power_cut("val0", at_sync=1)
+    wait_until(lambda: devnet.states["val0"] == "dead", 10, "the power cut")
+    devnet.heal()
+
+
+@small_devnet
+def test_power_cut_does_not_close_a_connection_that_was_never_accepted(devnet: Devnet) -> None:
+    devnet.pause("val0")
+    with socket.create_connection(("127.0.0.1", int(devnet.get_url("val0").rpartition(":")[2]))) as connection:
+        devnet.power_cut("val0")
+        assert select.select([connection], [], [], 1)[0] == []
+
+
+def test_power_cut_after_an_unsynced_truncation_moves_no_data(tmp_path: Path) -> None:
+    home = tmp_path / "home"
+    home.mkdir()
+    data = b"a" * 2 * TAIL_BYTES + b"b" * TAIL_BYTES
+    with closing(FileSystem(tmp_path)) as files:
+        files.restore(home, CrashImage(visible={"file": data}, synced={"file": data}))
+        os.truncate(home / "file", 1)
+        survivor = files.read_image(home).synced["file"]
+    assert isinstance(survivor, bytes)
+    assert survivor.index(b"b") == data.index(b"b")
 
 
 def measure_bundle(devnet: Devnet, legs: int) -> float:

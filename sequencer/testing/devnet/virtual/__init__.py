@@ -6,6 +6,7 @@ waits. A *machine* is a group of the world's tasks and sockets that is paused or
 *script thread* is the thread that has opened the world, or one that such a thread has started.
 
     scheduler   the event loop, the machines, and the turns of script threads
+    stall       worker jobs whose syncs hang
     tcp         sockets
     disk        what a power cut leaves of a directory
     world       replaces functions of the standard library and of trio with the above, and restores them

@@ -169,7 +169,8 @@ class FileSystem:
 
     def _draw_data(self, inode: int, data: bytes, survival: float, generator: random.Random) -> bytes:
         size, tail = self._data.get(inode, _SyncedData(0, b""))
-        synced = data[: size - len(tail)] + tail
+        tail_start = size - len(tail)
+        synced = data[:tail_start].ljust(tail_start, b"\0") + tail  # An unsynced truncation must not move the tail.
         if generator.random() >= survival:
             return synced
         written = len(data.rstrip(b"\0"))

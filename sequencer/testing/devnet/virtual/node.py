@@ -29,6 +29,7 @@ from sequencer.testing.devnet.supervision.reports import ReportSender
 from sequencer.testing.devnet.virtual.disk import CrashImage
 from sequencer.testing.devnet.virtual.scheduler import MACHINE, Machine
 from sequencer.testing.devnet.virtual.small_limits import draw_limits
+from sequencer.testing.devnet.virtual.stall import Stall
 from sequencer.testing.devnet.virtual.world import World
 
 MAX_UNREAD_REPORTS = 4_096
@@ -59,8 +60,8 @@ class VirtualNode(NodeHandle, ReportSender):
         self._report_writer, self._report_reader = trio.open_memory_channel[bytes](MAX_UNREAD_REPORTS)
         self._fatal_sync: int | None = None
         """The value of the machine's `sync_count` at which the power fails."""
-        self._stalled_images: dict[bool, CrashImage] = {}
-        """The home at the first stalled sync, with and without a power cut. The job itself has run on."""
+        self._blocked_images: dict[bool, CrashImage] = {}
+        """The home when a stall blocked the event loop, with and without a power cut. The code itself has run on."""
         self._final_image: CrashImage | None = None
         world.scheduler.call_soon(world.scheduler.nursery.start_soon, self._supervise)
 
@@ -156,8 +157,8 @@ class VirtualNode(NodeHandle, ReportSender):
         self._set_cpu_cost(faults.cpu_cost_seconds)
         if not faults.has_stalled_writes:
             self._end_stall()
-        elif self.machine.stall_ended is None:
-            self.machine.stall_ended = trio.Event()
+        elif self.machine.stall is None:
+            self.machine.stall = Stall(self._on_loop_blocked)
 
     def _set_cpu_cost(self, seconds: float) -> None:
         self.machine.cpu_cost_seconds = seconds
@@ -165,10 +166,17 @@ class VirtualNode(NodeHandle, ReportSender):
             self._world.scheduler.end_work(self.machine)
 
     def _end_stall(self) -> None:
-        if self.machine.stall_ended is not None:
-            self.machine.stall_ended.set()
-        self.machine.stall_ended = None
-        self._stalled_images.clear()
+        stall = self.machine.stall
+        self.machine.stall = None
+        self.machine.is_blocked = False
+        self._blocked_images.clear()
+        if stall is not None:
+            stall.end()
+        self._world.scheduler.release(self.machine)
+
+    def _on_loop_blocked(self) -> None:
+        self._blocked_images = {is_power_cut: self._read_image(is_power_cut) for is_power_cut in (False, True)}
+        self.machine.is_blocked = True
 
     async def wait_for_acknowledgements(self) -> None:
         await trio.lowlevel.checkpoint()
@@ -188,8 +196,8 @@ class VirtualNode(NodeHandle, ReportSender):
             self._crash(is_power_cut=True)
         elif self.faults.has_disk_errors:
             raise OSError(errno.EIO, os.strerror(errno.EIO))
-        elif self.faults.has_stalled_writes and not self._stalled_images:
-            self._stalled_images = {is_power_cut: self._read_image(is_power_cut) for is_power_cut in (False, True)}
+        elif self.machine.stall is not None and not self.machine.is_blocked:
+            self.machine.stall.wait()
 
     def _read_image(self, is_power_cut: bool) -> CrashImage:
         generator = random.Random(f"{self._seed} {self.machine.sync_count}") if is_power_cut else None
@@ -213,9 +221,9 @@ class VirtualNode(NodeHandle, ReportSender):
     def _crash(self, *, is_power_cut: bool) -> None:
         if not self.machine.is_dead:
             self.has_lost_power = is_power_cut
-            self._final_image = self._stalled_images.get(is_power_cut) or self._read_image(is_power_cut)
-            self._cancel()
+            self._final_image = self._blocked_images.get(is_power_cut) or self._read_image(is_power_cut)
             self._disconnect(is_silent=is_power_cut)
+            self._cancel()
 
     def _cancel(self) -> None:
         self._scope.cancel()

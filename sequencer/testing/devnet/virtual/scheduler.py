@@ -25,6 +25,8 @@ import trio
 import trio.testing
 from trio.lowlevel import Task
 
+from sequencer.testing.devnet.virtual.stall import Stall, Worker, this_thread
+
 TICKS_PER_SECOND = 1_000
 MAX_ROUNDS_PER_TICK = 500
 """The clock advances after this many rounds of the event loop, so that a task that polls cannot stop time."""
@@ -66,15 +68,17 @@ class Machine:
     held_output: list[Callable[[], None]] = field(default_factory=list)
     """The transmissions that wait for the same reason."""
     on_sync: Callable[[], None] = lambda: None
-    """Called before each sync of a file or a directory. It may raise `OSError`, or kill the machine."""
+    """Called before each sync of a file or a directory. It may raise `OSError`, hang, or kill the machine."""
     sync_count: int = 0
-    stall_ended: trio.Event | None = None
-    """While its writes are stalled, the event for which a worker thread waits if it has synced."""
+    stall: Stall | None = None
+    """Set while its syncs hang."""
+    is_blocked: bool = False
+    """Whether its event loop waits for the end of that stall."""
 
     @property
     def is_held(self) -> bool:
         """Whether its tasks and its output must wait."""
-        return self.is_paused or self.busy is not None
+        return self.is_paused or self.is_blocked or self.busy is not None
 
     def read_busy_seconds(self) -> float:
         """Return the time for which its processor has worked so far."""
@@ -200,15 +204,23 @@ class ScriptThread:
 
 
 class Lock:
-    """A `threading.Lock` for which a script thread waits in virtual time. Conditions and queues are built on it."""
+    """A `threading.Lock` for which a script thread waits in virtual time. Conditions and queues are built on it.
+
+    If its holder is a suspended worker job, others wait for the end of that job's stall.
+    """
 
     def __init__(self) -> None:
         self._lock = allocate_lock()
         self._waiters: list[tuple[WorldScheduler, trio.Event]] = []
+        self._worker: Worker | None = None
+        """The job that holds the lock, if it has taken it during a stall."""
         self.locked = self._lock.locked
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
+        while blocking and self._worker is not None and self._worker.is_suspended:
+            self._worker.stall.wait()
         if self._lock.acquire(blocking=False):
+            self._worker = this_thread.worker
             return True
         if blocking and (script := current.script) is not None:
             with suppress(WorldEnded):
@@ -229,6 +241,7 @@ class Lock:
         return False
 
     def release(self) -> None:
+        self._worker = None
         self._lock.release()
         for scheduler, released in list(self._waiters):
             scheduler.call_soon(released.set)
@@ -388,13 +401,16 @@ class WorldScheduler:
         return sum(task.context.get(MACHINE) is MACHINE.get() for task in self._run_queue)
 
     async def run_worker_job(self, machine: Machine, job: Callable[[], _T]) -> _T:
-        """Do the job of a machine's worker thread on the event loop, after a delay of one or two ticks."""
+        """Do the job of a machine's worker thread after one or two ticks, in one piece unless a stall suspends it."""
         await trio.sleep_until((self.tick + 1 + self.draw(machine.name, 2)) / TICKS_PER_SECOND)
-        earlier_syncs = machine.sync_count
-        result = copy_context().run(job)
-        if machine.stall_ended is not None and machine.sync_count > earlier_syncs:
-            await machine.stall_ended.wait()
-        return result
+        if machine.stall is None:
+            return copy_context().run(job)
+
+        def run_in_world() -> _T:
+            current.scheduler = self
+            return job()
+
+        return await machine.stall.run(run_in_world)
 
     async def run_script_job(self, job: Callable[[], _T]) -> _T:
         """Do a job in a new script thread, in which it may block."""

@@ -70,8 +70,12 @@ class Tcp:
     def transmit(self, sender: Socket, receiver: Socket, segment: bytes | _Signal) -> None:
         """Schedule the arrival of a segment, behind the earlier ones of its connection."""
         if sender.machine is not None and sender.machine.is_held:
-            sender.machine.held_output.append(partial(self._transmit, sender, receiver, segment))
+            sender.machine.held_output.append(partial(self._transmit_held, sender.machine, sender, receiver, segment))
         else:
+            self._transmit(sender, receiver, segment)
+
+    def _transmit_held(self, machine: Machine, sender: Socket, receiver: Socket, segment: bytes | _Signal) -> None:
+        if not machine.is_dead or isinstance(segment, _Signal):  # The kernel still closes a dead process's sockets.
             self._transmit(sender, receiver, segment)
 
     def _transmit(self, sender: Socket, receiver: Socket, segment: bytes | _Signal) -> None:
@@ -99,10 +103,13 @@ class Tcp:
 
     def disconnect(self, machine: Machine, *, is_silent: bool) -> None:
         """Close a machine's sockets. If that `is_silent`, as in a power cut, a peer notices it only when it sends."""
-        for opened in list(self.sockets.values()):
-            if opened.machine is machine:
-                opened.has_sent_fin |= is_silent
-                opened.close()
+        sockets = [opened for opened in self.sockets.values() if opened.machine is machine]
+        if is_silent:
+            machine.held_output.clear()
+            for opened in sockets:  # This comes first, because a listener also closes the connections in its backlog.
+                opened.has_sent_fin = True
+        for opened in sockets:
+            opened.close()
 
 
 class Socket:

@@ -240,12 +240,17 @@ def _run_plugin_leg(world: World, original: Callable[..., _T], vm: Any, *argumen
 
 @_replaces("threading._allocate_lock")
 def _make_lock(world: World, original: Callable[[], object]) -> object:
-    return original() if current.script is None else Lock()
+    return Lock() if _may_wait_in_turns() else original()
 
 
 @_replaces("threading._CRLock")
 def _make_reentrant_lock(world: World, original: Callable[[], object]) -> object:
-    return original() if current.script is None else vars(threading)["_PyRLock"]()
+    return vars(threading)["_PyRLock"]() if _may_wait_in_turns() else original()
+
+
+def _may_wait_in_turns() -> bool:
+    """Return whether the caller is a script thread, or belongs to a machine, whose jobs a stall can suspend."""
+    return current.script is not None or MACHINE.get() is not None
 
 
 class _LockClass:
