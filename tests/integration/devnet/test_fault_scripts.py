@@ -48,6 +48,7 @@ from sequencer.testing import Checker, Devnet
 with Devnet(full_nodes=1, time="virtual") as devnet, Checker(devnet, rate=4) as checker:
     devnet.loss("val0", 0.1)
     devnet.clock_skew("val1", 2)
+    devnet.cpu_cost("val2", 2)
     devnet.partition(["full0"])
     devnet.pause("gamma-0")
     devnet.stall_writes("val3")
