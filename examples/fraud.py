@@ -38,7 +38,7 @@ def make_devnet() -> Devnet:
     for parameter in (f"challenge_ms={1_000 * WINDOW_SECONDS}", "idle_ms=200"):
         options += ["--param", parameter]
     rollups = f"{ROLLUP}:evm:executors=3:security=optimistic"
-    return Devnet(1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-transfers"), options=options, strict=False)
+    return Devnet(1, rollups, byzantine=dict.fromkeys(FAULTY, "forged_transfers"), options=options, strict=False)
 
 
 @dataclass

@@ -47,7 +47,7 @@ def make_devnet() -> Devnet:
         f"{SOUTH}:transfer:executors=1:security=validity"
     )
     return Devnet(
-        1, rollups, byzantine=dict.fromkeys(FAULTY, "forged-transfers"), options=["--durability", "os"], strict=False
+        1, rollups, byzantine=dict.fromkeys(FAULTY, "forged_transfers"), options=["--durability", "os"], strict=False
     )
 
 

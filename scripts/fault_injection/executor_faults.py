@@ -14,7 +14,7 @@ def is_suspended(devnet: Devnet) -> bool:
 
 
 def main() -> None:
-    devnet = Devnet(validators=1, rollups=ROLLUPS, byzantine={"gamma-1": "false-attestations"})
+    devnet = Devnet(validators=1, rollups=ROLLUPS, byzantine={"gamma-1": "false_attestations"})
     with devnet, Checker(devnet) as checker:
         print("Committing with one Byzantine executor.")
         checker.wait_for_commits()

@@ -56,7 +56,7 @@ from sequencer.node.peers.discovery import MAX_DISCOVERED_PEERS
 from sequencer.node.peers.follower_server import FollowerServer
 from sequencer.node.peers.gossip import GossipBatcher
 from sequencer.node.peers.router import MessageRouter
-from sequencer.node.peers.verdict_gossip import VerdictGossip, VoteTransform
+from sequencer.node.peers.verdict_gossip import VerdictGossip
 from sequencer.node.queue_metrics import QueueCollector
 from sequencer.node.rpc.eth.backend import EvmBackend
 from sequencer.node.rpc.eth.prefetch import prefetch_items
@@ -130,8 +130,8 @@ class NodeHooks:
     """Receives warnings and errors in place of standard error."""
     wrap_replica: Callable[[Replica, CollectorRegistry], DrivenReplica] | None = None
     """Returns the state machine to run in place of the replica. It may register metrics."""
-    make_vote_transform: Callable[[Genesis], VoteTransform | None] = lambda genesis: None
-    """Returns a function that changes an executor's votes under a genesis before they are gossiped."""
+    intercept_followers: Callable[[FollowerServer, Driver], None] = lambda server, driver: None
+    """May set the filters of the server for followers. It is called after `wrap_replica`, before either runs."""
     describe_stop: Callable[[], str] = lambda: "the node's task was cancelled"
     """Says who has asked the node to stop."""
     on_restarted: Callable[[], None] = lambda: None
@@ -290,7 +290,7 @@ async def _run_services(
         hooks.on_block(replica.engine.amended_genesis, block)
 
     gossip = GossipBatcher(network, get_rules=get_rules)
-    verdicts = VerdictGossip(network, hooks.make_vote_transform(home.genesis), get_rules)
+    verdicts = VerdictGossip(network, get_rules)
     directory = PeerDirectory(home, book)
     router = MessageRouter(
         network,
@@ -328,6 +328,7 @@ async def _run_services(
         coalesce=network.coalesce,
         clock=clock,
     )
+    hooks.intercept_followers(followers, driver)
     driver.group_commit.has_thread = hooks.has_writer_thread
     driver.fetch_rollup_state = StateFetcher(config.executor, store.states, log).fetch
     loader = BlockLoader(lambda: replica.engine.missing)

@@ -20,7 +20,7 @@ from tests.support.node_calls import read_log, wait_for_height
 async def test_A24_A12_false_burn_leaves_pool_and_reserves_intact_and_is_logged(
     world: World, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    behaviours = dict.fromkeys(("gamma-0", "gamma-1"), "false-attestations")
+    behaviours = dict.fromkeys(("gamma-0", "gamma-1"), "false_attestations")
     homes = Homes(tmp_path, world, ("val0",), rollups="alpha,beta,gamma:transfer:executors=3", behaviours=behaviours)
     await homes.start("val0", *homes.executor_names)
     alice = homes.accounts["alice"]

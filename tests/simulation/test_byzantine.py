@@ -11,8 +11,8 @@ import pytest
 from sequencer.cli.main import main
 from sequencer.protocol.host.peer_messages import decode_message, encode_message, get_stream
 from sequencer.testing import byzantine
+from sequencer.testing.byzantine import registry
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS
 from sequencer.testing.simulation import byzantine as simulated_byzantine
 from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
 from sequencer.testing.simulation.options import SimulationOptions
@@ -24,15 +24,19 @@ from tests.unit.specs.markdown import get_section, read_document, read_tables
 COLLUSION = ("equivocating_leader", "conflicting_voter")
 
 
+def list_names(role: str) -> list[str]:
+    return [name for name, behaviour in BEHAVIOURS.items() if behaviour.role == role]
+
+
 def test_every_behaviour_is_registered() -> None:
     for package in (byzantine, simulated_byzantine):
         for module in pkgutil.iter_modules(package.__path__, f"{package.__name__}."):
             for each in vars(import_module(module.name)).values():
                 if isinstance(each, type) and issubclass(each, Behaviour) and each.name != Behaviour.name:
-                    assert (BEHAVIOURS | VALIDATOR_BEHAVIOURS)[each.name] is each
+                    assert (BEHAVIOURS | registry.BEHAVIOURS)[each.name] is each
 
 
-@pytest.mark.parametrize("name", BEHAVIOURS)
+@pytest.mark.parametrize("name", list_names("validator"))
 def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str) -> None:
     options = SimulationOptions(byzantine=1, behaviours=(name,))
     # A behaviour may have no opportunity in one run, for example if the censored lane has no new batches.
@@ -91,8 +95,9 @@ def test_unknown_behaviour_exits_2_and_lists_the_valid_names(capsys: pytest.Capt
 
 
 def test_specification_lists_every_behaviour_in_order() -> None:
-    (table,) = read_tables(get_section(read_document("specs/threats.md"), "Behaviours in the simulator"))
-    assert [row[0] for row in table] == list(BEHAVIOURS)
+    validators, executors = read_tables(get_section(read_document("specs/threats.md"), "Behaviours in the simulator"))
+    assert [row[0] for row in validators] == list_names("validator")
+    assert [row[0] for row in executors] == list_names("executor")
 
 
 @pytest.mark.release

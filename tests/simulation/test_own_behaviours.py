@@ -11,7 +11,7 @@ from sequencer.protocol.host.events import PeerConnected
 from sequencer.replica.replica import Replica
 from sequencer.testing.behaviours import Behaviour, Effect, get_own_vote
 from sequencer.testing.byzantine.core import ByzantineCore
-from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS, find_behaviour
+from sequencer.testing.byzantine.registry import BEHAVIOURS, find_behaviour
 from sequencer.testing.simulation.byzantine.registry import list_untested
 from sequencer.testing.simulation.features import FEATURES, format_option
 from tests.support.core.replicas import ReplicaCluster
@@ -61,7 +61,7 @@ def test_misspelt_hook_is_refused(method: str, monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_methods_of_built_in_behaviours_are_not_taken_for_misspelt_hooks() -> None:
-    for behaviour in VALIDATOR_BEHAVIOURS.values():
+    for behaviour in BEHAVIOURS.values():
         assert issubclass(find_behaviour(f"{behaviour.__module__}:{behaviour.__name__}"), behaviour)
 
 

@@ -111,8 +111,9 @@ class Homes:
             "storage.retain_seconds": 0,
             "storage.archive": is_development,
         }
+        faulty = {name: (behaviour,) for name, behaviour in (behaviours or {}).items()}
         configs = [
-            override(config, {**storage, "executor.behaviour": (behaviours or {}).get(config.name)})
+            override(config, {**storage, "devnet.behaviours": faulty.get(config.name)})
             for config in make_configs(network)
         ]
         write_homes(network, directory, configs)

@@ -102,7 +102,7 @@ def run_node(
             on_block=reports.on_block,
             on_console=reports.on_console,
         )
-    if config.devnet.behaviours or config.executor.behaviour:
+    if config.devnet.behaviours:
         from sequencer.testing.byzantine.node_hooks import add_behaviours
 
         hooks = add_behaviours(hooks, node_home, None if reports is None else reports.on_action)
@@ -189,4 +189,4 @@ def _check_behaviours(config: NodeConfig) -> None:
     if config.devnet.behaviours:
         from sequencer.testing.byzantine.node_hooks import check_behaviours
 
-        check_behaviours(config.devnet)
+        check_behaviours(config)

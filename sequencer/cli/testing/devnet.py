@@ -266,7 +266,7 @@ def devnet(
         list[str] | None,
         Option(
             metavar="NAME=BEHAVIOUR",
-            help="Make a validator or an executor Byzantine. A validator also takes a module:Class. Repeatable.",
+            help="Make a validator or an executor Byzantine, by a name or a module:Class. Repeatable.",
             rich_help_panel=TESTING,
         ),
     ] = None,

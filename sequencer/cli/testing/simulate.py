@@ -155,6 +155,7 @@ class NetworkFlags:
 
     def to_options(self, defaults: SimulationOptions | None, features: Mapping[str, _Selection]) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
+        from sequencer.testing.simulation.byzantine.registry import select_executor_behaviours
         from sequencer.testing.simulation.faults.disk import CORRUPTING_FAULTS
         from sequencer.testing.simulation.faults.plan import ALL_FAULTS
         from sequencer.testing.simulation.options import SimulationOptions
@@ -191,8 +192,9 @@ class NetworkFlags:
         is_unspecified = (defaults, self.faults, self.byzantine, self.behaviours) == (None,) * 4
         if is_unspecified and features["unreliable"] != "always" and options.allows_unreliable():
             return replace(options, byzantine=1)  # The committee tolerates one faulty validator.
-        if self.behaviours is not None and not options.byzantine:
-            raise CommandError("--behaviours requires --byzantine")
+        is_for_executors = 0 < len(behaviours) == len(select_executor_behaviours(behaviours))
+        if self.behaviours is not None and not options.byzantine and not is_for_executors:
+            raise CommandError("--behaviours requires --byzantine, unless it names only behaviours of executors")
         if features["unreliable"] == "always":
             if not faults:
                 raise CommandError("--unreliable always needs faults of disks or clocks; remove --faults none")

@@ -31,8 +31,6 @@ from sequencer.protocol.light.trust import TrustedEpoch
 Role: TypeAlias = Literal["validator", "executor", "full node"]
 DurabilityName: TypeAlias = Literal["fsync", "os"]
 
-BEHAVIOURS = ("false-attestations", "forged-transfers")
-"""Byzantine behaviours that a devnet executor can be given."""
 MAX_LISTED_PEERS = 128
 FORK_CACHE_NAME = "forks"
 ANY_LOOPBACK_PORT = HostPort("127.0.0.1", 0)
@@ -146,8 +144,6 @@ class ExecutorSettings:
     """The RPC URLs of the rollup's other executors. After a long outage, this node downloads the state from them."""
     trust_peers: bool = False
     """Whether to accept such a state from one peer, although it lacks the signatures of a majority of the executors."""
-    behaviour: str = ""
-    """On a devnet, "false-attestations" or "forged-transfers" makes the executor Byzantine."""
     command: str = ""
     """For a rollup of the VM "client", the command that starts its client. The node then runs that program itself."""
     rpc_url: str = ""
@@ -174,8 +170,6 @@ class ExecutorSettings:
             raise ValueError('geth_version: expected an empty string or a version such as "1.17.10"')
         if not all(re.fullmatch(r"https?://[^\s/]+(/\S*)?", url) for url in self.peers):
             raise ValueError('peers: expected URLs such as "http://10.0.0.2:8600"')
-        if self.behaviour not in ("", *BEHAVIOURS):
-            raise ValueError(f"behaviour: expected an empty string or one of {', '.join(BEHAVIOURS)}")
         for name, url in (("rpc_url", self.rpc_url), ("engine_url", self.engine_url)):
             if url and not re.fullmatch(r"https?://[^\s/]+(/\S*)?", url):
                 raise ValueError(f'{name}: expected an empty string or a URL such as "http://127.0.0.1:8551"')
@@ -256,8 +250,8 @@ class DevnetFaultsConfig:
 
     mutant: str = ""
     """The name of a deliberate bug from the simulator's catalogue of mutants, which the node applies to itself."""
-    behaviours: tuple[str, ...] = field(default=(), metadata={"role": "validator"})
-    """Byzantine behaviours, such as "equivocating_leader", in the order in which they are applied."""
+    behaviours: tuple[str, ...] = ()
+    """The Byzantine behaviours of a validator or an executor, such as "equivocating_leader". They apply in order."""
     accomplices: tuple[str, ...] = field(default=(), metadata={"role": "validator"})
     """The names of the other Byzantine validators."""
 

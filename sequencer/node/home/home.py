@@ -434,10 +434,11 @@ def _parse_config(text: bytes, role: Role, genesis: Genesis, *, is_devnet: bool)
     external = [rollup.name for rollup in genesis.rollups if rollup.is_external]
     if role == "executor" and config.executor.rollup not in external:
         raise ConfigError("executor.rollup", f"expected one of the external rollups: {', '.join(external)}")
-    faults = {f"devnet.{name}": value for name, value in asdict(config.devnet).items()}
-    for setting, value in {"executor.behaviour": config.executor.behaviour, **faults}.items():
+    for name, value in asdict(config.devnet).items():
         if value and not is_devnet:
-            raise ConfigError(setting, "this setting is for devnets only; remove it")
+            raise ConfigError(f"devnet.{name}", "this setting is for devnets only; remove it")
+    if role == "full node" and config.devnet.behaviours:
+        raise ConfigError("devnet.behaviours", "only validators and executors take behaviours; remove this setting")
     return config
 
 

@@ -67,7 +67,7 @@ def find_executor_identity(home: Home) -> ExecutorIdentity | None:
         raise _key_error(home, "executor", "a validator cannot also be an executor; run a separate node")
     rollup = home.genesis.get_rollup_by_name(home.config.executor.rollup)
     signer = Ed25519Signer(seed)
-    is_watching = not home.config.executor.behaviour
+    is_watching = not home.config.devnet.behaviours
     if (seat := read_seat_file(home.path)) is not None and seat.rollup == rollup.id:
         return ExecutorIdentity(rollup.id, seat.index, signer, is_watching)
     for index, executor in enumerate(rollup.executors):

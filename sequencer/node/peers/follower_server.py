@@ -141,6 +141,10 @@ class FollowerServer:
         `get_evidence` returns the node's evidence against validators. New evidence must be at the end.
         `earlier_chains` answer the requests of outdated peers, by genesis hash.
         """
+        self.may_serve: Callable[[str, StoreRequest], bool] = lambda peer_id, request: True
+        """Whether to serve a follower's request. Only a Byzantine validator of a devnet replaces this."""
+        self.may_send: Callable[[str, bytes], bool] = lambda peer_id, payload: True
+        """Whether to send an encoded message to a follower. Only such a validator replaces this too."""
         self._allowed = allowed
         self.counters: Counter[str] = Counter()
         self._network = network
@@ -179,10 +183,14 @@ class FollowerServer:
         return kind in REQUEST_NAMES
 
     def receive(self, peer_id: str, message: PeerMessage) -> None:
-        """Queue a follower's request without blocking. It replaces a queued request of the same type and lane."""
+        """Serve a follower's message if it is a request, and otherwise report the follower."""
         if not isinstance(message, StoreRequest):
             self.reject(peer_id)
-            return
+        elif self.may_serve(peer_id, message):
+            self.serve(peer_id, message)
+
+    def serve(self, peer_id: str, message: StoreRequest) -> None:
+        """Queue a follower's request without blocking. It replaces a queued request of the same type and lane."""
         if isinstance(message, SyncRequest):
             lowest = self.lowest_requested.get(peer_id, message.from_height)
             self.lowest_requested[peer_id] = min(lowest, message.from_height)
@@ -215,6 +223,13 @@ class FollowerServer:
         self._finish_tags.pop(peer_id, None)
         self.lowest_requested.pop(peer_id, None)
         self._evidence_sent.pop(peer_id, None)
+
+    def send(self, peer_id: str, payload: bytes) -> bool:
+        """Send an encoded message to a follower at once, and return whether the network has accepted it."""
+        return self._network.send(peer_id, "open", payload)
+
+    def _send(self, peer_id: str, payload: bytes) -> bool:
+        return self.may_send(peer_id, payload) and self.send(peer_id, payload)
 
     def _enqueue(self, key: _RequestKey, pending: _QueuedRequest) -> None:
         if key not in self._queue:
@@ -276,7 +291,7 @@ class FollowerServer:
             if key not in self._queue and peer_id in self._request_counts:
                 self._enqueue(key, pending)
             return cost
-        if self._network.send(peer_id, "open", response.payload):
+        if self._send(peer_id, response.payload):
             self.counters[f"follower_{REQUEST_NAMES[key.kind]}_served"] += 1
             self._send_evidence(peer_id)
             if isinstance(request, SyncRequest) and response.uncertified and not self._recent.may_defer(request):
@@ -302,7 +317,7 @@ class FollowerServer:
             cost = MIN_RESPONSE_COST_BYTES
         else:
             payload = encode_message(message)
-            self._network.send(peer_id, "open", payload)
+            self._send(peer_id, payload)
             self.counters["outdated_peers_served"] += 1
             cost = max(MIN_RESPONSE_COST_BYTES, len(payload))
         self._charge(key, cost)
@@ -316,7 +331,7 @@ class FollowerServer:
             return
         if certificate.height in heights:
             payload = encode_message(certificate)
-            self._network.send(peer_id, "open", payload)
+            self._send(peer_id, payload)
             self._bandwidth.charge(max(len(payload), MIN_MEMORY_RESPONSE_COST_BYTES), trio.current_time())
         remaining = range(certificate.height + 1, heights.stop)
         if remaining:
@@ -346,7 +361,7 @@ class FollowerServer:
             self._evidence_sent[peer_id] = index, evidence
             payload = encode_message(EvidenceMessage(evidence))
             if len(payload) <= MAX_RELAYED_EVIDENCE_BYTES:
-                self._network.send(peer_id, "open", payload)
+                self._send(peer_id, payload)
                 self.counters["follower_evidence_sent"] += 1
 
     async def _watch(self, progress: ChainProgress) -> None:

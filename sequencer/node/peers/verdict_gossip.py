@@ -22,7 +22,6 @@ from sequencer.protocol.items.attestation import Attestation, ExecutorVote
 from sequencer.protocol.primitives import RollupId
 
 Votes: TypeAlias = tuple[ExecutorVote, ...]
-VoteTransform: TypeAlias = Callable[[Votes], Votes]
 
 MAX_SEEN_VOTES = 16_384
 
@@ -94,12 +93,8 @@ class VerdictValidator:
 class VerdictGossip:
     """Publishes this node's executor votes."""
 
-    def __init__(
-        self, network: Network, transform: VoteTransform | None = None, get_rules: Callable[[], ItemRules] | None = None
-    ) -> None:
-        """Create the publisher. Fault injection can pass `transform` to rewrite the outgoing votes."""
+    def __init__(self, network: Network, get_rules: Callable[[], ItemRules] | None = None) -> None:
         self._gossip = GossipBatcher(network, "verdicts", get_rules)
-        self._transform = transform
 
     def get_queue_sizes(self) -> dict[str, int]:
         """Return the counts that are zero while the node owes nothing, by name."""
@@ -116,5 +111,4 @@ class VerdictGossip:
 
     def publish(self, votes: Sequence[ExecutorVote]) -> None:
         """Queue votes for the next messages without blocking."""
-        outgoing = tuple(votes) if self._transform is None else self._transform(tuple(votes))
-        self._gossip.publish([encode(vote) for vote in outgoing])
+        self._gossip.publish([encode(vote) for vote in votes])

@@ -173,7 +173,7 @@ class Driver:
         self.event_queue = EventQueue()
         self.group_commit = GroupCommit(store, self._release, registry, coalesce)
         self.counters: Counter[str] = Counter()
-        self._core = core
+        self.core = core
         self._store = store
         self._sink = sink
         self._checker = ItemChecker(get_rules, verify_batch, self._handle)
@@ -228,7 +228,7 @@ class Driver:
                     answered.set()  # Without a result, `submit` raises an error.
 
     async def _drive(self) -> None:
-        self.group_commit.submit(self._core.start(self.clock.read()))
+        self.group_commit.submit(self.core.start(self.clock.read()))
         while True:
             await self.group_commit.wait_for_capacity()
             # Exactly one task switch per round, because at low load a switch costs more than most events.
@@ -271,7 +271,7 @@ class Driver:
             self.event_queue.wake()
 
     def _schedule_timer(self) -> None:
-        timer = self._core.get_timer()
+        timer = self.core.get_timer()
         deadline = math.inf if timer is None else timer / 1000 + _ROUNDING_SECONDS
         if deadline != self._timer_scope.deadline:
             self._timer_scope.deadline = deadline
@@ -292,13 +292,13 @@ class Driver:
             event = self.event_queue.pop()
             if event is None:
                 break
-            effects.extend(self._core.handle(event, now))
+            effects.extend(self.core.handle(event, now))
             now = self.clock.read()
             if now.mono_ms - started.mono_ms >= MAX_TURN_MS:
                 break
-        timer = self._core.get_timer()
+        timer = self.core.get_timer()
         if timer is not None and timer <= now.mono_ms:
-            effects.extend(self._core.handle(TimerFired(), now))
+            effects.extend(self.core.handle(TimerFired(), now))
         self.counters["turns"] += 1
         if effects:
             self.group_commit.submit(effects)
@@ -315,7 +315,7 @@ class Driver:
             self._checker.run_slice()
 
     def _handle(self, event: Event) -> None:
-        effects = self._core.handle(event, self.clock.read())
+        effects = self.core.handle(event, self.clock.read())
         self.group_commit.submit(effects)
 
     def _release(self, effect: Effect) -> None:

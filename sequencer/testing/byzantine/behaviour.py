@@ -1,10 +1,12 @@
 """The base class of Byzantine behaviours.
 
 A replica consumes events and returns effects. A `BehaviourHost` passes both through its behaviours, which may drop
-events and replace effects. A behaviour *acts* when it drops an event, changes an effect or sends a message, and it
+events and replace effects. It does the same with the requests of its followers and with its messages to them.
+A behaviour *acts* when it drops an event, changes an effect or sends a message, and it
 *fires* when it affects a correct validator. The host counts both in order to detect behaviours that test nothing.
 
-Behaviours name peers by id and lanes by index. They act only in the epochs in which their node is a validator.
+Behaviours name peers by id and lanes by index. Those of a validator act only in the epochs in which it is a member of
+the committee. The module `executors` has the base class for those of an executor.
 """
 
 from __future__ import annotations
@@ -12,25 +14,25 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import TypeVar
+from typing import ClassVar, Literal, TypeVar
 
 from sequencer.protocol.chain.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer.protocol.chain.block import BlockHeader, Proposal
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Signer
-from sequencer.protocol.host.effects import Broadcast, Effect, UpdateMembership
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, Send, UpdateMembership
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import PeerMessage, get_message_epoch
 from sequencer.protocol.primitives import Digest, Instant, Position, ValidatorId, ValidatorIndex, View
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
-from sequencer.testing.byzantine.host import BehaviourHost, BoundedDict
+from sequencer.testing.byzantine.host import BehaviourHost, BoundedDict, Effect, Event, FollowerRequest
 
 MessageT = TypeVar("MessageT", bound=PeerMessage)
 
 
 class Behaviour:
-    """Honest behaviour. Subclasses override the hooks in order to deviate from the protocol.
+    """The honest behaviour of a validator. Subclasses override the hooks in order to deviate from the protocol.
 
     Example:
         class SilentVoter(Behaviour):
@@ -41,6 +43,8 @@ class Behaviour:
     """
 
     name = "honest"
+    role: ClassVar[Literal["validator", "executor"]] = "validator"
+    """The kind of node that can run it."""
     needs_epochs = False
     """Whether it acts only when an epoch ends."""
     needs_encrypted = False
@@ -89,11 +93,11 @@ class Behaviour:
         """Reset whatever is keyed by view, lane or position. This runs before `start` and in each later epoch."""
 
     def on_event(self, event: Event) -> bool:
-        """Inspect an event and return whether the replica should receive it."""
+        """Inspect an event and return whether the node should handle it."""
         return True
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
-        """Return the effects to perform in place of one that the replica produced."""
+        """Return the effects to perform in place of one that the node produced."""
         return (effect,)
 
     # Helpers for subclasses
@@ -114,9 +118,19 @@ class Behaviour:
 
     def send(self, peer: ValidatorId, message: PeerMessage, delay_us: int = 0) -> None:
         """Send a tracked message without involving the replica."""
-        self.track(message)
+        self.perform(Send(peer, self.track(message)), delay_us)
+
+    def perform(self, effect: Effect, delay_us: int = 0) -> None:
+        """Perform an effect that sends or publishes something, after `delay_us` microseconds. No behaviour sees it."""
+        if not isinstance(effect, Effect):
+            raise TypeError(f"{type(self).__name__}: perform takes an effect, not a {type(effect).__name__}")
         self.node.adversary.record_action(self.name)
-        self.node.call_later(delay_us, self.node.send, peer, message)
+        self.node.call_later(delay_us, self.node.perform, effect)
+
+    def serve(self, request: FollowerRequest, delay_us: int = 0) -> None:
+        """Have the node answer a request as if it arrived after `delay_us` microseconds. `on_event` does not see it."""
+        self.node.adversary.record_action(self.name)
+        self.node.call_later(delay_us, self.node.serve, request)
 
     def repeat(self, interval_us: int, action: Callable[[], None]) -> None:
         """Call `action` now and then at random intervals of at most `interval_us`, except while it cannot act."""
@@ -246,7 +260,7 @@ def filter_event(behaviours: Sequence[Behaviour], event: Event) -> bool:
 
 
 def rewrite_effects(behaviours: Sequence[Behaviour], effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
-    """Pass the replica's effects through each behaviour in turn. `UpdateMembership` marks where an epoch starts."""
+    """Pass the node's effects through each behaviour in turn. `UpdateMembership` marks where an epoch starts."""
     for behaviour in behaviours:
         rewritten: list[Effect] = []
         for effect in effects:

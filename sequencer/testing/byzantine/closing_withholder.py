@@ -10,10 +10,11 @@ from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.commitment import CommitmentCertificate, CommitmentVote
 from sequencer.protocol.chain.l1 import L1Vote
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
-from sequencer.protocol.host.effects import Broadcast, Effect, Send
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, Send
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import EpochChanges, PeerMessage
 from sequencer.testing.byzantine.behaviour import Behaviour
+from sequencer.testing.byzantine.host import Effect, Event
 
 
 class ClosingWithholder(Behaviour):

@@ -12,20 +12,28 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Any
 
+from sequencer.node.peers.follower_server import FollowerServer
+from sequencer.node.runtime.driver import Driver
 from sequencer.protocol.host.effects import Broadcast, Effect, Send
 from sequencer.protocol.host.events import Event, TimerFired
-from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.protocol.host.peer_messages import decode_open_message, encode_message
+from sequencer.protocol.host.stored_data import StoreRequest
+from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.primitives import Instant, ValidatorId
 from sequencer.replica.replica import Replica
+from sequencer.testing.byzantine import host
 from sequencer.testing.byzantine.behaviour import Behaviour, filter_event, rewrite_effects
-from sequencer.testing.byzantine.host import MILLISECOND, Adversary
+from sequencer.testing.byzantine.host import MILLISECOND, Adversary, FollowerRequest, FollowerResponse
 
 
 class ByzantineCore:
-    """A real validator's `BehaviourHost`. It cannot see what arrives, so a tracked message counts when it is sent."""
+    """A real node's `BehaviourHost`. It cannot see what arrives, so a tracked message counts when it is sent."""
 
     is_running = True
+    vote_recipients = ()
     _now: Instant
+    _followers: FollowerServer
+    _driver: Driver
 
     def __init__(
         self,
@@ -39,7 +47,8 @@ class ByzantineCore:
         `on_action` receives the name of each behaviour when it first acts.
         """
         config = replica.config
-        own_key = config.keys[0].signer.public_key.hex() if config.keys else ""
+        signers = [holder.signer for holder in (*config.keys, config.executor) if holder is not None]
+        own_key = signers[0].public_key.hex() if signers else ""
         self.replica = replica
         self.config = config
         self.adversary = Adversary(accomplices, on_action)
@@ -50,7 +59,16 @@ class ByzantineCore:
         self._calls: list[tuple[int, int, Callable[[], None]]] = []
         """A heap of callbacks, ordered by monotonic time in milliseconds and then by creation."""
         self._call_numbers = count()
-        self._sends: list[Send] = []
+        self._own_effects: list[Effect] = []
+        """The effects that the behaviours have asked for since the driver's last call."""
+        self._is_started = False
+
+    def intercept_followers(self, server: FollowerServer, driver: Driver) -> None:
+        """Pass the traffic of followers through the behaviours. `driver` is the one that runs this object."""
+        self._followers = server
+        self._driver = driver
+        server.may_serve = self._may_serve
+        server.may_send = self._may_send
 
     def start(self, now: Instant) -> tuple[Effect, ...]:
         """Start the behaviours and the replica."""
@@ -58,6 +76,7 @@ class ByzantineCore:
         for behaviour in self.behaviours:
             behaviour.enter_epoch(self.replica.committee)
             behaviour.start()
+        self._is_started = True
         return self._finish(self.replica.start(now))
 
     def handle(self, event: Event, now: Instant) -> tuple[Effect, ...]:
@@ -77,19 +96,50 @@ class ByzantineCore:
     def get_instant(self) -> Instant:
         return self._now
 
-    def send(self, peer: ValidatorId, message: PeerMessage) -> None:
-        self._sends.append(Send(peer, message))
+    def perform(self, effect: host.Effect) -> None:
+        if isinstance(effect, FollowerResponse):
+            self._followers.send(effect.follower, encode_message(effect.message))
+        else:
+            self._own_effects.append(effect)
+
+    def serve(self, request: FollowerRequest) -> None:
+        self._followers.serve(request.follower, request.message)
+
+    def send_votes(self, recipient: int, votes: tuple[ExecutorVote, ...]) -> None:
+        raise ValueError("recipient: a devnet gossips votes to all nodes; perform a PublishExecutorVotes instead")
 
     def call_later(self, delay_us: int, callback: Callable[..., None], *args: Any) -> None:
         due_ms = self._now.mono_ms + delay_us // MILLISECOND
         call: Callable[[], None] = partial(callback, *args)
         heappush(self._calls, (due_ms, next(self._call_numbers), call))
 
+    def _may_serve(self, follower: str, request: StoreRequest) -> bool:
+        if not self._is_started:
+            return True
+        self._now = self._driver.clock.read()
+        is_passed = filter_event(self.behaviours, FollowerRequest(follower, request))
+        self._driver.event_queue.wake()  # A behaviour may have set an earlier timer.
+        return is_passed
+
+    def _may_send(self, follower: str, payload: bytes) -> bool:
+        if not self._is_started:
+            return True
+        self._now = self._driver.clock.read()
+        response = FollowerResponse(follower, decode_open_message(payload))
+        effects = rewrite_effects(self.behaviours, (response,))
+        is_unchanged = effects == (response,)
+        if not is_unchanged:
+            for effect in effects:
+                self.call_later(0, self.perform, effect)
+        self._driver.event_queue.wake()
+        return is_unchanged
+
     def _finish(self, effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
         """Rewrite the replica's effects, add the behaviours' own messages, and count the tracked ones."""
-        effects = rewrite_effects(self.behaviours, effects)
-        effects = (*self._sends, *effects)
-        self._sends = []
+        for rewritten in rewrite_effects(self.behaviours, effects):
+            self.perform(rewritten)
+        effects = tuple(self._own_effects)
+        self._own_effects = []
         for effect in effects:
             if isinstance(effect, Send | Broadcast):
                 peers = {effect.peer} if isinstance(effect, Send) else set(self.behaviours[0].peers)

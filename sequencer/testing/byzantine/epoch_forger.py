@@ -6,11 +6,11 @@ from dataclasses import replace
 
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.epoch_change import EpochChange
-from sequencer.protocol.host.effects import Effect, PersistEpochChange, Send, StoreCommitmentCertificate
+from sequencer.protocol.host.effects import PersistEpochChange, Send, StoreCommitmentCertificate
 from sequencer.protocol.host.peer_messages import EpochChanges, Hello, SyncResponse
 from sequencer.protocol.signing import SignatureKind, encode_signers
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.host import SECOND
+from sequencer.testing.byzantine.host import SECOND, Effect
 
 INTERVAL_US = 3 * SECOND
 MAX_EPOCH_LEAD = 3

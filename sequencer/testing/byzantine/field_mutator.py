@@ -20,13 +20,14 @@ from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.chain.evidence import SignedDigest
 from sequencer.protocol.chain.vote import Vote
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.host.effects import Broadcast, Effect, PersistBatch, Send
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, PersistBatch, Send
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import PeerMessage, decode_message, encode_message, get_stream
 from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.primitives import Tip, ValidatorIndex
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.byzantine.behaviour import MessageT, RewritingLeader, get_own_proposal, make_child_header
+from sequencer.testing.byzantine.host import Effect, Event
 
 MESSAGE_SHARE = 0.1
 """The probability of changing a message other than a proposal. Proposals are rare, so all of them are changed."""

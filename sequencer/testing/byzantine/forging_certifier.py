@@ -9,12 +9,12 @@ from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.commitment import CommitmentVote
 from sequencer.protocol.chain.vote import Certificate, VoteKind
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.host.effects import Broadcast, Effect, StoreCommitmentCertificate
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, StoreCommitmentCertificate
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.signing import SignatureKind, encode_signers
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.host import MILLISECOND
+from sequencer.testing.byzantine.host import MILLISECOND, Effect, Event
 
 INTERVAL_US = 700 * MILLISECOND
 MAX_TEMPLATES = 32

@@ -11,7 +11,7 @@ from sequencer.protocol.chain.batch import Batch, encode_payload
 from sequencer.protocol.chain.block import BlockHeader, FinalizedBlock
 from sequencer.protocol.chain.snapshot import compute_chunk_digests
 from sequencer.protocol.chain.vote import Certificate, VoteKind
-from sequencer.protocol.host.effects import Effect, Send
+from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import (
     Batches,
     BlockHeaders,
@@ -24,6 +24,7 @@ from sequencer.protocol.host.peer_messages import (
 )
 from sequencer.protocol.signing import SignatureKind, encode_signers
 from sequencer.testing.byzantine.behaviour import Behaviour, make_child_header
+from sequencer.testing.byzantine.host import Effect
 
 HEIGHT_OFFSET = 50
 """The amount by which heights are overstated."""

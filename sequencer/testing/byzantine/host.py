@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
+from sequencer.protocol.host import effects, events
 from sequencer.protocol.host.peer_messages import PeerMessage
+from sequencer.protocol.host.stored_data import StoreRequest
+from sequencer.protocol.items.attestation import ExecutorVote
 from sequencer.protocol.primitives import Digest, Epoch, Instant, ValidatorId, View
 
 if TYPE_CHECKING:
@@ -20,6 +24,29 @@ MAX_TABLE_ENTRIES = 1_024
 
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
+
+
+@dataclass(frozen=True, slots=True)
+class FollowerRequest:
+    """The event that a follower, which is a full node or an executor, has asked this node for blocks or other data."""
+
+    follower: str
+    """An opaque name of the follower."""
+    message: StoreRequest
+
+
+@dataclass(frozen=True, slots=True)
+class FollowerResponse:
+    """The effect that sends a message to a follower: a response, a commitment certificate or evidence."""
+
+    follower: str
+    message: PeerMessage
+
+
+Event: TypeAlias = events.Event | FollowerRequest
+"""What a behaviour can drop: the replica's events, and the requests of followers, which bypass the replica."""
+Effect: TypeAlias = effects.Effect | FollowerResponse
+"""What a behaviour can replace: the replica's effects, and the messages to followers."""
 
 
 class BoundedDict(OrderedDict[_Key, _Value]):
@@ -70,7 +97,7 @@ class Adversary:
 
 
 class BehaviourHost(Protocol):
-    """A validator that passes its replica's events and effects through behaviours."""
+    """A validator or an executor that passes its events and effects through behaviours."""
 
     @property
     def config(self) -> ReplicaConfig: ...
@@ -88,8 +115,18 @@ class BehaviourHost(Protocol):
     def get_instant(self) -> Instant:
         """Return the time on this node's clocks."""
 
-    def send(self, peer: ValidatorId, message: PeerMessage) -> None:
-        """Send a message without passing it through the behaviours."""
+    def perform(self, effect: Effect) -> None:
+        """Perform an effect without passing it through the behaviours. Do nothing while the node is down."""
+
+    def serve(self, request: FollowerRequest) -> None:
+        """Answer a follower's request without showing it to the behaviours. They do see the response."""
+
+    @property
+    def vote_recipients(self) -> Sequence[int]:
+        """The nodes that an executor can address one by one. A real network has none, since gossip reaches all."""
+
+    def send_votes(self, recipient: int, votes: tuple[ExecutorVote, ...]) -> None:
+        """Send executor votes to one of `vote_recipients`, as if all the gossip that forwards them were lost."""
 
     def call_later(self, delay_us: int, callback: Callable[..., None], *args: Any) -> None:
         """Run `callback(*args)` after `delay_us` microseconds."""

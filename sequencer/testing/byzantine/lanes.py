@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from sequencer.protocol.chain.batch import Batch, decode_payload, encode_payload
-from sequencer.protocol.host.effects import Broadcast, Effect, LoadForPeer, Send
-from sequencer.protocol.host.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, LoadForPeer, Send
+from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted, MessageReceived
 from sequencer.protocol.host.peer_messages import Batches, GetBatches, Have, HaveEntry
 from sequencer.protocol.items.item import SignedBundle, check_items
 from sequencer.protocol.primitives import Digest, Position, ValidatorId, ValidatorIndex
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.host import BoundedDict
+from sequencer.testing.byzantine.host import BoundedDict, Effect, Event
 
 MAX_POSITION_LEAD = 6
 """The largest amount by which a lane position is overstated."""

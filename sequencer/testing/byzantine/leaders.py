@@ -6,11 +6,11 @@ from dataclasses import replace
 
 from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, Proposal, compute_flags
 from sequencer.protocol.chain.vote import Vote, VoteKind
-from sequencer.protocol.host.effects import Broadcast, Effect, Send
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, Send
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.primitives import ValidatorId, View
 from sequencer.testing.byzantine.behaviour import Behaviour, RewritingLeader, get_own_proposal
-from sequencer.testing.byzantine.host import MILLISECOND, BoundedDict
+from sequencer.testing.byzantine.host import MILLISECOND, BoundedDict, Effect, Event
 
 
 class CensoringLeader(RewritingLeader):

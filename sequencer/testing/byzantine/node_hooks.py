@@ -10,26 +10,23 @@ from prometheus_client import CollectorRegistry
 from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from sequencer.node.home.config import DevnetFaultsConfig
+from sequencer.node.home.config import DevnetFaultsConfig, NodeConfig
 from sequencer.node.home.config_file import ConfigError
 from sequencer.node.home.home import Home
-from sequencer.node.home.identity import find_executor_identity
 from sequencer.node.node import NodeHooks
-from sequencer.node.runtime.driver import DrivenReplica
+from sequencer.node.peers.follower_server import FollowerServer
+from sequencer.node.runtime.driver import DrivenReplica, Driver
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.items.attestation import Attestation
 from sequencer.replica.replica import Replica
 from sequencer.testing.byzantine.core import ByzantineCore
-from sequencer.testing.byzantine.faulty_executor import FORGERIES, falsify_votes
-from sequencer.testing.byzantine.host import Adversary
 from sequencer.testing.byzantine.registry import find_behaviour
 
 
-def check_behaviours(faults: DevnetFaultsConfig) -> None:
-    """Raise `ConfigError` if the settings name a behaviour that does not exist."""
-    for name in faults.behaviours:
+def check_behaviours(config: NodeConfig) -> None:
+    """Raise `ConfigError` if the settings name a behaviour that does not exist for the node's role."""
+    for name in config.devnet.behaviours:
         try:
-            find_behaviour(name)
+            find_behaviour(name, role="executor" if config.executor.rollup else "validator")
         except LocalError as error:
             raise ConfigError("devnet.behaviours", str(error)) from error
 
@@ -37,25 +34,14 @@ def check_behaviours(faults: DevnetFaultsConfig) -> None:
 def add_behaviours(hooks: NodeHooks, home: Home, on_action: Callable[[str], None] | None = None) -> NodeHooks:
     """Return `hooks` with the behaviours that the home's settings name. Raises `ConfigError` for an unknown one.
 
-    `on_action` receives the name of a validator's or an executor's behaviour when it first acts, and may receive it
-    again after an upgrade. It runs on the node's event loop.
+    `on_action` receives the name of a behaviour when it first acts, and may receive it again after an upgrade. It runs
+    on the node's event loop.
     """
-    check_behaviours(home.config.devnet)
-    if home.config.devnet.behaviours:
-        hooks = replace(hooks, wrap_replica=partial(_wrap_replica, home.config.devnet, on_action))
-    if home.config.executor.behaviour and (identity := find_executor_identity(home)) is not None:
-        forge = partial(_forge, home.config.executor.behaviour, Adversary(frozenset(), on_action))
-        hooks = replace(
-            hooks, make_vote_transform=lambda genesis: partial(falsify_votes, genesis.hash, identity, forge=forge)
-        )
-    return hooks
-
-
-def _forge(name: str, adversary: Adversary, attestation: Attestation) -> Attestation:
-    forged = FORGERIES[name](attestation)
-    if forged != attestation:
-        adversary.record_action(name)
-    return forged
+    check_behaviours(home.config)
+    if not home.config.devnet.behaviours:
+        return hooks
+    wrap_replica = partial(_wrap_replica, home.config.devnet, on_action)
+    return replace(hooks, wrap_replica=wrap_replica, intercept_followers=_intercept_followers)
 
 
 def _wrap_replica(
@@ -66,6 +52,11 @@ def _wrap_replica(
     core = ByzantineCore(replica, [find_behaviour(name) for name in faults.behaviours], accomplices, on_action)
     registry.register(_FiredCollector(core))
     return core
+
+
+def _intercept_followers(server: FollowerServer, driver: Driver) -> None:
+    assert isinstance(driver.core, ByzantineCore)
+    driver.core.intercept_followers(server, driver)
 
 
 @dataclass(frozen=True, eq=False)

@@ -13,6 +13,16 @@ from sequencer.protocol.errors import LocalError
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.closing_withholder import ClosingWithholder
 from sequencer.testing.byzantine.epoch_forger import EpochForger
+from sequencer.testing.byzantine.executors import (
+    EquivocatingExecutor,
+    FalseAttestations,
+    ForgedOutputs,
+    ForgedSends,
+    ForgedTransfers,
+    LateVerdicts,
+    ReplayedLists,
+    WithheldLists,
+)
 from sequencer.testing.byzantine.field_mutator import FieldMutator
 from sequencer.testing.byzantine.flooding_peer import FloodingPeer
 from sequencer.testing.byzantine.forging_certifier import ForgingCertifier
@@ -31,8 +41,8 @@ from sequencer.testing.byzantine.stale_replayer import StaleReplayer
 from sequencer.testing.byzantine.voters import ConflictingVoter, EchoingVoter, SelectiveFinalizer
 
 HOOKS = ("start", "on_epoch", "on_event", "on_effect", "rewrite")
-"""The methods that a subclass of `Behaviour` or `RewritingLeader` overrides."""
-VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
+"""The methods that a subclass of `Behaviour`, `RewritingLeader` or `RewritingExecutor` overrides."""
+BEHAVIOURS: dict[str, type[Behaviour]] = {
     behaviour.name: behaviour
     for behaviour in (
         EquivocatingLeader,
@@ -59,21 +69,37 @@ VALIDATOR_BEHAVIOURS: dict[str, type[Behaviour]] = {
         EchoingVoter,
         SandwichingValidator,
         StallingLeader,
+        FalseAttestations,
+        ForgedTransfers,
+        ForgedOutputs,
+        ForgedSends,
+        EquivocatingExecutor,
+        ReplayedLists,
+        WithheldLists,
+        LateVerdicts,
     )
 }
 
 
-def find_behaviour(name: str, known: Mapping[str, type[Behaviour]] = VALIDATOR_BEHAVIOURS) -> type[Behaviour]:
+def find_behaviour(
+    name: str, known: Mapping[str, type[Behaviour]] = BEHAVIOURS, role: str | None = None
+) -> type[Behaviour]:
     """Return a known behaviour, or import a user's `module:Class`. The module may be in the working directory.
 
     Raises:
-        LocalError: The name is unknown, the import fails, the class is not a `Behaviour`, or a hook is misspelt.
+        LocalError: The name is unknown, the import fails, the class is not a `Behaviour`, a hook is misspelt, or
+            `role` is given and the behaviour is for the other kind of node.
     """
-    if name in known:
-        return known[name]
-    if ":" not in name:
-        raise LocalError(f"unknown behaviour {name!r}; give a module:Class, or one of {', '.join(known)}")
-    return _import_behaviour(name)
+    choices = ", ".join(choice for choice, behaviour in known.items() if role in (None, behaviour.role))
+    if name not in known and ":" not in name:
+        raise LocalError(f"unknown behaviour {name!r}; give a module:Class, or one of {choices}")
+    found = known[name] if name in known else _import_behaviour(name)
+    if role not in (None, found.role):
+        base = "ExecutorBehaviour" if role == "executor" else "Behaviour"
+        raise LocalError(
+            f"{name} is a behaviour of {found.role}s, not of {role}s; give a subclass of {base}, or one of {choices}"
+        )
+    return found
 
 
 @cache
@@ -88,9 +114,9 @@ def _import_behaviour(name: str) -> type[Behaviour]:
     except Exception as error:
         raise LocalError(f"{name}: the import raised {type(error).__name__}: {error}") from error
     if found is None:
-        raise LocalError(f"{name}: the module has no {attribute!r}; name a subclass of Behaviour")
+        raise LocalError(f"{name}: the module has no {attribute!r}; name a subclass of Behaviour or ExecutorBehaviour")
     if not (isinstance(found, type) and issubclass(found, Behaviour)):
-        raise LocalError(f"{name}: expected {attribute!r} to be a subclass of {Behaviour.__module__}.Behaviour")
+        raise LocalError(f"{name}: expected {attribute!r} to be a subclass of Behaviour or ExecutorBehaviour")
     _check_hooks(name, found)
     return type(found.__name__, (found,), {"name": name})  # Counters and reports use the name that the user gave.
 

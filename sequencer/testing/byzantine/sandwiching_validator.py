@@ -14,8 +14,8 @@ from itertools import cycle
 
 from sequencer.protocol.chain.batch import Batch, decode_payload
 from sequencer.protocol.crypto.pvss import SHARE_BYTES, Ciphertext
-from sequencer.protocol.host.effects import Effect, StoreExecution
-from sequencer.protocol.host.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived
+from sequencer.protocol.host.effects import StoreExecution
+from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted, MessageReceived
 from sequencer.protocol.host.peer_messages import DecryptionShares
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.protocol.items.bundle import Bundle, Condition, Equals, Leg, Operation
@@ -25,7 +25,7 @@ from sequencer.protocol.primitives import Digest, RollupId, ValidatorIndex
 from sequencer.protocol.share_allocation import allocate_shares
 from sequencer.replica.replica import Replica
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.host import BoundedDict
+from sequencer.testing.byzantine.host import BoundedDict, Effect, Event
 from sequencer.vm.builtin.amm import compute_amount_out, make_reserve_key
 
 MAX_CIPHERTEXTS_TRIED = 16

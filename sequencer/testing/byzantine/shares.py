@@ -6,12 +6,12 @@ from dataclasses import replace
 from random import Random
 
 from sequencer.protocol.crypto.pvss import POINT_BYTES, SHARE_BYTES, derive_public_key
-from sequencer.protocol.host.effects import Broadcast, Effect, PersistBlock, Send
+from sequencer.protocol.host.effects import Broadcast, PersistBlock, Send
 from sequencer.protocol.host.peer_messages import BlockShares, DecryptionShares, Hello, SyncResponse
 from sequencer.protocol.share_allocation import MAX_SHARES_PER_BLOCK, ValidatorShares
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.byzantine.forging_server import HEIGHT_OFFSET
-from sequencer.testing.byzantine.host import MILLISECOND
+from sequencer.testing.byzantine.host import MILLISECOND, Effect
 
 
 class FalseShares(Behaviour):

@@ -10,12 +10,12 @@ from collections import deque
 from dataclasses import replace
 
 from sequencer.protocol.chain.vote import Vote
-from sequencer.protocol.host.effects import Broadcast, Effect, Send
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, Send
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import Hello, PeerMessage
 from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.testing.byzantine.behaviour import Behaviour
-from sequencer.testing.byzantine.host import MILLISECOND, BehaviourHost
+from sequencer.testing.byzantine.host import MILLISECOND, BehaviourHost, Effect, Event
 
 MAX_RECORDED_MESSAGES = 400
 INTERVAL_US = 400 * MILLISECOND

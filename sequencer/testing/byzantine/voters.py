@@ -6,12 +6,12 @@ from dataclasses import replace
 
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.host.effects import Broadcast, Effect, Send
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, Send
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import Hello
 from sequencer.protocol.primitives import Digest, ValidatorId, View
 from sequencer.testing.byzantine.behaviour import Behaviour, get_own_vote
-from sequencer.testing.byzantine.host import BoundedDict
+from sequencer.testing.byzantine.host import BoundedDict, Effect, Event
 
 
 class ConflictingVoter(Behaviour):

@@ -32,7 +32,7 @@ from sequencer.node.genesis.files import (
 )
 from sequencer.node.genesis.network import NetworkSpec, make_full_node_keys
 from sequencer.node.genesis.rollups import parse_rollups
-from sequencer.node.home.config import BEHAVIOURS, NodeConfig, P2pConfig, Role
+from sequencer.node.home.config import NodeConfig, P2pConfig, Role
 from sequencer.node.home.config_file import ConfigError, edit_config, override, parse_config, render_config
 from sequencer.node.home.home import (
     GENESIS_FILE,
@@ -290,7 +290,6 @@ def apply_options(configs: Sequence[NodeConfig], genesis: Genesis, options: RunO
             "fork.urls": configs[0].fork.urls | config.fork.urls | options.forks.urls,
             "devnet.mutant": options.mutant,
             "validator.lane": config.name not in options.disabled_lanes,
-            "executor.behaviour": "",
             "executor.command": commands.get(config.executor.rollup),
             "executor.peers": _list_fellow_executors(config, configs, ports, options.host) or None,
             "devnet.behaviours": (),
@@ -467,21 +466,19 @@ def parse_behaviours(entries: Sequence[str], genesis: Genesis) -> dict[str, dict
         name, _, listed = entry.partition("=")
         if name not in validators and name not in executors:
             raise LocalError(f"--misbehave {entry}: unknown node; choose from {', '.join([*validators, *executors])}")
-        behaviours = listed.split(",")
-        if name in executors and not set(behaviours) <= set(BEHAVIOURS):
-            raise LocalError(f"--misbehave {entry}: expected NAME=BEHAVIOUR with one of {', '.join(BEHAVIOURS)}")
+        role = "validator" if name in validators else "executor"
+        # The behaviours of executors had hyphens in version 0.4.0.
+        behaviours = [each if ":" in each else each.replace("-", "_") for each in listed.split(",")]
         try:
-            if name in validators:
-                for behaviour in behaviours:
-                    find_behaviour(behaviour)
+            for behaviour in behaviours:
+                find_behaviour(behaviour, role=role)
         except LocalError as error:
             raise LocalError(f"--misbehave {entry}: {error}") from error
         chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *behaviours)))
     settings: dict[str, dict[str, object]] = {}
     for name, names in chosen.items():
+        settings[name] = {"devnet.behaviours": names}
         if name in validators:
             accomplices = tuple(other for other in validators if other in chosen and other != name)
-            settings[name] = {"devnet.behaviours": names, "devnet.accomplices": accomplices}
-        else:
-            settings[name] = {"executor.behaviour": names[0]}
+            settings[name]["devnet.accomplices"] = accomplices
     return settings

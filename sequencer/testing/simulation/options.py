@@ -94,7 +94,7 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
     byzantine: int = 0
     """The number of Byzantine validators. Each seed chooses them, within the tolerated power if possible."""
     behaviours: tuple[str, ...] = ()
-    """The allowed Byzantine behaviours. An empty tuple allows all of them."""
+    """The behaviours that validators draw, which are all if it names none, and those that one executor runs."""
     external: Selection = "never"
     """External rollups and their executors."""
     epochs: Selection = "never"
@@ -144,6 +144,8 @@ class SimulationOptions(Struct, frozen=True, forbid_unknown_fields=True):
             names.add("external")
         if any(kind.needs_epochs for kind in kinds) or any(behaviour.needs_epochs for behaviour in behaviours):
             names.add("epochs")
+        if any(behaviour.role == "executor" for behaviour in behaviours):
+            names.add("external")
         if any(behaviour.needs_encrypted for behaviour in behaviours):
             names.add("encrypted")
         return tuple(name for name in FEATURES if name in names)

@@ -17,7 +17,7 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     faults = "all" if options.faults == ALL_FAULTS else ",".join(options.faults) or "none"
     powers = f" --powers {_join(options.powers)}" if options.powers else ""
     byzantine = f" --byzantine {options.byzantine}" if options.byzantine or mutant else ""
-    is_named = options.byzantine and (options.behaviours or mutant)
+    is_named = options.behaviours or (options.byzantine and mutant)
     behaviours = f" --behaviours {','.join(options.behaviours) or 'all'}" if is_named else ""
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
     is_custom = mutant or options.faults != ALL_FAULTS or options.behaviours or options.byzantine > 1

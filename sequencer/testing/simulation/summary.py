@@ -6,7 +6,7 @@ import textwrap
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import combinations
 
-from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
+from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, get_behaviour
 from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.refusals import list_refusals
 from sequencer.testing.simulation.runner import CampaignResult
@@ -48,7 +48,8 @@ def _list_rows(result: CampaignResult) -> Iterator[tuple[str, str]]:
     yield "Reached", f"{pairs}, {len(result.seeds_refusing)} of {len(list_refusals())} reasons to refuse a proposal"
     yield "Not reached", _abbreviate(name for name in FEATURES if name not in result.features)
     unchecked = "libp2p, RPC, the SDK and the journal, which only a devnet runs"
-    yield "Not checked", unchecked if result.behaviour_actions else f"Byzantine validators; {unchecked}"
+    has_byzantine_validators = any(get_behaviour(name).role == "validator" for name in result.behaviour_actions)
+    yield "Not checked", unchecked if has_byzantine_validators else f"Byzantine validators; {unchecked}"
     yield "Trace hash", result.get_trace_hash()
 
 

@@ -23,10 +23,11 @@ from sequencer.sdk.builder import Account
 from sequencer.testing.bench import external, hot_pools
 from sequencer.testing.bench.failures import DEFAULT_FAILURES, LEGS_BY_SIDE, Failures
 from sequencer.testing.bench.replicas import list_replica_configs
+from sequencer.testing.byzantine.executors import ExecutorBehaviour
 from sequencer.testing.devnet.network import DevnetConfig
 from sequencer.testing.load.traffic import LoadTx
 from sequencer.testing.simulation.checkers.history import RunHistory
-from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.node import Executor, connect_faulty_executors, make_executor
 from sequencer.testing.simulation.genesis import GENESIS_TIME_MS
 from sequencer.testing.simulation.ledgers import traffic as ledger_traffic
 from sequencer.testing.simulation.runtime.gossip import SimulatedGossip
@@ -85,8 +86,8 @@ class Conditions:
 class TrafficTrial(Observer):
     """A network that runs once. A test may replace `bundles` first."""
 
-    def __init__(self, conditions: Conditions, left_kinds: Sequence[type[Executor]] = ()) -> None:
-        """Sign the bundles. `left_kinds` lets a test replace the first executors of `left` with faulty ones."""
+    def __init__(self, conditions: Conditions, left_kinds: Sequence[type[ExecutorBehaviour]] = ()) -> None:
+        """Sign the bundles. `left_kinds` lets a test give a behaviour to each of the first executors of `left`."""
         self._kinds = dict(enumerate(left_kinds, start=conditions.validators))
         self._conditions = conditions
         keys = [random.Random(f"{conditions.seed}/{number}").randbytes(32) for number in range(conditions.bundles)]
@@ -141,13 +142,16 @@ class TrafficTrial(Observer):
             check_item=self._check_item,
         )
         nodes: list[SimulatedNode] = []
-        for index, config in enumerate(list_replica_configs(self._spec, self._verify)):
-            kind = SimulatedNode if config.executor is None else self._kinds.get(index, _ReliableExecutor)
-            nodes.append(kind(environment, replace(config, cached_check=self._check_item), index, wall_offset_ms=0))
+        for index, shared in enumerate(list_replica_configs(self._spec, self._verify)):
+            config = replace(shared, cached_check=self._check_item)
+            if index in self._kinds:
+                nodes.append(make_executor(environment, config, index, 0, [self._kinds[index]]))
+            else:
+                kind = SimulatedNode if config.executor is None else _ReliableExecutor
+                nodes.append(kind(environment, config, index, wall_offset_ms=0))
         gossip.nodes = nodes
+        connect_faulty_executors(nodes)
         for node in nodes:
-            if isinstance(node, Executor):
-                node.peers = [peer for peer in nodes if peer is not node]
             node.boot()
         network.attach(list(nodes))
         return nodes

@@ -22,11 +22,12 @@ from typing import NamedTuple, TypeAlias
 
 from sequencer.protocol.chain.block import Proposal
 from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
-from sequencer.protocol.host.effects import Broadcast, Effect, Send
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, Send
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.parameters import Parameters
 from sequencer.protocol.primitives import ValidatorIndex
+from sequencer.testing.byzantine.host import Effect, Event, FollowerRequest
 from sequencer.testing.simulation.byzantine.node import ByzantineNode, SimulatedBehaviour
 from sequencer.testing.simulation.byzantine.twins import TwinNode
 from sequencer.testing.simulation.checkers.history import RuleViolation
@@ -271,6 +272,8 @@ class _ScriptedTwins(SimulatedBehaviour):
 
         Return whether the first twin should receive the event.
         """
+        if isinstance(event, FollowerRequest):
+            return True
         if isinstance(event, MessageReceived):
             sides = self.script.get_sides(event.peer, event.message)
         else:

@@ -151,6 +151,6 @@ def test_local_devnet_takes_faults_and_keeps_its_home(terminal: Terminal) -> Non
 @pytest.mark.guide("fault-injection", "Run Byzantine validators", "Run your own node")
 def test_devnets_with_byzantine_and_foreign_nodes_execute_blocks(terminal: Terminal) -> None:
     terminal.stop(terminal.run("equivocating_leader"))
-    terminal.stop(terminal.run("false-attestations", "--validators 1"))
+    terminal.stop(terminal.run("false_attestations", "--validators 1"))
     terminal.run("--node", replace={"tests/": f"{ROOT}/tests/"})
     wait_until(lambda: terminal.call("seq_status")["peers"] == 3, WAIT_SECONDS, "the program to connect")

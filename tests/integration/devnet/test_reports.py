@@ -69,7 +69,7 @@ def test_fixture_keeps_the_devnet_of_a_failed_test_and_of_no_other(tmp_path: Pat
 def test_behaviour_of_the_guide_runs_in_the_simulator_and_on_a_devnet(
     tmp_path: Path, terminal: Terminal, failures: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    behaviour, scenario = read_blocks("fault-injection", "Write a behaviour", "python")
+    behaviour, scenario, *_ = read_blocks("fault-injection", "Write a behaviour", "python")
     (project := tmp_path / "project").mkdir()
     (project / "slow_voter.py").write_text(behaviour)
     (project / "scenario.py").write_text(scenario)

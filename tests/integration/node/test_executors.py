@@ -109,7 +109,7 @@ async def get_status(homes: Homes, name: str) -> Any:
 
 
 async def test_one_byzantine_executor_of_three_does_not_change_outcomes(world: World, tmp_path: Path) -> None:
-    homes = await start(tmp_path, world, behaviours={"gamma-1": "false-attestations"})
+    homes = await start(tmp_path, world, behaviours={"gamma-1": "false_attestations"})
 
     outcomes = [await send(homes, "kv/true"), await send(homes, "kv/false", is_true=False)]
 
@@ -123,7 +123,7 @@ async def test_one_byzantine_executor_of_three_does_not_change_outcomes(world: W
 async def test_A12_false_certified_verdict_commits_and_freezes_the_honest_executor(
     world: World, tmp_path: Path
 ) -> None:
-    behaviours = dict.fromkeys(("gamma-1", "gamma-2"), "false-attestations")
+    behaviours = dict.fromkeys(("gamma-1", "gamma-2"), "false_attestations")
     homes = await start(tmp_path, world, behaviours=behaviours)
 
     outcome = await send(homes, "kv/false", is_true=False)

@@ -16,12 +16,12 @@ from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation import attester, root_schedule
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
-from sequencer.testing.byzantine.faulty_executor import invert
+from sequencer.testing.byzantine.executors import invert
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP
 from sequencer.testing.simulation.checkers.liveness import run_until_nothing_is_owed
 from sequencer.testing.simulation.executors import cluster
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
-from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS
+from sequencer.testing.simulation.executors.behaviours import EXECUTOR_SCENARIOS
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker
 from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.mutants.catalogue import MUTANTS
@@ -43,7 +43,7 @@ def find_seed(behaviour: str) -> int:
 HONEST_SEED = find_seed("honest_executors")
 
 
-@pytest.mark.parametrize("behaviour", [name for name, faulty in EXECUTOR_BEHAVIOURS.items() if faulty])
+@pytest.mark.parametrize("behaviour", [name for name, faulty in EXECUTOR_SCENARIOS.items() if faulty])
 def test_faulty_executors_act_and_violate_no_invariant(behaviour: str) -> None:
     result = run_seed(find_seed(behaviour), CALM)
     assert result.violations == ()

@@ -11,15 +11,12 @@ from sequencer.protocol.items.bundle import AtLeast, Leg
 from sequencer.protocol.items.outcome import Status
 from sequencer.sdk.builder import operation
 from sequencer.testing.bench.failures import FailingLegs, Failures
+from sequencer.testing.byzantine.executors import EquivocatingExecutor, ExecutorBehaviour, ReplayedLists, WithheldLists
+from sequencer.testing.byzantine.host import Effect
 from sequencer.testing.devnet.traffic.signer import TrafficPayer, TrafficSigner
 from sequencer.testing.load.traffic import LoadTx
-from sequencer.testing.simulation.executors.behaviours import (
-    EquivocatingExecutor,
-    Executor,
-    MisleadingExecutor,
-    ReplayingExecutor,
-    WithholdingExecutor,
-)
+from sequencer.testing.simulation.executors.behaviours import MisleadingExecutor
+from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.traffic_trials import Conditions, TrafficTrial
 
 pytestmark = pytest.mark.release
@@ -125,8 +122,10 @@ def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_be
     assert sum_fees_of_failures(chain) > sum_fees_of_failures(plain)
 
 
-@pytest.mark.parametrize("kinds", [(EquivocatingExecutor,), (WithholdingExecutor,), (ReplayingExecutor,) * 3])
-def test_A14_equivocating_or_withholding_minority_and_replays_do_no_harm(kinds: tuple[type[Executor], ...]) -> None:
+@pytest.mark.parametrize("kinds", [(EquivocatingExecutor,), (WithheldLists,), (ReplayedLists,) * 3])
+def test_A14_equivocating_or_withholding_minority_and_replays_do_no_harm(
+    kinds: tuple[type[ExecutorBehaviour], ...],
+) -> None:
     trial = TrafficTrial(Conditions(executors=3, bundles=30, rate=30, failures=Failures(0.3)), left_kinds=kinds)
     trial.run()
     assert list(trial.list_harms(trial.bundles)) == []
@@ -154,11 +153,9 @@ def test_I32_trial_with_silent_executors_reports_timeouts(monkeypatch: pytest.Mo
 def test_A25_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> None:
     """Each timeout makes the later verdicts useless, so it could cause the next."""
 
-    class InterruptedExecutor(Executor):
-        def _on_publish_votes(self, effect: PublishExecutorVotes) -> None:
-            assert self.replica is not None
-            if not 6 <= self.replica.engine.height < 14:
-                super()._on_publish_votes(effect)
+    class InterruptedExecutor(ExecutorBehaviour):
+        def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+            return () if isinstance(effect, PublishExecutorVotes) and 6 <= self.engine.height < 14 else (effect,)
 
     conditions = Conditions(delay_ms=300, rate=4, bundles=100, failures=Failures(0))
     trial = TrafficTrial(conditions, left_kinds=(InterruptedExecutor,))

@@ -8,13 +8,17 @@ from pathlib import Path
 import pytest
 import trio
 import trio.testing
+from prometheus_client import CollectorRegistry
 
+from sequencer.node.home.home import Home
+from sequencer.node.home.identity import find_executor_identity
 from sequencer.node.node import NodeHooks
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VerdictValidator
-from sequencer.protocol.chain.genesis import GenesisExecutor, Rollup, RollupKind
+from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.errors import PeerError
+from sequencer.protocol.host.effects import PublishExecutorVotes
 from sequencer.protocol.items.attestation import (
     Attestation,
     BundleVerdict,
@@ -25,7 +29,11 @@ from sequencer.protocol.items.attestation import (
     compute_attestation_signing_bytes,
 )
 from sequencer.replica.attestation.attester import ExecutorIdentity
-from sequencer.testing.byzantine.faulty_executor import falsify, falsify_votes
+from sequencer.replica.config import ReplicaConfig
+from sequencer.replica.replica import Replica
+from sequencer.testing.byzantine.behaviour import rewrite_effects
+from sequencer.testing.byzantine.core import ByzantineCore
+from sequencer.testing.byzantine.executors import falsify
 from sequencer.testing.byzantine.node_hooks import add_behaviours
 from sequencer.testing.devnet.directory import RunOptions, create
 from sequencer.testing.devnet.network import DevnetConfig
@@ -113,23 +121,38 @@ def test_forged_vote_cannot_hide_among_repeated_ones() -> None:
             validator.unpack(pack(*VOTES, forged))
 
 
-def test_falsified_votes_are_validly_signed_and_invert_the_verdict() -> None:
-    falsified_votes = falsify_votes(NETWORK_ID, IDENTITY, VOTES)
+def falsify_votes(home: Home, genesis: Genesis) -> tuple[ExecutorVote, ...]:
+    """Return what the executor with this home publishes in place of `VOTES` while it runs `genesis`."""
+    wrap_replica = add_behaviours(NodeHooks(), home).wrap_replica
+    assert wrap_replica is not None
+    config = ReplicaConfig(genesis, (), verify_ed25519, executor=find_executor_identity(home))
+    core = wrap_replica(Replica(config), CollectorRegistry())
+    assert isinstance(core, ByzantineCore)
+    (effect,) = rewrite_effects(core.behaviours, (PublishExecutorVotes(VOTES),))
+    assert isinstance(effect, PublishExecutorVotes)
+    return effect.votes
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Home:
+    """Return the home of an executor that falsifies its attestations."""
+    options = RunOptions(0, "os", None, (), (), behaviours=("gamma-0=false_attestations",))
+    return create(tmp_path, DevnetConfig(1, "gamma:executors=1", 7), options)[1]
+
+
+def test_falsified_votes_are_validly_signed_and_invert_the_verdict(home: Home) -> None:
+    falsified_votes = falsify_votes(home, home.genesis)
     for vote, falsified in zip(VOTES, falsified_votes, strict=True):
         assert falsified.attestation == falsify(vote.attestation) != vote.attestation
         assert decode(encode(falsified), ExecutorVote, "vote") == falsified
-        message = compute_attestation_signing_bytes(NETWORK_ID, falsified.attestation)
-        assert verify_ed25519(IDENTITY.signer.public_key, message, falsified.signature)
+        message = compute_attestation_signing_bytes(home.genesis.hash, falsified.attestation)
+        assert verify_ed25519(home.genesis.rollups[0].executors[0].public_key, message, falsified.signature)
     verdicts = list_verdicts(vote.attestation for vote in falsified_votes)
     assert [verdict.verdict for verdict in verdicts] == [Verdict.NO, Verdict.YES]
 
 
-def test_faulty_executor_signs_its_lies_under_the_genesis_of_an_upgrade(tmp_path: Path) -> None:
-    options = RunOptions(0, "os", None, (), (), behaviours=("gamma-0=false-attestations",))
-    _, home = create(tmp_path, DevnetConfig(1, "gamma:executors=1", 7), options)
+def test_faulty_executor_signs_its_lies_under_the_genesis_of_an_upgrade(home: Home) -> None:
     upgraded = replace(home.genesis, time_ms=home.genesis.time_ms + 1)
-    transform = add_behaviours(NodeHooks(), home).make_vote_transform(upgraded)
-    assert transform is not None
-    (vote,) = transform(VOTES[:1])
+    vote = falsify_votes(home, upgraded)[0]
     message = compute_attestation_signing_bytes(upgraded.hash, vote.attestation)
     assert verify_ed25519(upgraded.rollups[0].executors[0].public_key, message, vote.signature)

@@ -115,7 +115,7 @@ class Activity:
 
     def _list_unused(self) -> Iterator[str]:
         for home, child in zip(self.homes, self.children, strict=True):
-            for behaviour in filter(None, (*home.config.devnet.behaviours, home.config.executor.behaviour)):
+            for behaviour in home.config.devnet.behaviours:
                 if (child.name, behaviour) not in self._actions:
                     yield f"the behaviour {behaviour} of {child.name} never acted; run longer, or create its occasion"
             if child.is_user_node and not self._has_signed(child.name):

@@ -20,6 +20,7 @@ import trio
 from p2p.sockets import describe_owner
 from sequencer.api.discovery import make_discovery_path
 from sequencer.api.genesis_file import read_genesis
+from sequencer.node.home.config import NodeConfig
 from sequencer.node.home.home import GENESIS_FILE, Home, compute_peer_ids, read_home
 from sequencer.node.http.config import RpcConfig
 from sequencer.node.http.guard import EVM_PATH_PREFIX
@@ -153,7 +154,7 @@ class DevnetSupervisor:
 
     async def _run(self, provider: L1Provider | None, is_stdin_watched: bool) -> None:
         try:
-            byzantine = [home.config.name for home in self.homes if home.config.devnet.behaviours]
+            byzantine = [home.config.name for home in self.homes if _may_never_be_ready(home.config)]
             height = await wait_until_ready(self.children, byzantine=byzantine)
             self._height = height if self.is_resumed else 0
             # The previous run may have stopped after its nodes had upgraded, but before it published their genesis.
@@ -336,3 +337,10 @@ async def _wait_or_kill(child: NodeHandle) -> None:
         with trio.CancelScope(shield=True):
             await child.stop()
         raise
+
+
+def _may_never_be_ready(config: NodeConfig) -> bool:
+    """Return whether a node's behaviours may keep it from following the chain. Those built in for executors do not."""
+    if config.executor.rollup:
+        return any(":" in name for name in config.devnet.behaviours)
+    return bool(config.devnet.behaviours)

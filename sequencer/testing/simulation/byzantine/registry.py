@@ -1,4 +1,4 @@
-"""Assign random behaviours to the Byzantine validators of a run."""
+"""List the simulator's behaviours, and assign random ones to the Byzantine validators of a run."""
 
 from __future__ import annotations
 
@@ -7,14 +7,23 @@ from collections.abc import Collection, Sequence
 
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.primitives import ValidatorIndex
+from sequencer.testing.byzantine import registry
 from sequencer.testing.byzantine.behaviour import Behaviour
+from sequencer.testing.byzantine.executors import ExecutorBehaviour
 from sequencer.testing.byzantine.field_mutator import FieldMutator
 from sequencer.testing.byzantine.leaders import StallingLeader
-from sequencer.testing.byzantine.registry import VALIDATOR_BEHAVIOURS, find_behaviour
 from sequencer.testing.simulation.byzantine.slow_reader import SlowReader
 from sequencer.testing.simulation.byzantine.twins import Twins
+from sequencer.testing.simulation.executors.behaviours import DeadExecutor, ForgedBurns, MisleadingExecutor
 
-_ALL: list[type[Behaviour]] = [*VALIDATOR_BEHAVIOURS.values(), SlowReader, Twins]
+_ALL: list[type[Behaviour]] = [
+    *registry.BEHAVIOURS.values(),
+    SlowReader,
+    Twins,
+    DeadExecutor,
+    ForgedBurns,
+    MisleadingExecutor,
+]
 BEHAVIOURS: dict[str, type[Behaviour]] = {behaviour.name: behaviour for behaviour in _ALL if behaviour.is_simulated}
 """Every behaviour of the simulator by its command-line name."""
 MAX_BEHAVIOURS_PER_VALIDATOR = 2
@@ -27,7 +36,12 @@ STALLING_SHARE = 0.15
 
 def get_behaviour(name: str) -> type[Behaviour]:
     """Return one of `BEHAVIOURS` or a user's `module:Class`, or raise `LocalError`."""
-    return find_behaviour(name, BEHAVIOURS)
+    return registry.find_behaviour(name, BEHAVIOURS)
+
+
+def select_executor_behaviours(names: Sequence[str]) -> list[type[ExecutorBehaviour]]:
+    """Return those of the named behaviours that are for executors."""
+    return [behaviour for behaviour in map(get_behaviour, names) if issubclass(behaviour, ExecutorBehaviour)]
 
 
 def list_untested(requested: Sequence[str], acted: Collection[str]) -> list[str]:
@@ -49,15 +63,18 @@ def draw_behaviours(
     has_epochs: bool = False,
     has_encrypted: bool = False,
 ) -> dict[ValidatorIndex, tuple[str, ...]]:
-    """Assign behaviours from `names`, or from all behaviours if it is empty, to each validator in `members`.
+    """Assign the validators' behaviours among `names`, or all of them if it has none, to each of `members`.
 
     Each validator normally gets one or two. If the members have more voting power than the protocol tolerates, each
     gets all of them, so that they can collude to violate an invariant.
     """
-    allowed = names or tuple(
+    requested = tuple(name for name in names if get_behaviour(name).role == "validator")
+    allowed = requested or tuple(
         name
         for name, behaviour in BEHAVIOURS.items()
-        if (has_epochs or not behaviour.needs_epochs) and (has_encrypted or not behaviour.needs_encrypted)
+        if behaviour.role == "validator"
+        and (has_epochs or not behaviour.needs_epochs)
+        and (has_encrypted or not behaviour.needs_encrypted)
     )
     exceeds_tolerance = committee.get_power(members) > committee.fault_power
     return {member: allowed if exceeds_tolerance else _draw_names(rng, allowed) for member in sorted(members)}

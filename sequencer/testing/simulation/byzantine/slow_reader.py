@@ -6,8 +6,9 @@ exercises retransmission after a reconnection (F5, L2b).
 
 from __future__ import annotations
 
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.primitives import ValidatorIndex
+from sequencer.testing.byzantine.host import Event
 from sequencer.testing.simulation.byzantine.node import SimulatedBehaviour
 from sequencer.testing.simulation.runtime.scheduler import SECOND
 

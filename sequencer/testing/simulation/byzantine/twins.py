@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from sequencer.protocol.host.effects import Broadcast, Effect, Send
-from sequencer.protocol.host.events import Event, ItemsGossiped, ItemsSubmitted, MessageReceived
+from sequencer.protocol.host.effects import Broadcast, Send
+from sequencer.protocol.host.events import ItemsGossiped, ItemsSubmitted, MessageReceived
 from sequencer.protocol.host.peer_messages import PeerMessage
 from sequencer.protocol.primitives import ValidatorId
+from sequencer.testing.byzantine.host import Effect, Event, FollowerRequest
 from sequencer.testing.simulation.byzantine.node import ByzantineNode, SimulatedBehaviour
 from sequencer.testing.simulation.runtime.node import SimulatedNode
 from sequencer.testing.simulation.runtime.scheduler import SECOND
@@ -37,6 +38,8 @@ class Twins(SimulatedBehaviour):
 
         Return whether the first twin should receive the event.
         """
+        if isinstance(event, FollowerRequest):
+            return True
         if isinstance(event, MessageReceived):
             if event.peer in self._second_peers:
                 self._second.handle(event)

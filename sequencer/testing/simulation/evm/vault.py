@@ -25,8 +25,8 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.evm.allocation import ESCROW_ROLLUP, GETH_ROLLUP
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
-from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.geth import SimulatedGeth
+from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode
 from sequencer.testing.simulation.vault_program import encode_lock, encode_release
 from sequencer.testing.simulation.workload import FOREVER

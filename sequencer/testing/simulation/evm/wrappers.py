@@ -30,8 +30,8 @@ from sequencer.testing.simulation.client import RETRY_US, START_US, STOP_US, Sim
 from sequencer.testing.simulation.evm.allocation import ESCROW_ROLLUP, GETH_ROLLUP, WRAPPING_KEYS
 from sequencer.testing.simulation.evm.clients import GENEROUS_FEE
 from sequencer.testing.simulation.evm.vault import VaultTransfer, VaultTransfers
-from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.geth import SimulatedGeth
+from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.ledgers.clients import LedgerClients
 from sequencer.testing.simulation.reference import ReferenceInterpreter

@@ -1,5 +1,5 @@
 """The executors of external rollups in a simulated network.
 
-`cluster` assembles them, `behaviours` defines the honest and faulty nodes, and `workload` generates their traffic.
-`checkers` holds the invariants that concern executors.
+`cluster` assembles them, `node` defines the honest and faulty nodes, and `behaviours` lists their faults. `workload`
+generates their traffic, and `checkers` holds the invariants that concern executors.
 """

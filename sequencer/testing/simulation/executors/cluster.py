@@ -10,13 +10,20 @@ from dataclasses import replace
 from sequencer.protocol.primitives import RollupId
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.config import ReplicaConfig
+from sequencer.testing.byzantine.executors import ExecutorBehaviour
 from sequencer.testing.simulation.allocation import EXTERNAL_ROLLUP, REKEYED_ROLLUP
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.progress import NodeHealthChecker
 from sequencer.testing.simulation.client import SimulatedClient
 from sequencer.testing.simulation.executors.attestations import AttestationChecker
-from sequencer.testing.simulation.executors.behaviours import EXECUTOR_BEHAVIOURS, Executor
+from sequencer.testing.simulation.executors.behaviours import EXECUTOR_SCENARIOS
 from sequencer.testing.simulation.executors.checkers import ExecutorChecker, RecoveryChecker
+from sequencer.testing.simulation.executors.node import (
+    Executor,
+    FaultyExecutor,
+    connect_faulty_executors,
+    make_executor,
+)
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import SharedServices, SimulatedNode
 from sequencer.testing.simulation.runtime.observers import Observers
@@ -30,8 +37,8 @@ WALL_OFFSETS_MS = (0, 0, 30_000, -30_000, 3_600_000, -3_600_000)
 
 
 def draw_executor_behaviour(seed: str) -> str:
-    """Return the seed's key in `EXECUTOR_BEHAVIOURS`."""
-    return random.Random(f"{seed}/executor behaviour").choice(list(EXECUTOR_BEHAVIOURS))
+    """Return the seed's key in `EXECUTOR_SCENARIOS`."""
+    return random.Random(f"{seed}/executor behaviour").choice(list(EXECUTOR_SCENARIOS))
 
 
 class ExecutorCluster:
@@ -49,21 +56,24 @@ class ExecutorCluster:
         recorder: ActionRecorder,
         newcomers: Sequence[ExecutorIdentity] = (),
         watchers: Sequence[ExecutorIdentity] = (),
-        seat_kinds: Mapping[RollupId, tuple[type[Executor], ...]] | None = None,
+        seat_kinds: Mapping[RollupId, tuple[type[ExecutorBehaviour], ...]] | None = None,
+        requested: Sequence[type[ExecutorBehaviour]] = (),
     ) -> None:
         """Create the simulated executors.
 
         `watchers` have no seats and come last. `seat_kinds` is for the first seats of secured and client rollups.
+        If any behaviours are `requested`, the first executor of `EXTERNAL_ROLLUP` runs them, and the seed draws none.
         """
-        self._behaviour = draw_executor_behaviour(environment.seed)
+        self._requested = requested
+        self._behaviour = "honest_executors" if requested else draw_executor_behaviour(environment.seed)
         self._faulty_rollup = REKEYED_ROLLUP if self._behaviour == "misleading_rollup" else EXTERNAL_ROLLUP
         self._seat_kinds = seat_kinds or {}
         self.nodes: list[Executor] = []
         observers = Observers()
         self._add_nodes(replace(environment, observer=observers), scheme, history, (*newcomers, *watchers))
         seated = [node for node in self.nodes if node.identity not in watchers]
+        connect_faulty_executors((*validators, *self.nodes))
         for node in self.nodes:
-            node.peers = [peer for peer in (*validators, *self.nodes) if peer is not node]
             node.others = [
                 executor
                 for executor in seated
@@ -85,33 +95,41 @@ class ExecutorCluster:
         rng = random.Random(f"{environment.seed}/executors")
         follower = ReplicaConfig(genesis, (), scheme.make_verifier(), cached_check=environment.check_item, vms=VMS)
         for rollup in genesis.rollups:
-            faulty = EXECUTOR_BEHAVIOURS[self._behaviour] if rollup.id == self._faulty_rollup else ()
+            faulty = EXECUTOR_SCENARIOS[self._behaviour] if rollup.id == self._faulty_rollup else ()
             faulty = self._seat_kinds.get(rollup.id, faulty)
             for position, member in enumerate(rollup.executors):
-                kind = faulty[position] if position < len(faulty) else Executor
-                identity = ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name), kind is Executor)
+                behaviours: Sequence[type[ExecutorBehaviour]] = faulty[position : position + 1]
+                if self._requested and (rollup.id, position) == (EXTERNAL_ROLLUP, 0):
+                    behaviours = self._requested
+                identity = ExecutorIdentity(rollup.id, position, scheme.make_signer(member.name), not behaviours)
                 config = replace(follower, executor=identity)
                 index = environment.network.validators + len(self.nodes)
-                self.nodes.append(kind(environment, config, index, rng.choice(WALL_OFFSETS_MS)))
+                self.nodes.append(make_executor(environment, config, index, rng.choice(WALL_OFFSETS_MS), behaviours))
         for identity in newcomers:
             index = environment.network.validators + len(self.nodes)
             self.nodes.append(Executor(environment, replace(follower, executor=identity), index, 0))
 
     @property
     def enabled(self) -> tuple[str, ...]:
-        """The name of the faulty behaviour, if the run has one."""
+        """The name of the drawn scenario if it has faulty executors, or else those of the requested behaviours."""
         has_rollup = any(node.identity.rollup == self._faulty_rollup for node in self.nodes)
-        if has_rollup and EXECUTOR_BEHAVIOURS[self._behaviour]:
+        if has_rollup and EXECUTOR_SCENARIOS[self._behaviour]:
             return (self._behaviour,)
-        return ()
+        return tuple(behaviour.name for behaviour in self._requested)
 
     @property
     def fired(self) -> Counter[str]:
-        """How often that behaviour departed from the protocol."""
-        return Counter(
-            {
-                self._behaviour: sum(
-                    node.deviations for node in self.nodes if node.identity.rollup == self._faulty_rollup
-                )
-            }
-        )
+        """How often the executors departed from the protocol, by the names in `enabled`."""
+        counts: Counter[str] = Counter()
+        for node in self._list_faulty():
+            counts += node.adversary.fired
+        return counts if self._requested else Counter({self._behaviour: counts.total()})
+
+    @property
+    def actions(self) -> Counter[str]:
+        """How often each requested behaviour acted."""
+        return self._list_faulty()[0].adversary.actions if self._requested else Counter()
+
+    def _list_faulty(self) -> list[FaultyExecutor]:
+        faulty = (node for node in self.nodes if isinstance(node, FaultyExecutor))
+        return [node for node in faulty if node.identity.rollup == self._faulty_rollup]

@@ -23,7 +23,7 @@ from sequencer.testing.divergence import (
 from sequencer.testing.reports.model import MAX_VALUES, Finding, NodeHistory, ObservedMessage, Report, Span, Value
 from sequencer.testing.simulation.checkers.execution.log import list_deliveries
 from sequencer.testing.simulation.checkers.history import RuleViolation
-from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.failures.attribution import find_suspect, index_items
 from sequencer.testing.simulation.failures.transcript import ConsensusMessage, Transcript, get_view
 from sequencer.testing.simulation.faults.finalization_gap import CATCH_UP_US, GAP_US

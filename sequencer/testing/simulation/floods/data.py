@@ -10,8 +10,8 @@ from dataclasses import replace
 
 from sequencer.protocol.chain.batch import Batch, encode_payload
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.host.effects import Effect, Send
-from sequencer.protocol.host.events import Event, MessageReceived
+from sequencer.protocol.host.effects import Send
+from sequencer.protocol.host.events import MessageReceived
 from sequencer.protocol.host.peer_messages import (
     Batches,
     GetBatches,
@@ -25,6 +25,7 @@ from sequencer.protocol.host.peer_messages import (
 )
 from sequencer.protocol.primitives import Digest, Tip
 from sequencer.testing.byzantine.behaviour import Behaviour, get_own_proposal
+from sequencer.testing.byzantine.host import Effect, Event
 from sequencer.testing.simulation.floods.harness import FloodHarness
 
 EMPTY_PAYLOAD = encode_payload(())

@@ -15,8 +15,8 @@ from sequencer.protocol.results.executed import ExecutedBlock
 from sequencer.testing.ledger import INITIAL_BALANCE, PAYMENT_GAS
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import OwedProgress
-from sequencer.testing.simulation.executors.behaviours import Executor
 from sequencer.testing.simulation.executors.ledger import SimulatedLedger
+from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.ledgers.allocation import LEDGER_ROLLUPS
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.node import Observer, SimulatedNode

@@ -6,18 +6,18 @@ import random
 from dataclasses import replace
 
 from sequencer.protocol.chain.genesis import Genesis
-from sequencer.protocol.chain.rollup_state import StateOffer
-from sequencer.protocol.host.effects import PublishExecutorVotes, StoreExecution
-from sequencer.protocol.items.attestation import Assertion, Attestation, BundleVerdict, ExecutorVote, Verdict
+from sequencer.protocol.host.effects import StoreExecution
+from sequencer.protocol.items.attestation import Assertion, Attestation, BundleVerdict, Verdict
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.items.steps import L1_DESTINATION, MIN_WITHDRAWAL_GWEI, Applied, StepResult, Void
 from sequencer.protocol.items.transfer import Transfer
 from sequencer.protocol.pricing import MIN_PRICE, Resource
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE
 from sequencer.protocol.security.window_clock import MAX_CHALLENGE_PRICE
-from sequencer.protocol.state.state_tree import StateTree
-from sequencer.testing.byzantine.faulty_executor import invert
-from sequencer.testing.simulation.executors.behaviours import DeadExecutor, Executor, LyingExecutor, VerdictForger
+from sequencer.testing.byzantine.executors import ExecutorBehaviour, RewritingExecutor, VerdictForger, invert
+from sequencer.testing.byzantine.host import Effect
+from sequencer.testing.simulation.executors.behaviours import DeadExecutor
+from sequencer.testing.simulation.executors.node import FaultyExecutor
 from sequencer.testing.simulation.optimistic.allocation import PAYEE
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, MILLISECOND, SECOND
 from sequencer.testing.simulation.workload import ASSETS
@@ -31,14 +31,16 @@ def get_first_lie_us(genesis: Genesis) -> int:
     return HEAL_US + REACTION_US - genesis.parameters.challenge_ms * MILLISECOND
 
 
-class _DishonestSeat(LyingExecutor):
-    def offer_state(self, height: Height) -> tuple[StateOffer, StateTree] | None:
-        """Offer the true state. A false one could frame the honest seat, which is a stated limit of the guarantee."""
-        return Executor.offer_state(self, height)
+class _DishonestSeat(RewritingExecutor):
+    node: FaultyExecutor
+    # A false state could frame the honest seat, which is a stated limit of the guarantee.
+    offers_false_state = False
 
 
-class LeavingSeat(Executor):
+class LeavingSeat(ExecutorBehaviour):
     """Signs only true results, but its account unbonds early, after which its signatures do not count."""
+
+    forges = False
 
 
 class YesForger(_DishonestSeat, VerdictForger):
@@ -59,8 +61,10 @@ class NoForger(YesForger):
 class TransferForger(_DishonestSeat):
     """Asserts a transfer that no step has made."""
 
-    def forge(self, attestation: Attestation) -> Attestation:
-        if not isinstance(attestation, Assertion) or self._scheduler.now_us < get_first_lie_us(self.config.genesis):
+    def rewrite(self, attestation: Attestation) -> Attestation:
+        if not isinstance(attestation, Assertion) or self.node.environment.scheduler.now_us < get_first_lie_us(
+            self.node.config.genesis
+        ):
             return attestation
         results = list(attestation.results)
         index = attestation.segment % len(results)
@@ -69,7 +73,7 @@ class TransferForger(_DishonestSeat):
 
     def forge_result(self, assertion: Assertion, index: int) -> StepResult:
         """Return the false result of one step."""
-        genesis = self.config.genesis
+        genesis = self.node.config.genesis
         origin = (assertion.start_root, 0, 0)
         if genesis.l1 is None:
             thief = next(key for key, _ in genesis.rollups[0].state).rpartition("/")[2]
@@ -82,11 +86,10 @@ class TransferForger(_DishonestSeat):
 class PricingForger(TransferForger):
     """Lies only while its accomplice keeps the price of uploads beyond what watchers pay."""
 
-    def forge(self, attestation: Attestation) -> Attestation:
-        assert self.replica is not None
-        price = self.replica.engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)
+    def rewrite(self, attestation: Attestation) -> Attestation:
+        price = self.engine.meters.get_price(SYSTEM_NAMESPACE, Resource.UPLOADS)
         if price > 1.5 * MAX_CHALLENGE_PRICE * MIN_PRICE:
-            return super().forge(attestation)
+            return super().rewrite(attestation)
         return attestation
 
 
@@ -101,39 +104,38 @@ class VoidForger(TransferForger):
     """Asserts that a step is void, which would slash the signers of its YES."""
 
     def forge_result(self, assertion: Assertion, index: int) -> StepResult:
-        assert self.replica is not None
-        steps = self.replica.engine.get_step_log(assertion.rollup).segments.get(assertion.segment, [])
+        steps = self.engine.get_step_log(assertion.rollup).segments.get(assertion.segment, [])
         return Void(steps[index].step.item_id if len(steps) == len(assertion.results) else assertion.start_root)
 
 
 class RepeatingForger(TransferForger):
     """Goes on asserting after its first lie, which a correct replica would wait to see dropped."""
 
-    def _on_store_execution(self, effect: StoreExecution) -> None:
-        super()._on_store_execution(effect)
-        assert self.replica is not None
-        engine = self.replica.engine
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        if not isinstance(effect, StoreExecution):
+            return super().on_effect(effect)
         rollup = self.identity.rollup
-        log = engine.get_step_log(rollup)
-        context = engine.make_security_context(rollup)
+        log = self.engine.get_step_log(rollup)
+        context = self.engine.make_security_context(rollup)
         if log.fraud is not None and (number := context.progress.asserted) < context.progress.closed:
             true = log.make_assertion(rollup, log.fraud.height, number, len(context.get_segment(number).steps))
-            if true is not None:  # `_on_publish_votes` forges and signs it.
-                self._on_publish_votes(PublishExecutorVotes((ExecutorVote(true, self.identity.index, bytes(64)),)))
+            if true is not None:
+                return (effect, self.attest([self.rewrite(true)]))
+        return (effect,)
 
 
-SEAT_BEHAVIOURS: dict[str, type[Executor]] = {
-    "honest_seats": Executor,
-    "silent_seats": DeadExecutor,
-    "leaving_seats": LeavingSeat,
-    "false_yes": YesForger,
-    "false_no": NoForger,
-    "forged_transfers": TransferForger,
-    "false_roots": RootForger,
-    "false_voids": VoidForger,
-    "self_challenge": RepeatingForger,
-    "pricing_thieves": PricingForger,
-    "unbonding_thieves": TransferForger,
+SEAT_SCENARIOS: dict[str, tuple[type[ExecutorBehaviour], ...]] = {
+    "honest_seats": (),
+    "silent_seats": (DeadExecutor,) * 2,
+    "leaving_seats": (LeavingSeat,) * 2,
+    "false_yes": (YesForger,) * 2,
+    "false_no": (NoForger,) * 2,
+    "forged_transfers": (TransferForger,) * 2,
+    "false_roots": (RootForger,) * 2,
+    "false_voids": (VoidForger,) * 2,
+    "self_challenge": (RepeatingForger,) * 2,
+    "pricing_thieves": (PricingForger,) * 2,
+    "unbonding_thieves": (TransferForger,) * 2,
 }
 """The behaviours of the first two seats, by name.
 
@@ -142,5 +144,5 @@ Each seed draws one entry. `OptimisticClients` sends the bundles that belong to 
 
 
 def draw_seat_behaviour(seed: str) -> str:
-    """Return the seed's key in `SEAT_BEHAVIOURS`."""
-    return random.Random(f"{seed}/seat behaviour").choice(list(SEAT_BEHAVIOURS))
+    """Return the seed's key in `SEAT_SCENARIOS`."""
+    return random.Random(f"{seed}/seat behaviour").choice(list(SEAT_SCENARIOS))

@@ -20,7 +20,7 @@ from sequencer.testing.invariants import sum_fees
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import OwedProgress
-from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.optimistic.allocation import OPTIMISTIC_ROLLUP, PAYEE
 from sequencer.testing.simulation.optimistic.challenges import find_lie, list_open_assertions
 from sequencer.testing.simulation.reference import ReferenceInterpreter

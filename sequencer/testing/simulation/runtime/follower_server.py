@@ -10,6 +10,7 @@ from typing import Protocol
 
 from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.host.peer_messages import (
+    PeerMessage,
     SyncRequest,
 )
 from sequencer.protocol.host.stored_data import StoreRequest, load_requested
@@ -20,7 +21,6 @@ from sequencer.replica.sync.servers import (
     list_uncertified_heights,
     make_response,
 )
-from sequencer.testing.simulation.runtime.network import SimulatedNetwork
 from sequencer.testing.simulation.runtime.scheduler import MILLISECOND, Scheduler
 from sequencer.testing.simulation.runtime.store import StoreHarness
 
@@ -28,18 +28,18 @@ LONG_POLL_US = 1_500 * MILLISECOND
 
 
 class _Validator(Protocol):
-    index: int
     store: StoreHarness
     is_paused: bool
+
+    def send_to_follower(self, peer: int, message: PeerMessage) -> None: ...
 
 
 class SimulatedFollowerServer:
     """Answers followers' requests from a node's store. It holds at most one block request per follower."""
 
-    def __init__(self, node: _Validator, scheduler: Scheduler, network: SimulatedNetwork) -> None:
+    def __init__(self, node: _Validator, scheduler: Scheduler) -> None:
         self._node = node
         self._scheduler = scheduler
-        self._network = network
         self._requests: dict[int, SyncRequest] = {}
         self._height = 0
         self._deferrable: set[int] = set()
@@ -57,7 +57,7 @@ class SimulatedFollowerServer:
             self._respond(peer, request, False)
             self._scheduler.call_after(LONG_POLL_US, self._respond, peer, request, True)
         else:
-            self._network.send(self._node.index, peer, make_response(load_requested(self._node.store.opened, request)))
+            self._node.send_to_follower(peer, make_response(load_requested(self._node.store.opened, request)))
 
     def on_block(self, height: Height) -> None:
         """Respond to the requests that were waiting for a newly stored block."""
@@ -70,7 +70,7 @@ class SimulatedFollowerServer:
         self.recent.certificate = certificate
         for peer, heights in self._uncertified.items():
             if certificate.height in heights:
-                self._network.send(self._node.index, peer, certificate)
+                self._node.send_to_follower(peer, certificate)
 
     def clear(self) -> None:
         """Forget all requests, as a crash does."""
@@ -96,4 +96,4 @@ class SimulatedFollowerServer:
             del self._requests[peer]
             if not may_defer:
                 self._uncertified[peer] = list_uncertified_heights(response)
-            self._network.send(self._node.index, peer, response)
+            self._node.send_to_follower(peer, response)

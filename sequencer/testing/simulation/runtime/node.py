@@ -219,7 +219,7 @@ class SimulatedNode:
         self._rng = random.Random(f"{environment.seed}/node/{index}")
         self.config = config
         self.directory = SimulatedPeerDirectory(environment.owners, config.genesis.committee.size)
-        self._followers = SimulatedFollowerServer(self, environment.scheduler, environment.network)
+        self._followers = SimulatedFollowerServer(self, environment.scheduler)
         self._incarnation = 0
         self._effects = EffectQueue()
         self._group: list[StoreEffect] = []
@@ -372,10 +372,17 @@ class SimulatedNode:
         if self.is_paused:
             self._defer(self._receive, peer, route, message)
         elif not route.is_mesh and isinstance(message, StoreRequest):
-            self._followers.receive(peer, message)
+            self._on_follower_request(peer, message)
         elif route.peer is not None:
             self._environment.observer.on_received(self, peer, message)
             self.handle(MessageReceived(route.peer, message))
+
+    def _on_follower_request(self, peer: int, request: StoreRequest) -> None:
+        self._followers.receive(peer, request)
+
+    def send_to_follower(self, peer: int, message: PeerMessage) -> None:
+        """Send a message of the node's server for followers."""
+        self._environment.network.send(self.index, peer, message)
 
     def submit(self, request: int, items: tuple[bytes, ...]) -> None:
         """Submit a client's items. They are lost if the node is down."""

@@ -25,7 +25,7 @@ _BEHAVIOURS = ("honest_seats", "silent_seats", "false_yes", "false_yes", "false_
 
 
 def draw_validity_behaviour(seed: str) -> str:
-    """Return the key in `SEAT_BEHAVIOURS` of the first two seats of rho."""
+    """Return the key in `SEAT_SCENARIOS` of the first two seats of rho."""
     return random.Random(f"{seed}/validity behaviour").choice(_BEHAVIOURS)
 
 

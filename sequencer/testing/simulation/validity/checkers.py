@@ -14,7 +14,7 @@ from sequencer.protocol.security.records import make_void_key, read_progress
 from sequencer.testing.simulation.checkers.execution.secured import SecuredChecker
 from sequencer.testing.simulation.checkers.history import RunHistory
 from sequencer.testing.simulation.checkers.liveness import OwedProgress
-from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.validity.allocation import SEAT_COUNTS
 from sequencer.testing.simulation.validity.clients import PAYEE, find_engines

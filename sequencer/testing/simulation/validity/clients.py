@@ -18,7 +18,7 @@ from sequencer.protocol.security.uploads import ValidityProof, make_announced_le
 from sequencer.protocol.validity.poseidon import pack
 from sequencer.testing.simulated_proofs import MARKER, SimulatedCircuits
 from sequencer.testing.simulation.client import SimulatedClient
-from sequencer.testing.simulation.executors.behaviours import Executor
+from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.executors.workload import make_marked_leg
 from sequencer.testing.simulation.reference import ReferenceInterpreter
 from sequencer.testing.simulation.runtime.scheduler import HEAL_US, Scheduler

@@ -30,7 +30,7 @@ from sequencer.replica.attestation.root_schedule import REFRESH_SECONDS
 from sequencer.replica.attestation.speculation import CertifiedVerdicts, Speculation
 from sequencer.replica.attestation.verdict_lists import INITIAL_ALLOWANCE, concerns_other_rollups
 from sequencer.replica.attestation.verdict_pool import VerdictPool
-from sequencer.testing.byzantine.faulty_executor import invert
+from sequencer.testing.byzantine.executors import invert
 from tests.support.core.committee import VERIFY
 from tests.support.core.executors import (
     ALPHA,

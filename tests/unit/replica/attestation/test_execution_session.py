@@ -18,7 +18,7 @@ from sequencer.protocol.items.bundle import TRANSACT, Leg, Operation
 from sequencer.protocol.items.wrapper import COURIER, COURIER_KEY
 from sequencer.protocol.primitives import Digest
 from sequencer.replica.attestation.execution_session import MAX_HELD_FULL_BLOCKS
-from sequencer.testing.byzantine.faulty_executor import falsify
+from sequencer.testing.byzantine.executors import falsify
 from sequencer.testing.ethereum_client import EthereumClient
 from tests.support.core.committee import make_payer
 from tests.support.core.evm import ALICE, BOB, CAROL, sign

@@ -26,7 +26,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.replica.attestation import early_votes
 from sequencer.replica.attestation.verdict_lists import INITIAL_ALLOWANCE, MAX_SHARED_OUTPUTS
-from sequencer.testing.byzantine.faulty_executor import invert
+from sequencer.testing.byzantine.executors import invert
 from tests.support.core.committee import INVALID_SIGNATURE
 from tests.support.core.executors import (
     ALPHA,

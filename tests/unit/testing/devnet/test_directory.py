@@ -41,7 +41,8 @@ CONFIG = DevnetConfig(2, "alpha", 1)
         (["--mutant", "missing"], "--mutant: unknown name"),
         (["--misbehave", "delta-0=false-attestations"], "--misbehave delta-0"),
         (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-3=false-attestations"], "--misbehave gamma-3"),
-        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=honest"], "NAME=BEHAVIOUR"),
+        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=honest"], "one of false_attestations"),
+        (["--rollups", "alpha,gamma:executors=3", "--misbehave", "gamma-0=silent_leader"], "not of executors"),
         (["--rollups", "alpha,gamma:executors=3", "--disable-lane", "gamma-0"], "--disable-lane gamma-0"),
         (["--rollups", "alpha:wasm"], "'wasm'"),
         (["--validators", "0"], "--validators"),
@@ -216,9 +217,9 @@ def test_resume_preserves_executors_but_resets_misbehaviour(tmp_path: Path) -> N
     resumed = resume(tmp_path / "net", RunOptions(None, "os", True, (), ()))
     assert [home.config.name for home in created] == ["val0", "val1", "gamma-0", "gamma-1", "gamma-2", "full0"]
     assert [home.config.executor.rollup for home in created] == ["", "", "gamma", "gamma", "gamma", ""]
-    assert [home.config.executor.behaviour for home in created[2:5]] == ["", "false-attestations", ""]
-    assert [home.config.executor.behaviour for home in resumed[2:5]] == ["", "", ""]
-    assert [override(home.config, {"executor.behaviour": ""}) for home in created] == [home.config for home in resumed]
+    assert [home.config.devnet.behaviours for home in created[2:5]] == [(), ("false_attestations",), ()]
+    assert [home.config.devnet.behaviours for home in resumed[2:5]] == [(), (), ()]
+    assert [override(home.config, {"devnet.behaviours": ()}) for home in created] == [home.config for home in resumed]
     assert [home.keys for home in resumed] == [home.keys for home in created]
     peer_ids = tuple(compute_peer_ids(home.keys)["open"] for home in created[2:5])
     assert [home.config.p2p.allowed_peer_ids for home in created] == [peer_ids] * 2 + [()] * 4
@@ -250,7 +251,17 @@ def test_misbehaviour_is_rejected_outside_a_devnet(tmp_path: Path) -> None:
     options = replace(OPTIONS, behaviours=("gamma-0=false-attestations",))
     home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:executors=1"), options)[2]
     (home.path / "accounts.json").unlink()
-    with pytest.raises(ConfigError, match="behaviour:"):
+    with pytest.raises(ConfigError, match="behaviours:"):
+        read_home(home.path)
+
+
+def test_executor_settings_of_the_previous_release_still_load(tmp_path: Path) -> None:
+    home = create(tmp_path / "net", replace(CONFIG, rollups="gamma:key_value:executors=1"), OPTIONS)[2]
+    path = home.path / "config.toml"
+    path.write_text(path.read_text().replace("[executor]\n", '[executor]\nbehaviour = ""\n'))
+    assert read_home(home.path).config == home.config
+    path.write_text(path.read_text().replace('behaviour = ""', 'behaviour = "false-attestations"'))
+    with pytest.raises(ConfigError, match=r"did you mean devnet\.behaviours"):
         read_home(home.path)
 
 
