@@ -9,7 +9,7 @@ from sequencer.cli.main import main
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.host.events import PeerConnected
 from sequencer.replica.replica import Replica
-from sequencer.testing.behaviours import Behaviour, Effect, get_own_vote
+from sequencer.testing.behaviours import Behaviour, Effect, ExecutorBehaviour, get_own_attestations, get_own_vote
 from sequencer.testing.byzantine.core import ByzantineCore
 from sequencer.testing.byzantine.registry import BEHAVIOURS, find_behaviour
 from sequencer.testing.simulation.byzantine.registry import list_untested
@@ -26,6 +26,17 @@ class SilentVoter(Behaviour):
 
     def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
         return (effect,) if get_own_vote(effect) is None else ()
+
+
+class IdleExecutor(ExecutorBehaviour):
+    """Follows the protocol."""
+
+
+class SilentExecutor(ExecutorBehaviour):
+    """Publishes no attestation."""
+
+    def on_effect(self, effect: Effect) -> tuple[Effect, ...]:
+        return () if get_own_attestations(effect) else (effect,)
 
 
 def run_hooks(hooks: dict[str, object]) -> list[str]:
@@ -75,6 +86,18 @@ def test_simulation_passes_only_if_the_behaviour_acts(
     name: str, status: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     arguments = ["simulate", "--seeds=0:1", "--faults=none", "--byzantine=1", f"--behaviours={__name__}:{name}"]
+    arguments += [f"{format_option(feature)}=never" for feature in FEATURES]
+    assert main(arguments) == status
+    output = capsys.readouterr()
+    assert name in (output.err if status else output.out)
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(("name", "status"), [("IdleExecutor", ExitCode.CHECK_FAILED), ("SilentExecutor", 0)])
+def test_simulation_adds_executors_for_their_behaviour_and_passes_only_if_it_acts(
+    name: str, status: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    arguments = ["simulate", "--seeds=0:1", "--faults=none", f"--behaviours={__name__}:{name}"]
     arguments += [f"{format_option(feature)}=never" for feature in FEATURES]
     assert main(arguments) == status
     output = capsys.readouterr()
