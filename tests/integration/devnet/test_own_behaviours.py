@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -110,6 +109,16 @@ def test_verdicts_that_the_only_executor_changes_decide_bundles_also_after_a_res
         assert send_bundle(devnet).startswith("NO:")
 
 
+@pytest.mark.release
+def test_behaviour_of_an_executor_goes_on_across_epochs_and_an_upgrade() -> None:
+    byzantine = {"gamma-0": f"{__name__}:Refuser"}
+    options = ["--epoch-seconds", "2"]
+    with Devnet(1, "alpha,gamma:executors=1", byzantine=byzantine, options=options, time="virtual", seed=1) as devnet:
+        devnet.schedule_upgrade("fee_base=500")
+        devnet.wait_for_upgrade()
+        assert send_bundle(devnet).startswith("NO:")
+
+
 def test_follower_gets_only_the_blocks_that_a_behaviour_serves() -> None:
     with make_devnet({"val0": f"{__name__}:StingyServer"}) as devnet:
         devnet.wait_for_height(["val0"], 2 * LAST_SERVED_HEIGHT)
@@ -126,8 +135,8 @@ def test_run_fails_if_the_behaviour_of_an_executor_never_acts_or_crashes(name: s
 @pytest.mark.release
 def test_built_in_behaviours_of_a_minority_of_executors_act_without_harm() -> None:
     byzantine = {"gamma-0": "equivocating_executor,withheld_lists", "gamma-1": "late_verdicts,replayed_lists"}
-    with make_devnet(byzantine, executors=5) as devnet, Checker(devnet, rate=4):
-        time.sleep(2)
+    with make_devnet(byzantine, executors=5) as devnet, Checker(devnet, rate=4) as checker:
+        checker.wait_for_commits()
 
 
 @pytest.mark.release
