@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from sequencer import sdk
-from sequencer.testing import Checker, Devnet, DevnetError
+from sequencer.testing import Checker, Devnet, DevnetError, wait_until
 from sequencer.testing.behaviours import (
     Behaviour,
     Effect,
@@ -87,6 +87,12 @@ def send_bundle(devnet: Devnet) -> str:
         return client.transact(builder, alice).reason or ""
 
 
+def count_fired(devnet: Devnet, name: str) -> int:
+    """Return how many of a node's behaviours have fired."""
+    metrics = devnet.get_metrics(name)
+    return sum(count > 0 for key, count in metrics.items() if key.startswith("sequencer_byzantine_fired"))
+
+
 @pytest.fixture
 def guide_module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """Return the name of a module with the guide's behaviours of an executor and of a supplier."""
@@ -136,6 +142,7 @@ def test_run_fails_if_the_behaviour_of_an_executor_never_acts_or_crashes(name: s
 def test_built_in_behaviours_of_a_minority_of_executors_act_without_harm() -> None:
     byzantine = {"gamma-0": "equivocating_executor,withheld_lists", "gamma-1": "late_verdicts,replayed_lists"}
     with make_devnet(byzantine, executors=5) as devnet, Checker(devnet, rate=4) as checker:
+        wait_until(lambda: all(count_fired(devnet, name) == 2 for name in byzantine), 60, "all behaviours to fire")
         checker.wait_for_commits()
 
 
