@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
-Invariant = Literal["agreement", "durability", "atomicity", "conservation", "progress"]
+Invariant = Literal["agreement", "durability", "atomicity", "conservation", "isolation", "progress"]
 State = dict[str, str]
 """State entries in their JSON-RPC form."""
 ETHER = "eth"
@@ -118,6 +118,8 @@ class Sample:
     """The reserves of ether of the plug-in rollups that the sample lacks."""
     secured: Mapping[str, int] = field(default_factory=dict)
     """The ids of the secured rollups among `rollups`. A transfer that is not final is only in their reserves (W7)."""
+    untrusted: Mapping[str, int] = field(default_factory=dict)
+    """The ids of the rollups whose executors may lie. Their reserves stand for what they hold (A24)."""
     node: str = ""
     """The node that served the sample, apart from the external rollups."""
     executors: Mapping[str, str] = field(default_factory=dict)
@@ -134,7 +136,7 @@ def check_atomicity(
 ) -> Iterator[Violation]:
     """Check that a marker is on all of its rollups if its bundle has committed, and otherwise on none (A8, A11).
 
-    `decisions` must cover the blocks up to the sample's height.
+    `decisions` must cover the blocks up to the sample's height. An untrusted rollup may approve a leg that fails.
     """
     states = sample.rollups | sample.evm_rollups | sample.external_chains
     for marker in markers:
@@ -145,17 +147,16 @@ def check_atomicity(
         if not is_decided and not sample.external_chains.keys().isdisjoint(sampled):
             continue  # It may have committed since. A later sample checks it.
         is_committed = is_decided and decisions[marker.bundle_id].is_committed
-        if is_committed and marker.must_abort:
+        if is_committed and marker.must_abort and sample.untrusted.keys().isdisjoint(marker.rollups):
             yield Violation("atomicity", sample.height, f"bundle {marker.bundle_id} committed although a leg fails")
         elif is_partial((rollup in present for rollup in sampled), is_committed):
             outcome = "committed" if is_committed else "did not commit"
             detail = f"bundle {marker.bundle_id} {outcome}, but took effect on {present} of {sampled}"
             words = {True: "present", False: "absent"}
             values = tuple(
-                (f"The marker on {invariant}", words[is_committed], words[invariant in present])
-                for invariant in sampled
+                (f"The marker on {rollup}", words[is_committed], words[rollup in present]) for rollup in sampled
             )
-            wrong = next(invariant for invariant in sampled if (invariant in present) != is_committed)
+            wrong = next(rollup for rollup in sampled if (rollup in present) != is_committed)
             yield Violation("atomicity", sample.height, detail, sample.executors.get(wrong, ""), values)
 
 
@@ -174,6 +175,7 @@ def check_conservation(sample: Sample, expected: dict[str, int]) -> Iterator[Vio
     if sample.is_complete:
         totals |= _sum_supplies(sample)
         yield from _check_secured_reserves(sample)
+    yield from _check_untrusted_reserves(sample)
     if sample.deposits is not None:
         deposited = {f"wei on {rollup}": gwei * WEI_PER_GWEI for rollup, gwei in sample.deposits.evm_rollups.items()}
         if sample.is_complete:
@@ -214,7 +216,7 @@ def _read_counts(system: State, prefix: str) -> Counter[str]:
 def _sum_supplies(sample: Sample) -> Counter[str]:
     """Return what the rollups hold, and the deposits and transfers that have yet to arrive."""
     totals = sum_assets(state for name, state in sample.rollups.items() if name not in sample.secured)
-    for rollup in sample.secured.values():
+    for rollup in {**sample.secured, **sample.untrusted}.values():
         totals.update(_read_counts(sample.system, f"reserve/{rollup}/"))
     totals.update(_read_counts(sample.system, "in_transit/"))
     return totals
@@ -225,6 +227,13 @@ def _check_secured_reserves(sample: Sample) -> Iterator[Violation]:
         uncovered = sum_assets([sample.rollups[name]]) - _read_counts(sample.system, f"reserve/{rollup}/")
         for asset, amount in uncovered.items():
             yield Violation("conservation", sample.height, f"{name} has {amount} {asset} more than its reserve")
+
+
+def _check_untrusted_reserves(sample: Sample) -> Iterator[Violation]:
+    for name, rollup in sample.untrusted.items():
+        for asset, amount in _read_counts(sample.system, f"reserve/{rollup}/").items():
+            if amount < 0:
+                yield Violation("conservation", sample.height, f"{name} has paid {-amount} {asset} more than it held")
 
 
 def sum_assets(states: Iterable[Mapping[str, str | int | bytes]]) -> Counter[str]:

@@ -15,11 +15,20 @@ from sequencer.node.genesis.rollups import BUILTIN_ROLLUPS_WITH_EXECUTOR
 
 MIN_MINUTES = 0.15
 MAX_MINUTES = 120
-"""The range of `--minutes`. The minimum leaves room for one episode, and the maximum bounds the checker's memory."""
+"""The range of `--schedule-minutes`. The minimum fits one episode, and the maximum bounds the checker's memory."""
 
 
 def chaos(
-    minutes: Annotated[float, Option(metavar="N", help="Length of the fault schedule.")] = 2,
+    minutes: Annotated[
+        float,
+        Option(
+            "--schedule-minutes",
+            "--minutes",
+            metavar="N",
+            help="Length of the fault schedule. The run takes two to four times as long, because it also waits for "
+            "commits and audits the nodes.",
+        ),
+    ] = 2,
     seed: Annotated[int | None, Option(metavar="N", help="Replay this schedule (default random).")] = None,
     time: Annotated[
         Literal["real", "virtual"],
@@ -42,11 +51,13 @@ def chaos(
     """Inject random faults into a new devnet under load.
 
     The faults depend only on the options. They include joins, departures and key rotations, and epochs last 10 s. The
-    command checks agreement, durability, atomicity, conservation and progress after healing, and exits with 1 at the
-    first violation. A failed run keeps its logs, its stores and a report in .sequencer/failures.
+    command checks the guarantees during the faults and after healing, and exits with 1 at the first violation. A failed
+    run keeps its logs, its stores and a report in .sequencer/failures.
     """
     if not MIN_MINUTES <= minutes <= MAX_MINUTES:
-        raise CommandError(f"--minutes: expected a number between {MIN_MINUTES} and {MAX_MINUTES}, got {minutes:g}")
+        raise CommandError(
+            f"--schedule-minutes: expected a number between {MIN_MINUTES} and {MAX_MINUTES}, got {minutes:g}"
+        )
     if report is not None and (report.is_dir() or not report.parent.is_dir()):
         raise CommandError(f"--report {report}: name a file in an existing directory")
     if l1 and time == "real" and shutil.which("anvil") is None:

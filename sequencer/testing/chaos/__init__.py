@@ -1,6 +1,7 @@
 """Check a devnet's guarantees while faults are injected. See docs/guides/fault-injection.md.
 
-`checker` sends the bundles of `workload` and verifies `sequencer.testing.invariants`. For `sequencer chaos`, `runner`
+`checker` sends the bundles of `workload` and verifies `sequencer.testing.invariants`. While faults last, `progress`
+requires the service that `assumptions` derives from them. For `sequencer chaos`, `runner`
 injects the faults of `schedule`, and `explanation` reports the result. `vote_audit` searches the nodes' files for
 equivocation, and `committees` follows the validator set. With an L1, `bridge_workload` uses the bridge, and
 `settlement` compares the contract with the network.

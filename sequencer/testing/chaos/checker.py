@@ -5,7 +5,7 @@ Example:
         devnet.kill("val3")
         checker.wait_for_commits()
 
-The checker verifies five invariants on all honest nodes:
+The checker verifies six invariants on all honest nodes:
 
 - Agreement: they have the same block and execution result at every height, and the same committee in every epoch. None
   raises a safety alarm or is slashed.
@@ -13,11 +13,13 @@ The checker verifies five invariants on all honest nodes:
 - Atomicity: a bundle takes effect on all of its rollups if it commits, and otherwise on none.
 - Conservation: the supplies of all assets, of the fee token and of each EVM rollup's ether are constant. Stakes and
   burned fees count towards them.
-- Progress: no node exits or stops signing, and after healing, all catch up and new bundles commit on all rollups.
+- Isolation: while a rollup lacks its executors, the others commit bundles and answer reads.
+- Progress: the same holds for all rollups during the other faults that the guarantees tolerate, and no bundle then
+  times out. No node exits or stops signing, and after healing, all catch up and new bundles commit on all rollups.
   A light client that starts from the genesis can verify their receipts. A scheduled upgrade completes on every node.
   An SDK client with all URLs gets its bundles committed too. Once nothing is owed, every node's queues are empty.
 
-All five also apply across upgrades (I30).
+All six also apply across upgrades (I30).
 
 With an L1, the supply of ether must equal the contract's deposits, and the contract must anchor the nodes' results and
 pay no more than was withdrawn. After healing, every inbox entry must run, every ended epoch must be anchored, and the
@@ -29,6 +31,8 @@ external Ethereum rollup, conservation covers only the checker's own accounts, a
 hashes. A data rollup gets load but has no state to check. A plug-in gets load only if it has the built-in `set`
 operation, and otherwise only agreement and conservation cover it. The clients of a client rollup must agree on their
 heads, in which no bundle may have failed. Such a rollup gets load only if it runs `sequencer.testing.ledger`.
+
+A rollup is *untrusted* unless most of its executors are honest. It gets load, but only its reserves are checked.
 """
 
 from __future__ import annotations
@@ -61,6 +65,7 @@ from sequencer.testing.chaos.committees import CommitteeHistory
 from sequencer.testing.chaos.explanation import explain
 from sequencer.testing.chaos.external_state import ExternalStateReader, read_markers
 from sequencer.testing.chaos.leaks import read_undrained_queues
+from sequencer.testing.chaos.progress import ProgressMonitor
 from sequencer.testing.chaos.settlement import SettlementAudit
 from sequencer.testing.chaos.vote_audit import VoteAudit
 from sequencer.testing.chaos.workload import ChaosBundle, ChaosWorkload
@@ -92,6 +97,8 @@ MAX_THREADS = 512
 VERIFIED_RECEIPTS = 16
 RECEIPT_SECONDS = 10.0
 SEAL_SECONDS = 2.0
+MAX_VERDICT_SECONDS = 32.0
+"""The default deadline of a bundle, until which the executors of an untrusted rollup can withhold their verdict."""
 
 
 class ViolationError(AssertionError):
@@ -101,7 +108,8 @@ class ViolationError(AssertionError):
 class Checker:
     """A context manager that sends and checks bundles in background threads.
 
-    Enter it before injecting faults. Leaving the `with` block heals the devnet, completes the checks and raises
+    Enter it before injecting faults. While faults last, it requires the commits and the answers that the guarantees
+    still promise. Leaving the `with` block waits for those, heals the devnet, completes the checks and raises
     `ViolationError` if any failed. It then writes a report, and the devnet keeps its files. A later error or
     signal becomes a note of that exception. Within the block, SIGTERM acts like Ctrl-C.
 
@@ -115,7 +123,7 @@ class Checker:
         rate: Bundles per second.
         byzantine: The nodes that get no load and whose answers are not checked. Those of `devnet.byzantine` are always
             among them.
-        recovery_seconds: The time that the network has for each step of its recovery.
+        recovery_seconds: The time that the network has to commit during a fault, and for each step of its recovery.
 
     Example:
         with Devnet(validators=4) as devnet, Checker(devnet) as checker:
@@ -134,8 +142,9 @@ class Checker:
         self.samples = 0
         """The number of times that the state was checked."""
         self.recovery_seconds = recovery_seconds
+        self.rate = rate
+        """The bundles per second, which a scenario may change at any time."""
         self._devnet = devnet
-        self._rate = rate
         ready = devnet.ready
         byzantine = {*byzantine, *devnet.byzantine}
         for name in (node["name"] for node in ready["validators"] if node.get("is_user_node")):
@@ -143,14 +152,24 @@ class Checker:
                 byzantine.add(name)
                 self.notes.append(f"{name} was not checked, because it served no RPC.")
                 devnet.unchecked.append(f"the blocks of {name}, which served no RPC")
+        executors = devnet.list_executors_by_rollup()
+        self._untrusted = [
+            name for name in executors if 2 * len(byzantine & {*executors[name]}) >= len(executors[name])
+        ]
+        for name in self._untrusted:
+            byzantine.update(executors[name])  # An honest executor stops once the others have certified a lie (A12).
+            devnet.unchecked.append(
+                f"the state of {name}, because the guarantees assume that most executors are honest"
+            )
         self._byzantine = byzantine
         nodes = (*ready["validators"], *ready["executors"], *ready["full_nodes"])
         self._urls: dict[str, str] = {node["name"]: node["rpc"] for node in nodes if node["name"] not in byzantine}
         self._validators = [node["name"] for node in ready["validators"] if node["name"] in self._urls]
-        self._executors: dict[str, list[str]] = {}
-        for node in ready["executors"]:
-            if node["name"] in self._urls:
-                self._executors.setdefault(node["rollup"], []).append(node["name"])
+        self._executors = {
+            rollup: [name for name in names if name in self._urls]
+            for rollup, names in executors.items()
+            if rollup not in self._untrusted
+        }
         url = self._urls[self._validators[0]]
         self.workload = ChaosWorkload(ready, url)
         for rollup in self.workload.skipped_rollups:
@@ -187,18 +206,31 @@ class Checker:
         self._totals: dict[str, int] = {}
         self._burned_wei = {rollup.name: [0] for rollup in self.workload.evm_rollups}
         self._clients = {
-            rollup.name: ExternalStateReader(self.workload.evm_senders) for rollup in self.workload.external_chains
+            rollup.name: ExternalStateReader(self.workload.evm_senders)
+            for rollup in self.workload.external_chains
+            if rollup.name not in self._untrusted
         }
         self._head_audits = {name: HeadAudit() for name in self.workload.client_commands if name in self._executors}
+        self.progress = ProgressMonitor(
+            devnet,
+            workload=self.workload,
+            application=self.application,
+            committees=self.committees,
+            heights=self._heights,
+            recipients=self._recipients,
+            byzantine=byzantine,
+            get_max_seconds=lambda: self.recovery_seconds,
+            fail=lambda invariant, detail: self.fail(invariant, detail),
+        )
         self._lock = threading.Lock()
         self._sample_lock = threading.Lock()
         self._reported: set[str] = set()
         self._draining = threading.Event()
-        self._is_load_paused = False
         self._stopped = threading.Event()
         self._pool = ThreadPoolExecutor(MAX_THREADS, "checker")
         self._tasks: list[Future[None]] = []
         self._signals = ExitStack()
+        self._check_committee(self._validators[0], self.chain.height)
 
     def __enter__(self) -> Self:
         self._signals.enter_context(interrupt_on_termination())
@@ -206,6 +238,8 @@ class Checker:
         try:
             if not self.wait(lambda: self._check_state(0)):  # This sample sets the expected totals.
                 raise TimeoutError("the checker cannot read the state; enter it before injecting faults")
+            for node in self._urls:
+                self._probe_endpoints(node)
         except BaseException as error:
             self._finish(error)
             raise
@@ -213,6 +247,7 @@ class Checker:
         if self.application.rollups:
             self._tasks.append(self._pool.submit(self.application.run, self._draining))
         self._tasks.append(self._pool.submit(self._sample))
+        self._tasks.append(self._pool.submit(self.progress.run, self._stopped))
         if self.bridge is not None and self.bridge.rollups:
             self._tasks.append(self._pool.submit(self.bridge.run, self._draining, self._stopped))
         return self
@@ -231,6 +266,11 @@ class Checker:
             f"{outcomes['committed']} committed bundles, {outcomes.total() - outcomes['committed']} aborted ones "
             f"and {self.application.commits} more through the SDK"
         )
+        self.progress.summarize()
+
+    def _probe_endpoints(self, node: str) -> None:
+        for endpoint in self.progress.add_node(node, self._urls[node]):
+            self._tasks.append(self._pool.submit(self.progress.probe, endpoint, self._stopped))
 
     def _finish(self, error: BaseException | None) -> None:
         """Stop the threads, and raise `ViolationError` if there is a violation, whatever else has gone wrong."""
@@ -275,9 +315,10 @@ class Checker:
     def heal(self) -> None:
         """Heal the devnet, and wait until all nodes have caught up, earlier bundles are decided and new ones commit.
 
-        Unlike `Devnet.heal`, this reports a node that has exited by itself or cannot restart as a violation. It also
-        waits for an upgrade that `Devnet.schedule_upgrade` has scheduled.
+        Unlike `Devnet.heal`, this first calls `wait_for_service`, and reports a node that has exited by itself or
+        cannot restart as a violation. It also waits for an upgrade that `Devnet.schedule_upgrade` has scheduled.
         """
+        self.wait_for_service()
         self.inject(self._devnet.heal)
         healed_at = time.monotonic()
         self.require(self._list_upgrading_nodes, "the upgrade did not complete on")
@@ -286,6 +327,17 @@ class Checker:
         self._wait_for_decisions(healed_at)
         self._check_backing()
 
+    def wait_for_service(self) -> None:
+        """Wait until the network has given the service that it owes under the active faults, or record a violation.
+
+        Bundles must commit on every rollup that the guarantees keep running, through every correct node that can reach
+        a quorum, and those nodes must answer reads. `heal` does this by itself, so call it only before you end a fault
+        in another way, such as with `Devnet.restart`. It returns at once if no fault is active.
+        """
+        is_proven = self.progress.make_condition()
+        while not self.wait(is_proven) and not self.violations:
+            pass  # The monitor has the deadline, which a change of the faults or of the committee postpones.
+
     def _wait_for_decisions(self, sent_before: float) -> None:
         """Wait until the bundles from before a time are decided, and record a violation for each that is not."""
 
@@ -293,7 +345,8 @@ class Checker:
             return [submission for submission in self.workload.pending if submission.sent_at < sent_before]
 
         self.workload.hurry()
-        if self.wait(lambda: not list_undecided()) or self.violations:
+        extra_seconds = MAX_VERDICT_SECONDS if self._untrusted else 0
+        if self.wait(lambda: not list_undecided(), extra_seconds) or self.violations:
             return
         for submission in list_undecided():
             bundle = f"bundle {submission.marker.bundle_id}"
@@ -322,28 +375,24 @@ class Checker:
             self.fail("progress", str(error))
 
     def wait_for_commits(self, rollups: Collection[str] | None = None) -> None:
-        """Wait until bundles sent from now on have committed on the given rollups, by default on all.
+        """Wait until bundles sent from now on have committed on the given rollups, by default on all trusted ones.
 
         If that takes longer than `recovery_seconds`, the checker records a violation of progress. This and the other
         waits return at once after any violation.
         """
         first = len(self.workload.submissions)
         started = time.monotonic()
-        wanted = {rollup.name for group in self.workload.groups.values() for rollup in group}
+        wanted = self.workload.rollups
         if rollups is not None and not wanted.issuperset(rollups):
             raise ValueError(
                 f"rollups: expected a list of rollups that get the checker's bundles ({', '.join(sorted(wanted))}), "
                 f"got {rollups!r}"
             )
 
+        ignored = wanted.difference(rollups) if rollups else self._untrusted
+
         def find_missing() -> list[str]:
-            committed = (
-                submission
-                for submission in self.workload.submissions[first:]
-                if submission.decision and submission.decision.is_committed
-            )
-            missing = set(rollups or wanted).difference(*(sent.marker.rollups for sent in committed))
-            return sorted(name for name in missing if not self.workload.is_finished(name))
+            return self.workload.list_rollups_without_commit(self.workload.submissions[first:], ignored)
 
         self.require(find_missing, "no new bundle committed on")
         if self.application.rollups and set(rollups or wanted).issuperset(self.application.rollups):
@@ -462,6 +511,7 @@ class Checker:
         self._heights[node] = self._first_height
         self._urls[node] = url
         self._tasks.append(self._pool.submit(self._follow, node))
+        self._probe_endpoints(node)
         if is_validator:
             self._validators.append(node)
             self._recipients.append(node)
@@ -469,6 +519,7 @@ class Checker:
 
     def _check_recovery(self) -> None:
         self.heal()
+        self.progress.has_load = False
         self._draining.set()
         self._wait_for_decisions(math.inf)
         self.wait_for_settlement()
@@ -484,16 +535,18 @@ class Checker:
 
         self.require(find_unread, "the state of some rollups was unreadable through")
         self.check_queues()
+        self.progress.check_deadlines()
 
     @contextmanager
     def pause_load(self) -> Iterator[None]:
         """Wait until the workload's bundles are decided, and send no new ones within the context."""
-        self._is_load_paused = True
+        had_load = self.progress.has_load
+        self.progress.has_load = False
         try:
             self._wait_for_decisions(math.inf)
             yield
         finally:
-            self._is_load_paused = False
+            self.progress.has_load = had_load
 
     def check_queues(self) -> None:
         """Look for leaks in a healed network. Call this before a restart, which would reset a node's counts."""
@@ -546,9 +599,9 @@ class Checker:
         if not self.wait(lambda: not find_missing()) and not self.violations and (missing := find_missing()):
             self.fail("progress", f"{problem} {', '.join(missing)} within {self.recovery_seconds:g} s")
 
-    def wait(self, condition: Callable[[], bool]) -> bool:
-        """Return whether a condition comes true within `recovery_seconds`, and before any violation."""
-        deadline = time.monotonic() + self.recovery_seconds
+    def wait(self, condition: Callable[[], bool], extra_seconds: float = 0) -> bool:
+        """Return whether a condition comes true within `recovery_seconds` and `extra_seconds`, before any violation."""
+        deadline = time.monotonic() + self.recovery_seconds + extra_seconds
         while not condition():
             for task in self._tasks:
                 if task.done():
@@ -598,12 +651,13 @@ class Checker:
         Each node has its own thread, so that one that hangs does not delay the load on the others.
         """
         url = self._urls[node]
-        interval = len(self._recipients) / self._rate
-        delay = self._recipients.index(node) / self._rate
+        senders = len(self._recipients)
+        delay = self._recipients.index(node) / self.rate
         while not self._stopped.wait(delay):
             started = time.monotonic()
+            interval = senders / self.rate
             try:
-                if not (self._draining.is_set() or self._is_load_paused):
+                if self.progress.has_load and not self._draining.is_set():
                     self.workload.send_next(node, url)
                 self.workload.resend(node, url)
                 delay = started + interval - time.monotonic()
@@ -684,11 +738,14 @@ class Checker:
         if not height:
             raise CallError(f"{node} has no block yet")
         sample = Sample(height, {}, self._read_state(node, "system", height), node=node, executors=executors)
-        sample.secured = {rollup.name: rollup.id for rollup in self.workload.native_rollups if rollup.is_secured}
+        trusted = [rollup for rollup in self.workload.native_rollups if rollup.name not in self._untrusted]
+        sample.secured = {rollup.name: rollup.id for rollup in trusted if rollup.is_secured}
+        untrusted = [rollup for rollup in self.workload.genesis.rollups if rollup.name in self._untrusted]
+        sample.untrusted = {rollup.name: rollup.id for rollup in untrusted}
         if self.settlement is not None:
             self.settlement.update()
             sample.deposits = self.settlement.sum_deposits(sample.system)
-            read = (*self.workload.evm_rollups, *self.workload.native_rollups)
+            read = (*self.workload.evm_rollups, *self.workload.native_rollups, *untrusted)
             unread = [rollup.id for rollup in self.workload.genesis.rollups if rollup not in read]
             sample.unread_gwei = sum(int(sample.system.get(f"reserve/{rollup}/{ETHER}", 0)) for rollup in unread)
         for rollup in self.workload.evm_rollups:
@@ -701,7 +758,7 @@ class Checker:
             number = Header.from_bytes(bytes.fromhex(state["head"][2:])).number if "head" in state else 0
             if rollup.id not in self.workload.genesis.pins:  # The supply of a fork includes accounts that no node has.
                 sample.burned_wei[rollup.name] = self._read_burned_wei(node, rollup.name, number)
-        for rollup in self.workload.native_rollups:
+        for rollup in trusted:
             try:
                 sample.rollups[rollup.name] = self._read_state(executors.get(rollup.name, node), rollup.name, height)
             except CallError:

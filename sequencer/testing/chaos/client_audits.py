@@ -12,7 +12,7 @@ import trio
 
 from sequencer.api.keys import read_key
 from sequencer.protocol.errors import SequencerError
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN, Account
+from sequencer.sdk.builder import Account
 from sequencer.testing.chaos.checker import POLL_SECONDS, Checker
 from sequencer.testing.chaos.contract_workload import ContractWorkload
 from sequencer.testing.chaos.filter_audit import FilterAudit
@@ -48,8 +48,6 @@ class ClientAudits:
         bob, carol, dave, busy = (Account(read_key(keys[name])) for name in ("bob", "carol", "dave", HOT_ACCOUNT))
         self.has_bounded_delays = devnet.seed is not None and not has_upgrades
         """Whether delays can be violations. A slow machine can starve a real process, and an upgrade stops nodes."""
-        has_long_deadlines = checker.workload.genesis.blocking_ticks >= DEFAULT_DECIDE_WITHIN
-        self._forbids_timeouts = self.has_bounded_delays and has_long_deadlines
         self._reads = ReadAudit(checker, Path(devnet.ready["genesis"]), generator, is_virtual=devnet.seed is not None)
         self._states = StateAudit(checker, Path(devnet.ready["genesis"]), busy.address, generator)
         self._stream = StreamAudit(checker, urls, random.Random(f"{seed} stream"), has_upgrades)
@@ -103,7 +101,6 @@ class ClientAudits:
         self._runs += 1
         node = nodes[-self._runs % len(nodes)]  # `ServiceAudit` goes through the nodes in the other direction.
         self._submissions.run()
-        self._check_timeouts()
         try:
             self._states.run(node, self._archive)
             self._reads.run(node, nodes, self._archive, self._generator.choice(self._embedded or [""]))
@@ -117,12 +114,6 @@ class ClientAudits:
         except (OSError, SequencerError) as error:
             self._checker.fail("progress", f"a query failed during the audit of {node.name}: {error}")
         self._stream.run()
-
-    def _check_timeouts(self) -> None:
-        for bundle_id, decision in list(self._checker.chain.decisions.items()):
-            if self._forbids_timeouts and decision.reason.startswith("TIMEOUT"):
-                problem = f"bundle {bundle_id} aborted with {decision.reason}, although the executors were running"
-                self._checker.fail("progress", problem)
 
     def _summarize(self) -> None:
         events = self._filters.checked_events
@@ -143,5 +134,3 @@ class ClientAudits:
         }
         self._devnet.checked += [f"{subject} ({count})" for subject, count in counts.items() if count]
         self._devnet.unchecked += [subject for subject, count in counts.items() if not count]
-        summary = self._devnet.checked if self._forbids_timeouts else self._devnet.unchecked
-        summary.append("that no bundle times out while its executors run")

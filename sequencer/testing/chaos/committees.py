@@ -40,6 +40,11 @@ class CommitteeHistory:
             self._jailed = jailed
             self._stakes_height = stakes["height"]
 
+    def get_latest_powers(self) -> dict[str, int]:
+        """Return the voting power of each validator by name, in the latest epoch that a node has reported."""
+        _, committee = self._committees[max(self._committees)]
+        return {validator["name"]: int(validator["power"]) for validator in committee["validators"]}
+
     def count_changes(self) -> dict[str, int]:
         """Count the changes that took effect. A jailed validator also departs, and joins when it returns."""
         keys = [

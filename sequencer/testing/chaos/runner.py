@@ -13,7 +13,6 @@ from tempfile import TemporaryDirectory
 
 from sequencer.node.executor.geth.process import find_geth
 from sequencer.protocol.chain.kinds import GETH_VM
-from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN
 from sequencer.testing import ledger
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.client_audits import ClientAudits
@@ -24,6 +23,7 @@ from sequencer.testing.chaos.procedures import Operator
 from sequencer.testing.chaos.reconnection import check_mesh, check_reconnection, list_links
 from sequencer.testing.chaos.schedule import (
     BEHAVIOURS,
+    DEGRADATIONS,
     EPOCH_SECONDS,
     FULL_NODES,
     JAIL_MIN_VIEWS,
@@ -50,8 +50,6 @@ SHORT_HISTORY_OPTIONS = (
     *("--param", "snapshot_interval_heights=50"),
 )
 """In virtual time, nodes prune after half a minute, so that those that join or return late need state sync."""
-LONG_DEADLINE_OPTIONS = ("--param", f"max_blocking_ticks={DEFAULT_DECIDE_WITHIN}")
-"""A bundle keeps its deadline although others queue behind it (A25), so that no fault explains a timeout."""
 RECONNECTION_CHECK = "the time in which followers reconnect"
 """The phrase for the run's summary, which names it once for all episodes."""
 VIRTUAL_RATE = 4
@@ -112,7 +110,6 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
         options += SHORT_HISTORY_OPTIONS
     inputs = TemporaryDirectory()
     if network.is_virtual and not network.has_upgrades:
-        options += LONG_DEADLINE_OPTIONS
         options += write_padding(genesis, Path(inputs.name))
     devnet = Devnet(
         validators=network.validators,
@@ -123,7 +120,7 @@ def run_chaos(seed: int, minutes: float, network: ChaosNetwork, on_progress: Cal
         time="virtual" if network.is_virtual else "real",
         seed=seed if network.is_virtual else None,
     )
-    command = f"sequencer chaos --minutes {minutes:g} --seed {seed} {network}"
+    command = f"sequencer chaos --schedule-minutes {minutes:g} --seed {seed} {network}"
     if network.is_virtual:
         devnet.replay_command = command
         devnet.allows_missed_power_cuts = True
@@ -195,20 +192,24 @@ def _run_episodes(
         kinds = {fault.kind for fault in episode.faults}
         is_bounded = client_audits.has_bounded_delays and kinds.isdisjoint(BEHAVIOURS)  # An attacker may be banned.
         links = list_links(devnet, checker) if is_bounded else set()
+        attackers = {str(fault.steps[0].arguments[0]) for fault in episode.faults if fault.kind in BEHAVIOURS}
+        checker.progress.attackers = attackers
         for fault in episode.faults:
             _run_steps(devnet, operator, checker, fault.steps)
             time.sleep(fault.lead_seconds)
+            if fault.kind in DEGRADATIONS:
+                checker.wait_for_service()  # Together with the next fault, it may exceed the assumptions.
         time.sleep(episode.seconds)
         result.faults += episode.faults
+        checker.wait_for_service()
         _run_steps(devnet, operator, checker, [step for fault in episode.faults for step in fault.undo_steps])
+        checker.progress.attackers = set()
         if links := {(follower, validator) for follower, validator in links if validator not in operator.moved}:
             checker.inject(partial(check_reconnection, devnet, checker, links))
             if RECONNECTION_CHECK not in devnet.checked:
                 devnet.checked.append(RECONNECTION_CHECK)
         checker.heal()
-        for fault in episode.faults:
-            if fault.kind in BEHAVIOURS:
-                service_audit.attackers.add(str(fault.steps[0].arguments[0]))
+        service_audit.attackers |= attackers
         checker.inject(partial(check_mesh, devnet, checker, service_audit.attackers))
         checker.inject(service_audit.run)
         checker.inject(client_audits.run)
@@ -224,5 +225,17 @@ def _run_episodes(
 def _run_steps(devnet: Devnet, operator: Operator, checker: Checker, steps: Sequence[DevnetCall]) -> None:
     for step in steps:
         options = {"one_way": True} if step.is_one_way else {}
-        method = getattr(operator if step.verb in PROCEDURES else devnet, step.verb)
+        if step.verb == "burst":
+            method: Callable[..., object] = partial(_send_burst, checker)
+        else:
+            method = getattr(operator if step.verb in PROCEDURES else devnet, step.verb)
         checker.inject(partial(method, *step.arguments, **options))
+
+
+def _send_burst(checker: Checker, rate: float, seconds: float) -> None:
+    """Raise the checker's load for a while, and then require that the network works off its backlog."""
+    ordinary_rate = checker.rate
+    checker.rate = rate
+    time.sleep(seconds)
+    checker.rate = ordinary_rate
+    checker.wait_for_service()

@@ -9,6 +9,8 @@ The other episodes begin with one of `CHANGES`, which takes effect during later 
 validators with a full stake (K1) as the genesis and never a larger stake, so it tolerates as many Byzantine ones.
 With an L1, every third episode also has a fault of its provider. Faults that a network cannot have are left out.
 
+In virtual time, one episode in four also makes a node slow, and then offers more bundles than that node can process.
+
 In virtual time and without upgrades, `CHANGES_WITH_PROCEDURES` takes the place of `CHANGES`, and five minutes contain
 every kind of fault.
 
@@ -71,10 +73,12 @@ BACKLOG_SECONDS = 2.0
 """The executors pause this long before all validators stop, so that these restart with bundles that await verdicts."""
 DEGRADATIONS = ("delay", "loss", "bandwidth", "clock_ahead", "clock_behind")
 BACKPRESSURE = "stall_writes_and_resume"
-"""A further degradation in a schedule with procedures.
-
-Computation takes no virtual time, so only a replica that waits for its disk lets its queues fill and its streams pause.
-"""
+"""A further degradation in a schedule with procedures. A replica that waits for its disk lets its queues fill."""
+OVERLOADS = {"slow_validator": 5, "slow_executor": 20}
+"""The `cpu_cost` in milliseconds with which each kind of node keeps up with the ordinary load, but not with a burst."""
+OVERLOAD_PERIOD = 4
+BURST_RATE = 40
+BURST_SECONDS = 2.0
 CHANGES = ("join", "rotate_keys", "long_outage", "leave", "rotate_keys")
 """The changes to the committee.
 
@@ -120,7 +124,7 @@ SHORT_REST_SECONDS = (4.4, 5.0)
 
 @dataclass(frozen=True, slots=True)
 class DevnetCall:
-    """A call of a `Devnet` method, or of one of `PROCEDURES`."""
+    """A call of a `Devnet` method, of one of `PROCEDURES`, or of the runner's `burst`."""
 
     verb: str
     arguments: tuple[str | float | tuple[str, ...], ...]
@@ -195,6 +199,8 @@ class ChaosNetwork:
             return self.has_procedures
         if kind in VIRTUAL_DISRUPTIONS:
             return self.is_virtual
+        if kind in OVERLOADS:
+            return self.is_virtual and (kind == "slow_validator" or bool(self.list_executors()))
         if kind in EXECUTOR_FAULTS:
             return bool(self.list_executors(*EXECUTOR_FAULTS[kind][1]))
         if kind == "clock_ahead" and self.has_upgrades:
@@ -212,6 +218,9 @@ def draw_schedule(seed: int, seconds: float, network: ChaosNetwork) -> list[Epis
     generator = random.Random(str(seed))  # An integer seed would lose its sign.
     disruptions = _draw_kinds(generator, list(filter(network.allows, (*DISRUPTIONS, *VIRTUAL_DISRUPTIONS))))
     degradations = _draw_kinds(generator, list(filter(network.allows, (*DEGRADATIONS, BACKPRESSURE))))
+    overload_generator = random.Random(f"{seed} overloads")
+    overloads = list(filter(network.allows, OVERLOADS))
+    overload_kinds = _draw_kinds(overload_generator, overloads)
     episodes: list[Episode] = []
     start = WARM_UP_SECONDS
     changes = itertools.cycle(filter(network.allows, CHANGES_WITH_PROCEDURES if network.has_procedures else CHANGES))
@@ -252,6 +261,8 @@ def draw_schedule(seed: int, seconds: float, network: ChaosNetwork) -> list[Epis
         if kinds[-1] in TOTAL_RESTARTS and (executors := network.list_executors()):
             pauses = tuple(DevnetCall("pause", (executor,)) for executor in executors)
             faults = (*faults[:-1], ScheduledFault("pause_executor", pauses, lead_seconds=BACKLOG_SECONDS), faults[-1])
+        if overloads and len(episodes) % OVERLOAD_PERIOD == 2:
+            faults = (_draw_overload(overload_generator, next(overload_kinds), network, staked), *faults)
         episodes.append(Episode(start, duration, faults))
         start = round(start + procedure_seconds + duration + generator.uniform(*rest_seconds), 1)
 
@@ -274,6 +285,19 @@ def _draw_upgrade(
     upgrade = ScheduledFault("upgrade", tuple(steps))
     duration = UPGRADE_SECONDS if stage == "last_epoch" else round(generator.uniform(*FAULT_SECONDS), 1)
     return Episode(start, duration, (upgrade, kill))
+
+
+def _draw_overload(
+    generator: random.Random, kind: str, network: ChaosNetwork, validators: Sequence[str]
+) -> ScheduledFault:
+    """Draw a node that is slow during a burst, and is fast again before the episode's other faults begin."""
+    node = generator.choice(validators if kind == "slow_validator" else network.list_executors())
+    steps = (
+        DevnetCall("cpu_cost", (node, OVERLOADS[kind])),
+        DevnetCall("burst", (BURST_RATE, BURST_SECONDS)),
+        DevnetCall("cpu_cost", (node, 0)),
+    )
+    return ScheduledFault(kind, steps)
 
 
 def _draw_kinds(generator: random.Random, kinds: Sequence[str]) -> Iterator[str]:

@@ -12,7 +12,7 @@ import secrets
 import threading
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import cycle
@@ -57,6 +57,8 @@ GAP_SECONDS = 5.0
 MAX_HELD_SECONDS = MAX_AGE_MS / 1_000 / 2
 """Half of the time for which a node holds a bundle. The other half is left for the recovery."""
 GETH_START_SECONDS = 30.0
+MAX_UNCONNECTED_BUNDLES = 16
+"""The undecided bundles at a node that cannot get them ordered. Each occupies a payer that the other nodes need."""
 
 
 @dataclass(slots=True)
@@ -106,7 +108,11 @@ class ChaosWorkload:
         self.external_chains = [rollup for rollup in self.genesis.rollups if rollup.is_external_ethereum]
         self.geth_recipients: list[str] = []
         self._marker_bits = cycle(range(MARKERS_PER_RECIPIENT))
-        self.groups = {"+".join(rollup.name for rollup in group): group for group in self._legs.groups}
+        self.groups = {_name_group(group): group for group in self._legs.groups}
+        self.stopped_rollups: Collection[str] = ()
+        """The rollups that cannot commit at present. Half of the bundles that would include one leave it out."""
+        self.unconnected_nodes: Collection[str] = ()
+        """The nodes that cannot get a bundle ordered at present, although the others can."""
         self._turns = cycle([(name, turn) for turn in range(ABORT_PERIOD * ENCRYPTION_PERIOD) for name in self.groups])
         self._recipients: dict[int, Recipients] = {}
         """The recipients of encrypted bundles in the current and the next epoch, by epoch."""
@@ -139,32 +145,65 @@ class ChaosWorkload:
         """Return whether a rollup gets no further bundles."""
         return self._payments[rollup] >= MAX_PAYMENTS
 
+    @property
+    def rollups(self) -> set[str]:
+        """The names of the rollups that get bundles."""
+        return {rollup.name for rollup in self._legs.rollups}
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether the workload has sent all the bundles that its rollups admit."""
+        return all(self.is_finished(group[-1].name) for group in self.groups.values())
+
+    def list_rollups_without_commit(self, submissions: Iterable[ChaosBundle], ignored: Collection[str]) -> list[str]:
+        """Return the rollups on which none of these bundles has committed, except those that get no further ones."""
+        missing = self.rollups.difference(ignored)
+        for submission in submissions:
+            if submission.decision and submission.decision.is_committed:
+                missing.difference_update(submission.marker.rollups)
+        return sorted(name for name in missing if not self.is_finished(name))
+
     def send_next(self, node: str, url: str) -> None:
         """Sign and submit a bundle for the next group of rollups. Raise `CallError` if the submission fails.
 
-        The group's turn is skipped if no payer or sender is free, or if its validity rollup has reached a limit.
+        The turn is skipped if no payer or sender is free, or if the node or a validity rollup has reached a limit.
         """
         self._refresh_recipients(url)
         with self._lock:
             group, number = next(self._turns)
-            if not self._nonce_keys or (self.groups[group][0].chain_id and not self._senders):
+            rollups = self._choose_rollups(group, number)
+            group = _name_group(rollups)
+            if not self._nonce_keys or (rollups[0].chain_id and not self._senders) or self._is_full(node, rollups):
                 return
             backlog = sum(pending.group == group for pending in self._pending.values())
-            if takes_one_payment(last := self.groups[group][-1]):
+            if takes_one_payment(last := rollups[-1]):
                 if backlog >= MAX_PENDING_PAYMENTS or self.is_finished(last.name):
                     return
                 self._payments[last.name] += 1
-            is_embedded = all(rollup.has_operations and not rollup.executors for rollup in self.groups[group])
+            is_embedded = all(rollup.has_operations and not rollup.executors for rollup in rollups)
             has_gap = is_embedded and number % GAP_PERIOD == 2
             if has_gap:
                 payer = self._nonce_keys[0]
-                predecessor = replace(self._sign(group, number), release=lambda decision: None, has_gap=True)
+                predecessor = replace(self._sign(rollups, number), release=lambda decision: None, has_gap=True)
                 self._add(predecessor, GAP_SECONDS)
                 self._nonce_keys.appendleft(payer.advance())
-            submission = self._sign(group, number)
+            submission = self._sign(rollups, number)
             submission.has_gap = has_gap
             self._add(submission, RESEND_SECONDS)
         _submit(submission, node, url)
+
+    def _choose_rollups(self, group: str, number: int) -> list[Rollup]:
+        """Return the rollups for a group's turn, so that those which still run can show it with a commit."""
+        running = [rollup for rollup in self.groups[group] if rollup.name not in self.stopped_rollups]
+        return running if running and number % 2 == 0 else self.groups[group]
+
+    def _is_full(self, node: str, rollups: list[Rollup]) -> bool:
+        """Return whether an unconnected node has its share of the payers. Ethereum accounts are the scarcest."""
+        if node not in self.unconnected_nodes:
+            return False
+        count = sum(pending.accepted_by == node for pending in self._pending.values())
+        is_scarce = bool(rollups[0].chain_id) or takes_one_payment(rollups[-1])
+        return count >= (1 if is_scarce else MAX_UNCONNECTED_BUNDLES)
 
     def _add(self, submission: ChaosBundle, resend_seconds: float) -> None:
         submission.sent_at = time.monotonic()
@@ -221,12 +260,11 @@ class ChaosWorkload:
         submission.item = sign_bundle(bundle, [payer.account]).item_bytes
         submission.encrypted_id = to_hex(bundle.id)
 
-    def _sign(self, group: str, number: int) -> ChaosBundle:
+    def _sign(self, rollups: list[Rollup], number: int) -> ChaosBundle:
         """Sign the next bundle of the workload for a group of rollups.
 
         A `load` account also pays for wrappers, because a gateway does not say whether a validator accepted one.
         """
-        rollups = self.groups[group]
         turn = number % ABORT_PERIOD
         chains = [rollup for rollup in rollups if rollup.chain_id]
         is_evm = all(rollup.is_embedded_evm for rollup in rollups)
@@ -251,7 +289,7 @@ class ChaosWorkload:
 
         others = tuple((rollup.name, mark.get_state_key(rollup)) for rollup in rollups if takes_one_payment(rollup))
         marker = Marker(to_hex(signed.item.id), key, tuple(rollup.name for rollup in rollups), must_abort, others)
-        submission = ChaosBundle(group, marker, signed.item.item_bytes, release)
+        submission = ChaosBundle(_name_group(rollups), marker, signed.item.item_bytes, release)
         if is_wrapper:
             pairs = zip(chains, signed.transactions, strict=False)
             submission.hashes = {rollup.name: to_hex(leg.hash) for rollup, leg in pairs}
@@ -293,6 +331,10 @@ class ChaosWorkload:
             self.geth_recipients.append(to_hex(secrets.token_bytes(ADDRESS_BYTES)))
         recipient = self.geth_recipients[-1]
         return Mark(make_marker_key(recipient, bit), bytes.fromhex(recipient[2:]), 1 << bit)
+
+
+def _name_group(rollups: Iterable[Rollup]) -> str:
+    return "+".join(rollup.name for rollup in rollups)
 
 
 def _read_nonce(url: str, address: str) -> int:

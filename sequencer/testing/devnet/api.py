@@ -344,6 +344,13 @@ class Devnet:
         """The names of the nodes that execute external rollups."""
         return [node["name"] for node in self.ready["executors"]]
 
+    def list_executors_by_rollup(self) -> dict[str, list[str]]:
+        """Return the names of the executors of each external rollup."""
+        executors: dict[str, list[str]] = {}
+        for node in self.ready["executors"]:
+            executors.setdefault(node["rollup"], []).append(node["name"])
+        return executors
+
     @property
     def nodes(self) -> list[str]:
         """The names of the validators, executors and full nodes that the devnet started."""
@@ -725,6 +732,11 @@ class Devnet:
             Path(self.ready["genesis"]), self._list_homes(), parameters, is_virtual=self.seed is not None
         )
         self._upgraded.clear()
+
+    @property
+    def is_upgrading(self) -> bool:
+        """Whether an upgrade has been scheduled, and `list_upgrading_nodes` has not yet seen every node complete it."""
+        return self._upgrade is not None and not self._upgraded.issuperset(self.nodes)
 
     def list_upgrading_nodes(self) -> list[str]:
         """Return the nodes that do not yet serve a block from after the upgrade of `schedule_upgrade`, if any."""

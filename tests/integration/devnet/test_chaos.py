@@ -33,7 +33,7 @@ ROLLUPS_WITH_EVM = f"{BUILTIN_ROLLUPS_WITH_EXECUTOR},{EVM_ROLLUPS}"
 @pytest.mark.guide("fault-injection", "--report chaos.html")
 def test_short_chaos_run_injects_its_schedule_without_violations(terminal: Terminal) -> None:
     result = terminal.run(
-        "chaos", "--evm --json", {"--minutes 2 --seed 7": f"--minutes {MINUTES} --seed {SEED}"}
+        "chaos", "--evm --json", {"--schedule-minutes 2 --seed 7": f"--schedule-minutes {MINUTES} --seed {SEED}"}
     ).result
     assert result["violations"] == []
     kinds = [
@@ -54,7 +54,9 @@ def test_short_chaos_run_injects_its_schedule_without_violations(terminal: Termi
 @pytest.mark.timeout(600)  # Its many processes took four minutes on two busy cores.
 @pytest.mark.guide("fault-injection", "--l1")
 def test_short_chaos_run_with_an_l1_geth_and_an_optimistic_rollup_has_no_violations(terminal: Terminal) -> None:
-    result = terminal.run("chaos", f"--seed {SEED} --json", {"--minutes 10": f"--minutes {MINUTES}"}).result
+    result = terminal.run(
+        "chaos", f"--seed {SEED} --json", {"--schedule-minutes 10": f"--schedule-minutes {MINUTES}"}
+    ).result
     assert (result["violations"], result["bundles"]["committed"] > 0) == ([], True)
 
 
@@ -65,7 +67,7 @@ def test_chaos_run_that_kills_all_validators_during_an_upgrade_has_no_violations
     seed = 10
     (episode,) = draw_schedule(seed, 60 * MINUTES, ChaosNetwork(4, "alpha,beta", has_upgrades=True, is_virtual=True))
     assert "partition" in str(episode.faults[0])  # Only then are accepted bundles sure to be unordered at the halt.
-    options = ["--rollups", "alpha,beta", "--minutes", str(MINUTES), "--seed", str(seed)]
+    options = ["--rollups", "alpha,beta", "--schedule-minutes", str(MINUTES), "--seed", str(seed)]
     status = main(["chaos", "--upgrades", "--time", "virtual", "--json", *options])
     result = json.loads(capsys.readouterr().out)
     assert (status, result["violations"]) == (0, [])

@@ -25,8 +25,6 @@ from sequencer.testing import Devnet
 from sequencer.testing.chaos import reconnection
 from sequencer.testing.chaos.checker import Checker, ViolationError
 from sequencer.testing.chaos.client_audits import ClientAudits
-from sequencer.testing.chaos.runner import LONG_DEADLINE_OPTIONS
-from sequencer.testing.invariants import ObservedDecision
 from tests.support.waiting import pass_virtual_time
 
 pytestmark = pytest.mark.release
@@ -57,7 +55,7 @@ def short_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def devnet() -> Iterator[Devnet]:
-    options = ["--archive", "--epoch-seconds", "5", *LONG_DEADLINE_OPTIONS]
+    options = ["--archive", "--epoch-seconds", "5"]
     with Devnet(validators=1, rollups="alpha,e:evm", options=options, time="virtual", seed=1) as devnet:
         yield devnet
 
@@ -119,7 +117,6 @@ def test_audits_report_bugs_in_the_archive_the_ethereum_methods_and_the_sdk(
     checker = Checker(devnet, rate=2)
     details: list[str] = []
     monkeypatch.setattr(checker, "fail", lambda invariant, detail: details.append(detail))
-    checker.chain.decisions["0x01"] = ObservedDecision(0, False, "TIMEOUT:gamma")
     with checker, ClientAudits(devnet, checker, seed=1, archive="val0") as audits:
         for _ in range(2):
             trio.run(pass_virtual_time, AUDIT_PERIOD_SECONDS)
@@ -134,7 +131,6 @@ def test_audits_report_bugs_in_the_archive_the_ethereum_methods_and_the_sdk(
         "misreports alpha at height",
         "the SDK's stream delivered block",
         "was executed, although send_and_wait raised UnreachableError",
-        "bundle 0x01 aborted with TIMEOUT:gamma",
     ):
         assert expected in "\n".join(details)
 

@@ -145,7 +145,7 @@ def test_without_rust_each_command_that_needs_the_engine_fails_with_the_remedy(t
 
 
 @pytest.mark.parametrize(
-    "command", ["simulate --seeds 0:1 --faults none", "chaos --time virtual --minutes 0.15 --seed 1"]
+    "command", ["simulate --seeds 0:1 --faults none", "chaos --time virtual --schedule-minutes 0.15 --seed 1"]
 )
 def test_faults_without_the_evm_option_compile_nothing_and_pass(command: str, cargo: Cargo) -> None:
     cargo.install(FAILING_CARGO)

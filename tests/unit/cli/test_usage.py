@@ -75,7 +75,7 @@ def test_load_duration_must_be_positive_and_finite(seconds: float) -> None:
     [
         (["bench", "--accounts", "100001"], "--accounts"),
         (["bench", "--rate", "0"], "--rate"),
-        (["chaos", "--minutes", "nan"], "--minutes"),
+        (["chaos", "--schedule-minutes", "nan"], "--schedule-minutes"),
         (["chaos", "--report", "."], "--report"),
         (["bench", "--chart", "out.svg"], "--sweep"),
         (["bench", "--sweep", "--chart", "."], "--chart"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
@@ -49,6 +50,8 @@ class FaultController:
         self._add_node = add_node
         self._report = report
         self._provider = provider
+        self._interruptions: Counter[str] = Counter()
+        """How often each node has been killed or paused, or has lost its client."""
         self._lock = trio.Lock()
 
     @property
@@ -73,7 +76,14 @@ class FaultController:
     def describe(self) -> dict[str, Any]:
         """Return the result of `fault_list`."""
         nodes = [
-            {"name": child.name, "role": _get_role(home), "rpc": child.rpc, "state": child.state, "pid": child.pid}
+            {
+                "name": child.name,
+                "role": _get_role(home),
+                "rpc": child.rpc,
+                "state": child.state,
+                "pid": child.pid,
+                "interruptions": self._interruptions[child.name],
+            }
             for home, child in zip(self._homes, self._children, strict=True)
         ]
         return {"faults": to_json(self.faults), "nodes": nodes}
@@ -116,6 +126,7 @@ class FaultController:
                 raise DevnetError(
                     f"node: {node} runs no client now; name an executor of a geth or client rollup", "usage"
                 ) from None
+            self._interruptions[node] += 1
             self._report({"kind": "kill_client", "nodes": [node]})
 
     async def restart(self, node: str, is_graceful: bool = False) -> None:
@@ -125,6 +136,7 @@ class FaultController:
             self._report({"kind": "restart", "nodes": [node]})
             if is_graceful:
                 child = self._find_alive(node)
+                self._interruptions[node] += 1
                 await child.stop()
                 if child.exit_code:
                     raise DevnetError(f"{node} was asked to stop, but {child.describe_exit()}", "node_failed")
@@ -134,6 +146,7 @@ class FaultController:
     async def pause(self, node: str) -> None:
         async with self._lock:
             await self._find_alive(node).pause()
+            self._interruptions[node] += 1
             self._add(Fault("pause", (node,)))
 
     async def resume(self, node: str) -> None:
@@ -221,6 +234,7 @@ class FaultController:
 
     async def _kill(self, index: int) -> None:
         child = self._children[index]
+        self._interruptions[child.name] += 1
         child.kill()
         await child.wait()
         self._remove("pause", child.name)

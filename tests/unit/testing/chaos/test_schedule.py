@@ -17,6 +17,7 @@ from sequencer.testing.chaos.schedule import (
     CHANGES_WITH_PROCEDURES,
     DEGRADATIONS,
     DISRUPTIONS,
+    OVERLOADS,
     PROCEDURES,
     PROVIDER_FAULTS,
     UPGRADE_KILLS,
@@ -56,7 +57,7 @@ def test_five_minutes_in_virtual_time_have_every_kind_of_fault_and_every_procedu
     expected = {*DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, BACKPRESSURE, *CHANGES_WITH_PROCEDURES, *PROCEDURES}
     for seed in range(40):
         kinds = {fault.kind for episode in draw_schedule(seed, 300, network) for fault in episode.faults}
-        assert kinds == expected - {"kill_client"}
+        assert kinds == {*expected, *OVERLOADS} - {"kill_client"}
 
 
 def test_schedule_with_an_l1_also_has_every_provider_fault() -> None:
@@ -102,7 +103,7 @@ def test_upgrades_occur_only_on_request_and_kill_every_role_at_every_stage() -> 
     drawn = {(upgrade.steps[-1].arguments[0], kill.kind) for upgrade, kill in upgrades}
     assert drawn == set(itertools.product(STAGES, UPGRADE_KILLS))
     kinds = {fault.kind for fault in list_faults(network)}
-    assert kinds == {"upgrade", *DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, *CHANGES}
+    assert kinds == {"upgrade", *DISRUPTIONS, *VIRTUAL_DISRUPTIONS, *DEGRADATIONS, *OVERLOADS, *CHANGES}
     assert str(network).endswith(" --upgrades --time virtual")
 
 

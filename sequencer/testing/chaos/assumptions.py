@@ -1,0 +1,96 @@
+"""Decide what the guarantees of docs/guarantees.md still promise while some faults are active.
+
+A node is *faulty* if it is Byzantine, is not running, or has a fault other than a partition or a short delay. The
+others are *correct*. The chain must go on if one correct validator has links to a quorum of correct validators. A
+correct node is *connected* if it has a link to a validator that can reach that quorum. An external rollup is *stopped*
+unless most of its executors are connected.
+
+A slow executor is correct, because the network should delay or refuse the bundles that it cannot decide in time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from sequencer.testing.devnet.fault_types import Fault
+
+MAX_TIMELY_DELAY_MS = 300
+"""The longest delay of a correct node. Up to this one, docs/guides/bundles.md promises that no bundle times out."""
+
+
+@dataclass(frozen=True, slots=True)
+class Promises:
+    """The service that a network owes under a set of faults."""
+
+    correct: frozenset[str]
+    """The nodes that must answer their clients."""
+    connected: frozenset[str]
+    """The nodes that must also follow the chain and get bundles decided. There are none without a quorum."""
+    stopped_rollups: frozenset[str]
+    """The external rollups that lack a majority of executors, although there is a quorum."""
+
+    @property
+    def has_quorum(self) -> bool:
+        return bool(self.connected)
+
+    def list_exceeded_assumptions(self) -> list[str]:
+        """Return a phrase for each promise that does not apply, with the assumption that it needs."""
+        if not self.has_quorum:
+            return ["progress while no quorum of correct validators was connected, which the guarantees assume"]
+        return [
+            f"progress on {rollup} while it lacked a majority of correct executors, which the guarantees assume"
+            for rollup in sorted(self.stopped_rollups)
+        ]
+
+
+def find_promises(
+    *,
+    nodes: Collection[str],
+    faults: Sequence[Fault],
+    powers: Mapping[str, int],
+    executors: Mapping[str, Sequence[str]],
+) -> Promises:
+    """Return what a network owes while the `faults` are active.
+
+    Args:
+        nodes: The honest nodes that are running.
+        faults: The active faults.
+        powers: The voting power of each validator of the current committee, by name.
+        executors: The names of all executors of each external rollup, including faulty ones.
+    """
+    correct = set(nodes)
+    for fault in faults:
+        is_slow_executor = fault.kind == "cpu_cost" and any(fault.nodes[0] in names for names in executors.values())
+        if _makes_faulty(fault) and not is_slow_executor:
+            correct.difference_update(fault.nodes)
+    validators = correct & powers.keys()
+
+    def find_neighbours(node: str) -> set[str]:
+        return {validator for validator in validators if _are_linked(node, validator, faults)}
+
+    def has_quorum_of_neighbours(validator: str) -> bool:
+        power = sum(powers[neighbour] for neighbour in find_neighbours(validator))
+        return 3 * power > 2 * sum(powers.values())
+
+    reached = set(filter(has_quorum_of_neighbours, validators))
+    if not reached:
+        return Promises(frozenset(correct), frozenset(), frozenset())
+    while further := {validator for validator in validators - reached if find_neighbours(validator) & reached}:
+        reached |= further
+    connected = {node for node in correct if find_neighbours(node) & reached}
+    stopped = {rollup for rollup, names in executors.items() if 2 * len(connected.intersection(names)) <= len(names)}
+    return Promises(frozenset(correct), frozenset(connected), frozenset(stopped))
+
+
+def _makes_faulty(fault: Fault) -> bool:
+    if fault.kind == "delay":
+        return (fault.milliseconds or 0) > MAX_TIMELY_DELAY_MS
+    return fault.kind != "partition"
+
+
+def _are_linked(first: str, second: str, faults: Sequence[Fault]) -> bool:
+    """Return whether no fault separates two nodes. A connection does not survive the loss of one direction."""
+    return not any(
+        second in fault.list_unreachable(first) or first in fault.list_unreachable(second) for fault in faults
+    )

@@ -1,0 +1,350 @@
+"""Check that a network serves its users while faults are active.
+
+The monitor works in *rounds*. A round ends once the network has done everything that `assumptions` derives from the
+active faults, and the next one then begins. A change of the faults discards the round.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import msgspec
+
+from sequencer.testing.chaos.application import Application
+from sequencer.testing.chaos.assumptions import Promises, find_promises
+from sequencer.testing.chaos.committees import CommitteeHistory
+from sequencer.testing.chaos.workload import ChaosBundle, ChaosWorkload
+from sequencer.testing.devnet.api import Devnet
+from sequencer.testing.devnet.fault_types import Fault, describe_fault
+from sequencer.testing.invariants import Invariant
+from sequencer.testing.rpc import CallError, call_batch
+
+POLL_SECONDS = 0.5
+PROBE_INTERVAL_SECONDS = 1.0
+MAX_PROBE_SECONDS = 15.0
+"""A node may need this long to pass a call from a silent executor to another one."""
+MAX_REFUSALS = 3
+"""An endpoint that has served a round's faults fails if it then refuses this many reads in a row."""
+MAX_FAULTS_NAMED = 4
+MISSED_DEADLINES = ("TIMEOUT", "SUSPENDED")
+"""The reasons for which a bundle aborts if executors are late."""
+
+
+@dataclass(slots=True)
+class Endpoint:
+    """An RPC endpoint of one node, and the results of the reads that probe it."""
+
+    node: str
+    url: str
+    rollup: str | None = None
+    """The Ethereum rollup that it serves, or None for the node's own methods."""
+    answered_at: float = -math.inf
+    """When the last successful read was sent, as a value of `time.monotonic`."""
+    refusals: int = 0
+    """The reads that have been answered with an error since."""
+    last_error: str = "no answer"
+
+    def probe(self) -> bool:
+        """Send a cheap read, record its result, and return whether it has succeeded."""
+        sent_at = time.monotonic()
+        method = "seq_status" if self.rollup is None else "eth_blockNumber"
+        try:
+            (response,) = call_batch(self.url, method, [()], MAX_PROBE_SECONDS)
+        except CallError as error:
+            self.last_error = str(error)
+            return False
+        if "error" in response:
+            self.refusals += 1
+            self.last_error = response["error"]["message"]
+            return False
+        self.refusals = 0
+        self.answered_at = sent_at
+        return True
+
+    def describe(self) -> str:
+        subject = self.node if self.rollup is None else f"{self.rollup} on {self.node}"
+        return f"{subject} ({self.last_error})"
+
+
+class Situation(NamedTuple):
+    """Everything that decides what a round requires."""
+
+    faults: tuple[str, ...]
+    """A description of each active fault and Byzantine node."""
+    promises: Promises
+    interruptions: Mapping[str, int]
+    """How often each node has been stopped. This reveals a restart between two polls."""
+    is_upgrading: bool
+    has_load: bool
+
+
+@dataclass(slots=True)
+class Round:
+    """The point from which the network must prove that it works."""
+
+    started_at: float
+    first_submission: int
+    heights: Mapping[str, int]
+    is_complete: bool = False
+
+
+@dataclass(slots=True)
+class TimelyPeriod:
+    """A period in which every rollup had a quorum and its executors, so that no bundle may miss its deadline."""
+
+    start: float
+    end: float = math.inf
+
+
+class ProgressMonitor:
+    """Requires commits and answers while faults are active, and later that bundles have timed out only for a reason.
+
+    `Checker` runs `run` and each node's `probe` in threads of their own.
+    """
+
+    def __init__(
+        self,
+        devnet: Devnet,
+        *,
+        workload: ChaosWorkload,
+        application: Application,
+        committees: CommitteeHistory,
+        heights: Mapping[str, int],
+        recipients: Collection[str],
+        byzantine: Collection[str],
+        get_max_seconds: Callable[[], float],
+        fail: Callable[[Invariant, str], None],
+    ) -> None:
+        """Take the checker's parts, whose contents change during the run.
+
+        Args:
+            heights: The last block that each checked node has served.
+            recipients: The nodes that get the workload's bundles.
+            byzantine: The nodes that misbehave for the whole run.
+            get_max_seconds: Returns the time that a round may take.
+            fail: Records a violation.
+        """
+        self.attackers: set[str] = set()
+        """The checked nodes that misbehave at present, which a scenario must name itself."""
+        self.has_load = True
+        """Whether the workload sends new bundles. Nothing can be required otherwise."""
+        self._devnet = devnet
+        self._workload = workload
+        self._application = application
+        self._committees = committees
+        self._heights = heights
+        self._recipients = recipients
+        self._byzantine = byzantine
+        self._get_max_seconds = get_max_seconds
+        self._fail = fail
+        self._executors = devnet.list_executors_by_rollup()
+        self._endpoints: list[Endpoint] = []
+        self._situation: Situation | None = None
+        self._changed_at = 0.0
+        self._round = self._start_round()
+        self._timely_periods = [TimelyPeriod(start=-math.inf)]
+        self._is_checked: dict[str, bool] = {}
+        """Whether a round was completed under each fault that has been active together with a quorum."""
+        self._isolated_rollups: set[str] = set()
+        """The rollups that were stopped during a completed round."""
+        self._exceeded: set[str] = set()
+        self._lock = threading.Lock()
+
+    def add_node(self, node: str, url: str) -> list[Endpoint]:
+        """Return the endpoints that a node serves before any fault, which it must keep serving."""
+        rollups = (*self._workload.evm_rollups, *self._workload.external_chains)
+        candidates = [Endpoint(node, f"{url}/evm/{rollup.name}", rollup.name) for rollup in rollups]
+        endpoints = [Endpoint(node, url), *filter(Endpoint.probe, candidates)]
+        self._endpoints += endpoints
+        return endpoints
+
+    def probe(self, endpoint: Endpoint, stopped: threading.Event) -> None:
+        """Read from an endpoint whenever it must answer despite a fault, until `stopped` is set."""
+        while not stopped.wait(PROBE_INTERVAL_SECONDS):
+            if self._situation is not None and _must_answer(endpoint, self._situation):
+                endpoint.probe()
+
+    def run(self, stopped: threading.Event) -> None:
+        """Call `update` regularly until `stopped` is set."""
+        while not stopped.wait(POLL_SECONDS):
+            self.update()
+
+    def make_condition(self) -> Callable[[], bool]:
+        """Return a function that says whether the network has since proven that it works under the active faults."""
+        self.update()
+        awaited = self._round
+
+        def is_proven() -> bool:
+            nonlocal awaited
+            with self._lock:
+                assert self._situation is not None
+                if awaited.is_complete or not self._situation.faults or not self._situation.has_load:
+                    return True
+                awaited = self._round
+                return False
+
+        return is_proven
+
+    def update(self) -> None:
+        """Read the active faults, and complete the round, discard it or record that it has failed."""
+        with self._lock:
+            # These are read first, so that a fault that explains them is already part of the situation.
+            refusing = [endpoint for endpoint in self._endpoints if endpoint.refusals >= MAX_REFUSALS]
+            situation = self._read_situation()
+            if situation != self._situation:
+                self._change_situation(situation)
+            elif situation.has_load:
+                self._check_refusals(refusing, situation)
+                self._check_round(situation)
+
+    def check_deadlines(self) -> None:
+        """Record a violation for each of the workload's bundles that has missed its deadline without an excuse."""
+        if self._devnet.seed is None:
+            return  # A busy machine can starve a real process.
+        for submission in self._workload.submissions:
+            if submission.decision is None or not submission.decision.reason.startswith(MISSED_DEADLINES):
+                continue
+            assert submission.decided_at is not None
+            for period in self._timely_periods:
+                if period.start <= submission.sent_at and submission.decided_at <= period.end:
+                    outcome = f"bundle {submission.marker.bundle_id} aborted with {submission.decision.reason}"
+                    self._fail(
+                        "progress", f"{outcome}, although a quorum and most executors were correct and connected"
+                    )
+
+    def summarize(self) -> None:
+        """Add what the monitor has checked, and what it could not check, to the devnet's summary."""
+        checked = [fault for fault, is_checked in self._is_checked.items() if is_checked]
+        unchecked = [fault for fault, is_checked in self._is_checked.items() if not is_checked]
+        if checked:
+            self._devnet.checked.append(f"commits and RPC answers during {_list_faults(checked)}")
+        if self._isolated_rollups:
+            self._devnet.checked.append(f"isolation from the outage of {', '.join(sorted(self._isolated_rollups))}")
+        self._devnet.unchecked += sorted(self._exceeded)
+        if unchecked:
+            self._devnet.unchecked.append(f"progress during {_list_faults(unchecked)}, which ended too soon")
+        if self._executors:
+            summary = self._devnet.unchecked if self._devnet.seed is None else self._devnet.checked
+            summary.append("that no bundle times out while its executors run")
+
+    def _read_situation(self) -> Situation:
+        listing = self._devnet.control("fault_list")
+        byzantine = sorted({*self._byzantine, *self.attackers})
+        running = {node["name"] for node in listing["nodes"] if node["state"] == "running"}
+        promises = find_promises(
+            nodes=running.intersection(self._heights).difference(byzantine),
+            faults=msgspec.convert(listing["faults"], list[Fault]),
+            powers=self._committees.get_latest_powers(),
+            executors=self._executors,
+        )
+        return Situation(
+            faults=(*map(describe_fault, listing["faults"]), *(f"misbehaviour of {node}" for node in byzantine)),
+            promises=promises,
+            interruptions={node["name"]: node["interruptions"] for node in listing["nodes"]},
+            is_upgrading=self._devnet.is_upgrading,
+            has_load=self.has_load,
+        )
+
+    def _change_situation(self, situation: Situation) -> None:
+        self._changed_at = time.monotonic()
+        if not _is_timely(situation) or self._has_changed_executors(situation):
+            period = self._timely_periods[-1]
+            period.end = min(period.end, self._changed_at - POLL_SECONDS)
+        self._situation = situation
+        self._round = self._start_round()
+        promises = situation.promises
+        self._workload.stopped_rollups = promises.stopped_rollups
+        self._workload.unconnected_nodes = self._heights.keys() - promises.connected if promises.has_quorum else set()
+        if situation.faults:
+            self._exceeded.update(promises.list_exceeded_assumptions())
+        if promises.has_quorum:
+            for fault in situation.faults:
+                self._is_checked.setdefault(fault, False)
+
+    def _has_changed_executors(self, situation: Situation) -> bool:
+        """Return whether an executor has returned or restarted, so that it may be behind although it is correct."""
+        if (previous := self._situation) is None:
+            return False
+        for executor in self._devnet.executors:
+            was_interrupted = situation.interruptions[executor] != previous.interruptions[executor]
+            was_absent = was_interrupted or executor not in previous.promises.connected
+            if was_absent and executor in situation.promises.connected:
+                return True
+        return False
+
+    def _start_round(self) -> Round:
+        return Round(time.monotonic(), len(self._workload.submissions), dict(self._heights))
+
+    def _check_refusals(self, endpoints: Sequence[Endpoint], situation: Situation) -> None:
+        for endpoint in endpoints:
+            has_served = endpoint.answered_at >= self._changed_at  # A node that has just started may refuse at first.
+            if has_served and _must_answer(endpoint, situation) and not situation.is_upgrading:
+                self._report(situation, f"{MAX_REFUSALS} reads in a row were refused by {endpoint.describe()}")
+
+    def _check_round(self, situation: Situation) -> None:
+        problems = list(self._list_problems(situation))
+        max_seconds = self._get_max_seconds()
+        if not problems:
+            self._complete_round(situation)
+        elif situation.faults and time.monotonic() > self._round.started_at + max_seconds:
+            self._report(situation, f"{problems[0]} within {max_seconds:g} s")
+
+    def _complete_round(self, situation: Situation) -> None:
+        self._round.is_complete = True
+        self._round = self._start_round()
+        if situation.promises.has_quorum:
+            self._is_checked.update(dict.fromkeys(situation.faults, True))
+        self._isolated_rollups |= situation.promises.stopped_rollups
+        if _is_timely(situation) and self._timely_periods[-1].end < math.inf:
+            self._timely_periods.append(TimelyPeriod(start=self._round.started_at))
+
+    def _list_problems(self, situation: Situation) -> Iterator[str]:
+        """Describe each kind of service that the network has not yet given in this round."""
+        if situation.promises.has_quorum:
+            yield from self._list_problems_with_progress(situation.promises)
+        for endpoint in self._endpoints:
+            if _must_answer(endpoint, situation) and endpoint.answered_at < self._round.started_at:
+                yield f"no read was answered by {endpoint.describe()}"
+
+    def _list_problems_with_progress(self, promises: Promises) -> Iterator[str]:
+        decided = [sent for sent in self._workload.submissions[self._round.first_submission :] if sent.decision]
+        if rollups := self._workload.list_rollups_without_commit(decided, ignored=promises.stopped_rollups):
+            yield f"no new bundle committed on {', '.join(rollups)}"
+        for node in sorted(promises.connected):
+            if self._heights[node] <= self._round.heights[node]:
+                yield f"{node} got no block after height {self._heights[node]}"
+            if node in self._recipients and not self._has_served(node, decided):
+                yield f"no bundle that was sent to {node} was decided"
+        if self._application.rollups and self._application.last_commit_sent_at < self._round.started_at:
+            yield f"the SDK got no bundle committed (last error: {self._application.last_error})"
+
+    def _has_served(self, node: str, decided: Sequence[ChaosBundle]) -> bool:
+        return self._workload.is_exhausted or any(submission.accepted_by == node for submission in decided)
+
+    def _report(self, situation: Situation, problem: str) -> None:
+        invariant: Invariant = "isolation" if situation.promises.stopped_rollups else "progress"
+        self._fail(invariant, f"{problem}, during {' and '.join(situation.faults)}")
+
+
+def _must_answer(endpoint: Endpoint, situation: Situation) -> bool:
+    """Return whether an endpoint is probed. That of a rollup may depend on other nodes, unlike a node's own."""
+    promises = situation.promises
+    if not situation.faults:
+        return False
+    if endpoint.rollup is None:
+        return endpoint.node in promises.correct
+    return endpoint.node in promises.connected and endpoint.rollup not in promises.stopped_rollups
+
+
+def _is_timely(situation: Situation) -> bool:
+    """Return whether no bundle may time out. One that waits behind a bundle of a stopped rollup could do so."""
+    return situation.promises.has_quorum and not situation.promises.stopped_rollups and not situation.is_upgrading
+
+
+def _list_faults(faults: Sequence[str]) -> str:
+    return " and ".join(faults) if len(faults) <= MAX_FAULTS_NAMED else f"{len(faults)} faults"

@@ -1,0 +1,111 @@
+"""`Checker` requires service while faults last, and says what it could not require."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from p2p.libp2p_network import Libp2pNetwork
+from sequencer.testing import Checker, Devnet, ViolationError
+from sequencer.testing.chaos.runner import run_chaos
+from sequencer.testing.chaos.schedule import ChaosNetwork
+from sequencer.testing.invariants import ObservedDecision
+from tests.support.tools import needs_engine
+from tests.support.waiting import pass_virtual_time
+
+pytestmark = pytest.mark.release
+
+
+@pytest.fixture
+def broken_broadcast(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give all nodes a bug that shows only while a peer is missing: a broadcast ends at that peer."""
+
+    def broadcast(network: Libp2pNetwork, stream: str, payload: bytes) -> None:
+        for peer in network._links:
+            if not network.send(peer, stream, payload):
+                return
+
+    monkeypatch.setattr(Libp2pNetwork, "broadcast", broadcast)
+
+
+def read_summary(capsys: pytest.CaptureFixture[str]) -> dict[str, str]:
+    lines = (line.partition(": ") for line in capsys.readouterr().err.splitlines())
+    return {title: phrases for title, _, phrases in lines}
+
+
+@pytest.mark.usefixtures("broken_broadcast")
+def test_network_that_halts_while_one_validator_is_dead_fails_although_it_would_recover() -> None:
+    with Devnet(rollups="alpha,beta", time="virtual", seed=1) as devnet:
+        checker = Checker(devnet, rate=2, recovery_seconds=15)
+        with pytest.raises(ViolationError, match=r"Progress failed .* no new bundle .* during kill val0"), checker:
+            devnet.kill("val0")
+
+
+@pytest.mark.usefixtures("broken_broadcast")
+def test_chaos_fails_on_a_network_that_halts_during_a_power_cut() -> None:
+    network = ChaosNetwork(4, "alpha,beta", is_virtual=True)
+    result = run_chaos(seed=57, minutes=1 / 6, network=network, on_progress=print)
+    assert result.error is None
+    assert "during" in result.violations[0].detail
+
+
+def test_partition_at_the_end_of_a_script_is_checked_before_it_is_healed(capsys: pytest.CaptureFixture[str]) -> None:
+    with Devnet(rollups="alpha", time="virtual", seed=1) as devnet, Checker(devnet, rate=4):
+        devnet.partition(["val3"])
+    assert "commits and RPC answers during partition val3 | " in read_summary(capsys)["Checked"]
+
+
+def test_summary_names_an_exceeded_assumption_and_a_fault_that_was_too_short(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    with Devnet(rollups="alpha", time="virtual", seed=1) as devnet, Checker(devnet, rate=2):
+        devnet.pause("val0")
+        trio.run(pass_virtual_time, 0.6)
+        devnet.kill("val1")
+    summary = read_summary(capsys)
+    assert "during" not in summary["Checked"]
+    assert "no quorum of correct validators" in summary["Not checked"]
+    assert "progress during pause val0, which ended too soon" in summary["Not checked"]
+
+
+@pytest.mark.parametrize(
+    "rollups",
+    ["alpha,gamma:executors=1", pytest.param("left:evm:executors=1,gamma:evm:executors=1", marks=needs_engine)],
+)
+def test_rollup_that_shares_all_its_bundles_with_a_dead_one_is_checked_alone(
+    rollups: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with Devnet(validators=1, rollups=rollups, time="virtual", seed=1) as devnet, Checker(devnet, rate=4):
+        devnet.kill("gamma-0")
+    summary = read_summary(capsys)
+    assert "isolation from the outage of gamma" in summary["Checked"]
+    assert "progress on gamma while it lacked a majority" in summary["Not checked"]
+
+
+def test_timeout_is_a_violation_only_while_the_executors_run() -> None:
+    with Devnet(validators=1, rollups="alpha,gamma:executors=1", time="virtual", seed=1) as devnet:
+        checker = Checker(devnet, rate=4)
+        with pytest.raises(ViolationError, match="aborted with TIMEOUT:gamma, although"), checker:  # noqa: PT012
+            checker.wait_for_commits()
+            misreported = next(sent for sent in checker.workload.submissions if sent.decision)
+            checker.wait_for_commits()
+            devnet.kill("gamma-0")
+            assert checker.wait(lambda: checker.count_outcomes()["TIMEOUT"] > 0)
+            misreported.decision = ObservedDecision(height=1, is_committed=False, reason="TIMEOUT:gamma")
+        (violation,) = checker.violations
+        assert misreported.marker.bundle_id in violation.detail
+
+
+@pytest.mark.parametrize(
+    "rollups", ["alpha,beta,gamma:executors=1", pytest.param("alpha,gamma:evm:executors=1", marks=needs_engine)]
+)
+def test_other_rollups_and_the_reserves_are_checked_if_the_only_executor_lies(
+    rollups: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    byzantine = {"gamma-0": "false-attestations"}
+    devnet = Devnet(validators=1, rollups=rollups, byzantine=byzantine, time="virtual", seed=1)
+    with devnet, Checker(devnet, rate=4, recovery_seconds=10):
+        trio.run(pass_virtual_time, 2)
+    summary = read_summary(capsys)
+    assert "conservation" in summary["Checked"]
+    assert "the state of gamma" in summary["Not checked"]

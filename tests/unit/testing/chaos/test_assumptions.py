@@ -1,0 +1,80 @@
+"""The service that a network of four validators, three executors and a full node owes under each set of faults."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+
+import pytest
+
+from sequencer.testing.chaos.assumptions import Promises, find_promises
+from sequencer.testing.devnet.fault_types import Fault
+
+EQUAL_POWERS = {"val0": 1, "val1": 1, "val2": 1, "val3": 1}
+EXECUTORS = ["gamma-0", "gamma-1", "gamma-2"]
+NODES = {*EQUAL_POWERS, *EXECUTORS, "full0"}
+
+
+def find(*faults: Fault, byzantine: Collection[str] = (), powers: Mapping[str, int] = EQUAL_POWERS) -> Promises:
+    return find_promises(
+        nodes=NODES.difference(byzantine), faults=faults, powers=powers, executors={"gamma": EXECUTORS}
+    )
+
+
+def partition(*groups: str, one_way: bool = False) -> Fault:
+    names = tuple(tuple(group.split()) for group in groups)
+    return Fault("partition", tuple(" ".join(groups).split()), names, one_way)
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        Fault("kill", ("val0",)),
+        Fault("pause", ("val0",)),
+        Fault("stall_writes", ("val0",)),
+        Fault("delay", ("val0",), milliseconds=301),
+        Fault("cpu_cost", ("val0",), milliseconds=1),
+        partition("val0", "val1 val2 val3"),
+        partition("val0", "val1 val2 val3", one_way=True),
+    ],
+    ids=lambda fault: fault.kind,
+)
+def test_one_faulty_validator_is_tolerated_but_not_together_with_a_byzantine_one(fault: Fault) -> None:
+    assert find(fault).connected == NODES - {"val0"}
+    assert find(fault).list_exceeded_assumptions() == []
+    assert find(fault, byzantine=["val0"]).has_quorum
+    assert not find(fault, byzantine=["val1"]).has_quorum
+
+
+def test_short_delays_on_all_nodes_leave_them_correct() -> None:
+    delays = [Fault("delay", (node,), milliseconds=300) for node in NODES]
+    assert find(*delays, Fault("kill", ("val0",))).connected == NODES - {"val0"}
+
+
+def test_validator_with_a_third_of_the_power_is_not_tolerated() -> None:
+    powers = {"val0": 2, "val1": 2, "val2": 1, "val3": 1}
+    assert not find(Fault("kill", ("val0",)), powers=powers).has_quorum
+    assert find(Fault("kill", ("val3",)), powers=powers).has_quorum
+
+
+def test_halves_have_no_quorum_but_still_owe_answers() -> None:
+    promises = find(partition("val0 val1", "val2 val3"))
+    assert (promises.connected, promises.correct) == (set(), NODES)
+    assert "no quorum" in promises.list_exceeded_assumptions()[0]
+
+
+def test_validators_that_reach_only_one_common_validator_are_all_connected() -> None:
+    assert find(partition("val1", "val2", "val3")).connected == NODES
+
+
+def test_rollup_stops_once_most_executors_are_dead_byzantine_or_cut_off() -> None:
+    kill = Fault("kill", ("gamma-0",))
+    cut_off = partition("gamma-1", "val0 val1 val2 val3")
+    assert find(kill).stopped_rollups == set()
+    assert find(kill, cut_off).stopped_rollups == {"gamma"}
+    assert find(kill, byzantine=["gamma-2"]).stopped_rollups == {"gamma"}
+    assert "gamma" in find(kill, cut_off).list_exceeded_assumptions()[0]
+
+
+def test_slow_executors_do_not_stop_their_rollup() -> None:
+    slow = [Fault("cpu_cost", (executor,), milliseconds=1) for executor in EXECUTORS]
+    assert find(*slow).stopped_rollups == set()
