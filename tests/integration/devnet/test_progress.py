@@ -102,7 +102,7 @@ def test_timeout_is_a_violation_only_while_the_executors_run() -> None:
 def test_other_rollups_and_the_reserves_are_checked_if_the_only_executor_lies(
     rollups: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    byzantine = {"gamma-0": "false-attestations"}
+    byzantine = {"gamma-0": "false_attestations"}
     devnet = Devnet(validators=1, rollups=rollups, byzantine=byzantine, time="virtual", seed=1)
     with devnet, Checker(devnet, rate=4, recovery_seconds=10):
         trio.run(pass_virtual_time, 2)
