@@ -36,6 +36,7 @@ def test_every_behaviour_is_registered() -> None:
                     assert (BEHAVIOURS | registry.BEHAVIOURS)[each.name] is each
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("name", list_names("validator"))
 def test_behaviour_of_one_validator_in_four_fires_without_a_violation(name: str) -> None:
     options = SimulationOptions(byzantine=1, behaviours=(name,))

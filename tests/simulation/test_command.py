@@ -56,6 +56,7 @@ def read_options(arguments: list[str], defaults: SimulationOptions | None) -> Si
     return NetworkFlags(*(parameters[field.name] for field in fields(NetworkFlags))).to_options(defaults, features)
 
 
+@pytest.mark.release
 def test_passing_run_prints_one_json_object_with_stable_fields(capsys: pytest.CaptureFixture[str]) -> None:
     status = main(["simulate", "--evm", "--external", "never", "--seeds", "3:4", "--faults", "none", "--json"])
     lines = capsys.readouterr().out.splitlines()

@@ -23,6 +23,7 @@ def find_violation(seed: int = 0) -> str:
     return f"{violation.rule}: {violation.detail}"
 
 
+@pytest.mark.release
 @needs_engine
 def test_A58_a_few_seeds_reach_every_outcome_and_a_download() -> None:
     combined = structs.replace(OPTIONS, geth="always", encrypted="always", executor_recovery="always")

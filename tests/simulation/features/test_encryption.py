@@ -24,6 +24,7 @@ OUTCOMES = {
 }
 
 
+@pytest.mark.release
 def test_I25_I26_every_kind_of_outcome_occurs_with_epochs_executors_and_an_l1() -> None:
     options = SimulationOptions(
         encrypted="always",

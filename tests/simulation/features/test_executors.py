@@ -43,6 +43,7 @@ def find_seed(behaviour: str) -> int:
 HONEST_SEED = find_seed("honest_executors")
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("behaviour", [name for name, faulty in EXECUTOR_SCENARIOS.items() if faulty])
 def test_faulty_executors_act_and_violate_no_invariant(behaviour: str) -> None:
     result = run_seed(find_seed(behaviour), CALM)
