@@ -202,6 +202,7 @@ def _run_episodes(
         time.sleep(episode.seconds)
         result.faults += episode.faults
         checker.wait_for_service()
+        _end_degradations(devnet, operator, checker, episode)
         _run_steps(devnet, operator, checker, [step for fault in episode.faults for step in fault.undo_steps])
         checker.progress.attackers = set()
         if links := {(follower, validator) for follower, validator in links if validator not in operator.moved}:
@@ -220,6 +221,16 @@ def _run_episodes(
             checker.inject(checker.check_queues)
         if checker.violations:
             return
+
+
+def _end_degradations(devnet: Devnet, operator: Operator, checker: Checker, episode: Episode) -> None:
+    """Require service under an episode's disruption alone, which the guarantees may tolerate only by itself."""
+    for fault in episode.faults:
+        if fault.kind in DEGRADATIONS:
+            (step,) = fault.steps
+            node, _ = step.arguments
+            _run_steps(devnet, operator, checker, [DevnetCall(step.verb, (node, 0))])
+            checker.wait_for_service()
 
 
 def _run_steps(devnet: Devnet, operator: Operator, checker: Checker, steps: Sequence[DevnetCall]) -> None:
