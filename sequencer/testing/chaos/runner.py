@@ -192,9 +192,11 @@ def _run_episodes(
         kinds = {fault.kind for fault in episode.faults}
         is_bounded = client_audits.has_bounded_delays and kinds.isdisjoint(BEHAVIOURS)  # An attacker may be banned.
         links = list_links(devnet, checker) if is_bounded else set()
-        attackers = {str(fault.steps[0].arguments[0]) for fault in episode.faults if fault.kind in BEHAVIOURS}
-        checker.progress.attackers = attackers
+        attackers: set[str] = set()
         for fault in episode.faults:
+            if fault.kind in BEHAVIOURS:
+                attackers = {str(fault.steps[0].arguments[0])}
+                checker.progress.attackers = attackers
             _run_steps(devnet, operator, checker, fault.steps)
             time.sleep(fault.lead_seconds)
             if fault.kind in DEGRADATIONS:
