@@ -96,6 +96,7 @@ def test_D3_validators_of_a_star_resume_after_a_long_power_cut_although_only_the
     assert (result.violations, result.fired["links_left_broken"]) == ((), 3)
 
 
+@pytest.mark.release
 def test_F8_star_decrypts_bundles_and_ends_epochs_on_the_l1() -> None:
     broken = [pair for pair in combinations(range(6), 2) if 2 not in pair]
     result = run_seed(2, make_options(broken, encrypted="always", l1="always"))

@@ -18,7 +18,7 @@ from sequencer.sdk.builder import sign_bundle
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.virtual.scheduler import MACHINE, Machine
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(600)]
 NODE = "val0"
 OPTIONS = ("--epoch-seconds", "1")
 PARTS = 2

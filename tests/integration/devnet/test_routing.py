@@ -13,6 +13,7 @@ from sequencer.testing.devnet.api import wait_until
 from tests.support.devnet import run_cli, run_json
 
 pytestmark = [
+    pytest.mark.release,
     pytest.mark.devnet(rollups="alpha,beta,gamma:transfer:executors=1", full_nodes=1, time="virtual", seed=1),
 ]
 

@@ -19,6 +19,8 @@ from sequencer.sdk import Account, BundleBuilder, SyncClient, operation, sign_bu
 from sequencer.testing.devnet.api import Devnet, wait_until
 from sequencer.testing.devnet.ports import find_free_addresses
 
+pytestmark = pytest.mark.release
+
 NEWCOMERS = ("new0", "new1", "new2", "new3")
 MAX_SECONDS = 180
 SEND_INTERVAL_SECONDS = 0.25

@@ -26,7 +26,7 @@ from tests.support.init_network import HONEST, make_leg
 from tests.support.registration import ALPHA, CHAIN, EMBEDDED_CHAIN, LEDGER, NEW, OPTIMISTIC, OpenNetwork, get_seat
 from tests.support.tools import needs_engine
 
-pytestmark = needs_engine
+pytestmark = [pytest.mark.release, needs_engine]
 
 DAY_MS = 86_400_000
 DECIDE_WITHIN = 20

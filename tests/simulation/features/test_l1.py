@@ -41,6 +41,7 @@ def test_B5_lost_deposit_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "B5" in {violation.rule for violation in Simulation(50, QUIET).run().violations}
 
 
+@pytest.mark.release
 @needs_engine
 def test_B5_B8_deposits_fund_evm_users_whose_traffic_runs_beside_forced_transactions() -> None:
     result = Simulation(50, SimulationOptions(l1="always", evm="always", faults=())).run()
