@@ -1,4 +1,7 @@
-"""Make a validator's disk fail. It must report the error and exit while the others continue, and recover later (D2)."""
+"""Make a validator's disk hang, and then fail. The others must continue meanwhile.
+
+After the failure, the validator must report the error and exit, and recover later (D2).
+"""
 
 from sequencer.testing import Checker, Devnet, wait_until
 
@@ -6,8 +9,12 @@ VICTIM = "val3"
 
 
 def main() -> None:
-    with Devnet() as devnet, Checker(devnet) as checker:
-        checker.wait_for_commits()
+    with Devnet(full_nodes=1) as devnet, Checker(devnet) as checker:
+        # The full node must notice that its source of blocks has none to give, although it still answers.
+        wait_until(lambda: devnet.call("full0", "seq_status")["following"] in devnet.validators, 30, "a source")
+        devnet.stall_writes(devnet.call("full0", "seq_status")["following"])
+        checker.heal()
+
         devnet.disk_errors(VICTIM)
         wait_until(lambda: devnet.states[VICTIM] == "dead", 30, f"{VICTIM} to exit")
         print(devnet.describe(VICTIM))

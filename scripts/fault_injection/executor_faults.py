@@ -1,7 +1,7 @@
 """Corrupt and kill the executors of the external rollup gamma, of which two must attest to each result.
 
-One Byzantine executor must not keep bundles from committing. Without executors, gamma must be suspended (A13) while the
-other rollups continue, and the suspension must end when they return.
+One Byzantine, hung or dead executor must not keep bundles from committing. Without executors, gamma must be suspended
+(A13) while the other rollups continue, and the suspension must end when they return.
 """
 
 from sequencer.testing import Checker, Devnet, wait_until
@@ -20,9 +20,15 @@ def main() -> None:
         checker.wait_for_commits()
         assert devnet.get_metrics("gamma-1")['sequencer_events_total{event="gossip_verdicts_published"}'] > 0
 
-        print("Killing all executors.")
-        for executor in devnet.executors:
-            devnet.kill(executor)
+        print("Pausing it, and then killing it.")
+        devnet.pause("gamma-1")
+        checker.wait_for_service()
+        devnet.kill("gamma-1")
+        checker.wait_for_service()
+
+        print("Killing the other executors.")
+        devnet.kill("gamma-0")
+        devnet.kill("gamma-2")
         wait_until(lambda: is_suspended(devnet), 120, "gamma to be suspended")
         checker.wait_for_commits(["alpha", "beta"])
 

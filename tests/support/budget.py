@@ -20,6 +20,7 @@ QUICK_BUDGET = 2.0
 """The CPU time of the quick tests, in million V."""
 CI_BUDGET = 25.0
 """The CPU time of the other tests of `.ci/run`, in million V. The rest of its 25 minutes goes to the linters."""
+VERIFY_SAMPLES = 20
 MIN_REPORTED_SECONDS = 30
 """A run that takes less CPU time gets no report."""
 
@@ -55,7 +56,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         directories[str(directory)] += seconds
     expensive_files = sorted(files, key=files.__getitem__, reverse=True)[: config.option.durations or 0]
 
-    verify_us = measure_verify_us()
+    # A busy neighbour can double one sample, which would hide an excess.
+    verify_us = min(measure_verify_us(count=200) for _ in range(VERIFY_SAMPLES))
     terminalreporter.write_sep("=", f"CPU time in million V, where V is {verify_us:.0f} µs")
     for file in expensive_files:
         terminalreporter.write_line(f"{files[file] / verify_us:6.2f}  {file}")
