@@ -51,8 +51,8 @@ def chaos(
     """Inject random faults into a new devnet under load.
 
     The faults depend only on the options. They include joins, departures and key rotations, and epochs last 10 s. The
-    command checks the guarantees during the faults and after healing, and exits with 1 at the first violation. A failed
-    run keeps its logs, its stores and a report in .sequencer/failures.
+    command checks the guarantees during the faults and after healing, and exits with 1 after a violation. A failed run
+    keeps its logs, its stores and a report in $SEQUENCER_FAILURES, which is .sequencer/failures by default.
     """
     if not MIN_MINUTES <= minutes <= MAX_MINUTES:
         raise CommandError(

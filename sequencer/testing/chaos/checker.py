@@ -135,6 +135,9 @@ class Checker:
     def __init__(
         self, devnet: Devnet, *, rate: float = 10, byzantine: Collection[str] = (), recovery_seconds: float = 60
     ) -> None:
+        for name, value in (("rate", rate), ("recovery_seconds", recovery_seconds)):
+            if not isinstance(value, int | float) or not value > 0:
+                raise DevnetError(f"{name}: expected a positive number, got {value!r}", "usage")
         self.violations: list[Violation] = []
         """The violations so far, up to ten for each invariant."""
         self.notes: list[str] = []
@@ -240,6 +243,7 @@ class Checker:
                 raise TimeoutError("the checker cannot read the state; enter it before injecting faults")
             for node in self._urls:
                 self._probe_endpoints(node)
+            self.progress.update()
         except BaseException as error:
             self._finish(error)
             raise
@@ -261,11 +265,14 @@ class Checker:
             raise
         self._finish(error)
         outcomes = self.count_outcomes()
+        nodes = "one node" if len(self._urls) == 1 else f"{len(self._urls)} nodes"
         self._devnet.checked.append(
-            f"agreement, durability, atomicity, conservation and progress on {len(self._urls)} nodes, with "
+            f"agreement, durability, atomicity, conservation and progress on {nodes}, with "
             f"{outcomes['committed']} committed bundles, {outcomes.total() - outcomes['committed']} aborted ones "
             f"and {self.application.commits} more through the SDK"
         )
+        if outcomes.total() == outcomes["committed"]:
+            self._devnet.unchecked.append("the atomicity of aborts, because the run was too short to have one")
         self.progress.summarize()
 
     def _probe_endpoints(self, node: str) -> None:
@@ -334,6 +341,7 @@ class Checker:
         a quorum, and those nodes must answer reads. `heal` does this by itself, so call it only before you end a fault
         in another way, such as with `Devnet.restart`. It returns at once if no fault is active.
         """
+        self._require_entered()
         is_proven = self.progress.make_condition()
         while not self.wait(is_proven) and not self.violations:
             pass  # The monitor has the deadline, which a change of the faults or of the committee postpones.
@@ -380,6 +388,7 @@ class Checker:
         If that takes longer than `recovery_seconds`, the checker records a violation of progress. This and the other
         waits return at once after any violation.
         """
+        self._require_entered()
         first = len(self.workload.submissions)
         started = time.monotonic()
         wanted = self.workload.rollups
@@ -397,6 +406,10 @@ class Checker:
         self.require(find_missing, "no new bundle committed on")
         if self.application.rollups and set(rollups or wanted).issuperset(self.application.rollups):
             self.require(partial(self._find_sdk_problem, started), "the SDK got no bundle committed")
+
+    def _require_entered(self) -> None:
+        if not self._tasks:
+            raise DevnetError("the checker sends no bundles yet; use `with Checker(devnet) as checker:`", "usage")
 
     def _find_sdk_problem(self, since: float) -> list[str]:
         if self.application.last_commit_sent_at >= since:

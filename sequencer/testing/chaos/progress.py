@@ -149,7 +149,7 @@ class ProgressMonitor:
         self._round = self._start_round()
         self._timely_periods = [TimelyPeriod(start=-math.inf)]
         self._is_checked: dict[str, bool] = {}
-        """Whether a round was completed under each fault that has been active together with a quorum."""
+        """Whether a round was completed under each fault that has been active while commits were owed."""
         self._isolated_rollups: set[str] = set()
         """The rollups that were stopped during a completed round."""
         self._exceeded: set[str] = set()
@@ -204,18 +204,24 @@ class ProgressMonitor:
 
     def check_deadlines(self) -> None:
         """Record a violation for each of the workload's bundles that has missed its deadline without an excuse."""
+        for submission in self._list_timely_bundles():
+            assert submission.decision is not None
+            if submission.decision.reason.startswith(MISSED_DEADLINES):
+                outcome = f"bundle {submission.marker.bundle_id} aborted with {submission.decision.reason}"
+                self._fail("progress", f"{outcome}, although a quorum and most executors were correct and connected")
+
+    def _list_timely_bundles(self) -> list[ChaosBundle]:
+        """Return the bundles on external rollups that were both sent and decided within one timely period."""
         if self._devnet.seed is None:
-            return  # A busy machine can starve a real process.
+            return []  # A busy machine can starve a real process.
+        timely = []
         for submission in self._workload.submissions:
-            if submission.decision is None or not submission.decision.reason.startswith(MISSED_DEADLINES):
+            if submission.decided_at is None or self._executors.keys().isdisjoint(submission.marker.rollups):
                 continue
-            assert submission.decided_at is not None
             for period in self._timely_periods:
                 if period.start <= submission.sent_at and submission.decided_at <= period.end:
-                    outcome = f"bundle {submission.marker.bundle_id} aborted with {submission.decision.reason}"
-                    self._fail(
-                        "progress", f"{outcome}, although a quorum and most executors were correct and connected"
-                    )
+                    timely.append(submission)
+        return timely
 
     def summarize(self) -> None:
         """Add what the monitor has checked, and what it could not check, to the devnet's summary."""
@@ -224,13 +230,15 @@ class ProgressMonitor:
         if checked:
             self._devnet.checked.append(f"commits and RPC answers during {_list_faults(checked)}")
         if self._isolated_rollups:
-            self._devnet.checked.append(f"isolation from the outage of {', '.join(sorted(self._isolated_rollups))}")
+            self._devnet.checked.append(
+                f"the isolation of the other rollups from {', '.join(sorted(self._isolated_rollups))}"
+            )
         self._devnet.unchecked += sorted(self._exceeded)
         if unchecked:
             self._devnet.unchecked.append(f"progress during {_list_faults(unchecked)}, which ended too soon")
         if self._executors:
-            summary = self._devnet.unchecked if self._devnet.seed is None else self._devnet.checked
-            summary.append("that no bundle times out while its executors run")
+            summary = self._devnet.checked if self._list_timely_bundles() else self._devnet.unchecked
+            summary.append("that no bundle times out while its executors are correct")
 
     def _read_situation(self) -> Situation:
         listing = self._devnet.control("fault_list")
@@ -255,6 +263,8 @@ class ProgressMonitor:
         if not _is_timely(situation) or self._has_changed_executors(situation):
             period = self._timely_periods[-1]
             period.end = min(period.end, self._changed_at - POLL_SECONDS)
+        for node in self._list_unnoticed_restarts(situation):
+            self._is_checked.setdefault(f"the restart of {node}", False)
         self._situation = situation
         self._round = self._start_round()
         promises = situation.promises
@@ -262,9 +272,19 @@ class ProgressMonitor:
         self._workload.unconnected_nodes = self._heights.keys() - promises.connected if promises.has_quorum else set()
         if situation.faults:
             self._exceeded.update(promises.list_exceeded_assumptions())
-        if promises.has_quorum:
+        if self._owes_commits(promises):
             for fault in situation.faults:
                 self._is_checked.setdefault(fault, False)
+
+    def _owes_commits(self, promises: Promises) -> bool:
+        return promises.has_quorum and not self._workload.rollups <= promises.stopped_rollups
+
+    def _list_unnoticed_restarts(self, situation: Situation) -> list[str]:
+        """Return the nodes that were stopped and have returned since the previous poll."""
+        if (previous := self._situation) is None:
+            return []
+        correct = sorted(situation.promises.correct & previous.promises.correct)
+        return [node for node in correct if situation.interruptions[node] != previous.interruptions[node]]
 
     def _has_changed_executors(self, situation: Situation) -> bool:
         """Return whether an executor has returned or restarted, so that it may be behind although it is correct."""
@@ -297,9 +317,9 @@ class ProgressMonitor:
     def _complete_round(self, situation: Situation) -> None:
         self._round.is_complete = True
         self._round = self._start_round()
-        if situation.promises.has_quorum:
+        if self._owes_commits(situation.promises):
             self._is_checked.update(dict.fromkeys(situation.faults, True))
-        self._isolated_rollups |= situation.promises.stopped_rollups
+            self._isolated_rollups |= situation.promises.stopped_rollups
         if _is_timely(situation) and self._timely_periods[-1].end < math.inf:
             self._timely_periods.append(TimelyPeriod(start=self._round.started_at))
 

@@ -122,6 +122,10 @@ class Devnet:
         """The shell command that repeats a run in virtual time. A failure prints it."""
         if not isinstance(rollups, str | None):
             raise DevnetError(f"rollups: expected one string such as 'alpha,beta:amm', got {rollups!r}", "usage")
+        if not isinstance(byzantine, Mapping | None):
+            raise DevnetError(f"byzantine: expected a dict from nodes to behaviours, got {byzantine!r}", "usage")
+        if isinstance(options, str):
+            raise DevnetError(f"options: expected a list such as {options.split()!r}, got one string", "usage")
         self._arguments = ["--validators", str(validators), "--full-nodes", str(full_nodes), "--profile", profile]
         named = {
             "rollups": rollups,

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from p2p.libp2p_network import Libp2pNetwork
-from sequencer.testing import Checker, Devnet, ViolationError
+from sequencer.testing import Checker, Devnet, DevnetError, ViolationError
 from sequencer.testing.chaos.runner import run_chaos
 from sequencer.testing.chaos.schedule import ChaosNetwork
 from sequencer.testing.invariants import ObservedDecision
@@ -78,8 +78,32 @@ def test_rollup_that_shares_all_its_bundles_with_a_dead_one_is_checked_alone(
     with Devnet(validators=1, rollups=rollups, time="virtual", seed=1) as devnet, Checker(devnet, rate=4):
         devnet.kill("gamma-0")
     summary = read_summary(capsys)
-    assert "isolation from the outage of gamma" in summary["Checked"]
+    assert "the isolation of the other rollups from gamma" in summary["Checked"]
     assert "progress on gamma while it lacked a majority" in summary["Not checked"]
+
+
+def test_summary_claims_no_commits_if_the_only_rollup_is_dead(capsys: pytest.CaptureFixture[str]) -> None:
+    with Devnet(validators=1, rollups="gamma:executors=1", time="virtual", seed=1) as devnet, Checker(devnet, rate=2):
+        devnet.kill("gamma-0")
+    summary = read_summary(capsys)
+    assert "during" not in summary["Checked"]
+    assert "isolation" not in summary["Checked"]
+
+
+def test_summary_names_an_instant_restart_and_the_lack_of_aborts(capsys: pytest.CaptureFixture[str]) -> None:
+    with Devnet(validators=1, rollups="alpha", time="virtual", seed=1) as devnet, Checker(devnet, rate=0.5):
+        devnet.restart("val0")
+    unchecked = read_summary(capsys)["Not checked"]
+    assert "the restart of val0, which ended too soon" in unchecked
+    assert "the atomicity of aborts" in unchecked
+
+
+def test_wrong_use_of_the_checker_names_the_remedy() -> None:
+    with Devnet(validators=1, rollups="alpha", time="virtual", seed=1) as devnet:
+        with pytest.raises(DevnetError, match="rate: "):
+            Checker(devnet, rate=0)
+        with pytest.raises(DevnetError, match="with Checker"):
+            Checker(devnet).wait_for_commits()
 
 
 def test_timeout_is_a_violation_only_while_the_executors_run() -> None:
