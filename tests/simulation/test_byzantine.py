@@ -14,7 +14,7 @@ from sequencer.testing import byzantine
 from sequencer.testing.byzantine import registry
 from sequencer.testing.byzantine.behaviour import Behaviour
 from sequencer.testing.simulation import byzantine as simulated_byzantine
-from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
+from sequencer.testing.simulation.behaviour_registry import BEHAVIOURS, MAX_BEHAVIOURS_PER_VALIDATOR, draw_behaviours
 from sequencer.testing.simulation.options import SimulationOptions
 from sequencer.testing.simulation.runner import CampaignResult, run_seed
 from sequencer.testing.simulation.runtime.scheduler import SECOND

@@ -12,7 +12,7 @@ from sequencer.replica.replica import Replica
 from sequencer.testing.behaviours import Behaviour, Effect, ExecutorBehaviour, get_own_attestations, get_own_vote
 from sequencer.testing.byzantine.core import ByzantineCore
 from sequencer.testing.byzantine.registry import BEHAVIOURS, find_behaviour
-from sequencer.testing.simulation.byzantine.registry import list_untested
+from sequencer.testing.simulation.behaviour_registry import list_untested
 from sequencer.testing.simulation.features import FEATURES, format_option
 from tests.support.core.replicas import ReplicaCluster
 

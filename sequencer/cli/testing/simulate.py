@@ -155,7 +155,7 @@ class NetworkFlags:
 
     def to_options(self, defaults: SimulationOptions | None, features: Mapping[str, _Selection]) -> SimulationOptions:
         """Apply the flags on top of a mutant's options, or the standard ones, and validate the result."""
-        from sequencer.testing.simulation.byzantine.registry import select_executor_behaviours
+        from sequencer.testing.simulation.behaviour_registry import select_executor_behaviours
         from sequencer.testing.simulation.faults.disk import CORRUPTING_FAULTS
         from sequencer.testing.simulation.faults.plan import ALL_FAULTS
         from sequencer.testing.simulation.options import SimulationOptions
@@ -284,7 +284,7 @@ def _run_campaign(
 
 def _check_acted(requested: Sequence[str], acted: Collection[str]) -> bool:
     """Return whether a run has tested the requested behaviours, and report those that it has not."""
-    from sequencer.testing.simulation.byzantine.registry import list_untested
+    from sequencer.testing.simulation.behaviour_registry import list_untested
 
     untested = list_untested(requested, acted)
     for name in untested:

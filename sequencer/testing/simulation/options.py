@@ -12,7 +12,7 @@ from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, Parameters
 from sequencer.testing.simulation.allocation import CANDIDATE_COUNT
-from sequencer.testing.simulation.byzantine.registry import get_behaviour
+from sequencer.testing.simulation.behaviour_registry import get_behaviour
 from sequencer.testing.simulation.faults.fault import SimulatedFault
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS, CATALOGUE
 from sequencer.testing.simulation.features import (

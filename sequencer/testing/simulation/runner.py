@@ -21,7 +21,7 @@ from itertools import combinations
 from statistics import median
 
 from sequencer.testing.interrupts import describe_error
-from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS
+from sequencer.testing.simulation.behaviour_registry import BEHAVIOURS
 from sequencer.testing.simulation.checkers.history import RuleViolation
 from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.options import SimulationOptions

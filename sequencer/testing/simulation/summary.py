@@ -6,7 +6,7 @@ import textwrap
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import combinations
 
-from sequencer.testing.simulation.byzantine.registry import BEHAVIOURS, get_behaviour
+from sequencer.testing.simulation.behaviour_registry import BEHAVIOURS, get_behaviour
 from sequencer.testing.simulation.features import FEATURES
 from sequencer.testing.simulation.refusals import list_refusals
 from sequencer.testing.simulation.runner import CampaignResult

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from p2p.libp2p_network import Libp2pNetwork
+from p2p.network import StreamName
 from sequencer.testing import Checker, Devnet, DevnetError, ViolationError
 from sequencer.testing.chaos.runner import run_chaos
 from sequencer.testing.chaos.schedule import ChaosNetwork
@@ -20,7 +21,7 @@ pytestmark = pytest.mark.release
 def broken_broadcast(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give all nodes a bug that shows only while a peer is missing: a broadcast ends at that peer."""
 
-    def broadcast(network: Libp2pNetwork, stream: str, payload: bytes) -> None:
+    def broadcast(network: Libp2pNetwork, stream: StreamName, payload: bytes) -> None:
         for peer in network._links:
             if not network.send(peer, stream, payload):
                 return

@@ -58,7 +58,8 @@ def test_validator_with_a_third_of_the_power_is_not_tolerated() -> None:
 
 def test_halves_have_no_quorum_but_still_owe_answers() -> None:
     promises = find(partition("val0 val1", "val2 val3"))
-    assert (promises.connected, promises.correct) == (set(), NODES)
+    assert not promises.connected
+    assert promises.correct == NODES
     assert "no quorum" in promises.list_exceeded_assumptions()[0]
 
 
