@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from p2p.libp2p_network import Libp2pNetwork
-from p2p.network import StreamName
+from p2p.protocols import StreamName
 from sequencer.testing import Checker, Devnet, DevnetError, ViolationError
 from sequencer.testing.chaos.runner import run_chaos
 from sequencer.testing.chaos.schedule import ChaosNetwork
