@@ -112,7 +112,8 @@ def test_timeout_is_a_violation_only_while_the_executors_run() -> None:
         checker = Checker(devnet, rate=4)
         with pytest.raises(ViolationError, match="aborted with TIMEOUT:gamma, although"), checker:  # noqa: PT012
             checker.wait_for_commits()
-            misreported = next(sent for sent in checker.workload.submissions if sent.decision)
+            decided = (sent for sent in checker.workload.submissions if sent.decision)
+            misreported = next(sent for sent in decided if "gamma" in sent.marker.rollups)
             checker.wait_for_commits()
             devnet.kill("gamma-0")
             assert checker.wait(lambda: checker.count_outcomes()["TIMEOUT"] > 0)

@@ -19,8 +19,6 @@ from sequencer.testing.simulation.executors.behaviours import MisleadingExecutor
 from sequencer.testing.simulation.executors.node import Executor
 from sequencer.testing.simulation.traffic_trials import Conditions, TrafficTrial
 
-pytestmark = pytest.mark.release
-
 HONEST_BUNDLES = 10
 CHAIN_LENGTH = 60
 
@@ -51,12 +49,13 @@ def run_without_harm(conditions: Conditions) -> TrafficTrial:
 @pytest.mark.parametrize(
     "conditions",
     [
-        Conditions(),
-        Conditions(delay_ms=300, executors=3),
-        Conditions(delay_ms=1, validators=1, bundles=160),
-        Conditions("evm"),
+        pytest.param(Conditions(), marks=pytest.mark.release),
+        pytest.param(Conditions(delay_ms=300, executors=3), marks=pytest.mark.release),
+        pytest.param(Conditions(delay_ms=1, validators=1, bundles=160), marks=pytest.mark.release),
+        pytest.param(Conditions("evm"), marks=pytest.mark.release),
+        # CI keeps this one, because no other test has a client that finds one failure per call.
         Conditions("geth", delay_ms=300, executors=3, bundles=30),
-        Conditions("client", delay_ms=300, executors=3),
+        pytest.param(Conditions("client", delay_ms=300, executors=3), marks=pytest.mark.release),
     ],
     ids=describe,
 )
@@ -67,6 +66,7 @@ def test_I32_failures_on_alternating_rollups_take_about_as_long_as_on_one(condit
     assert alternating.seconds <= 2 * one_sided.seconds
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     "conditions",
     [
@@ -109,6 +109,7 @@ def sum_fees_of_failures(trial: TrafficTrial) -> int:
     return sum(trial.decisions[bundle.id].fee for bundle in trial.bundles[:CHAIN_LENGTH])
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("executors", [1, 3])
 def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_behind_it(executors: int) -> None:
     chain = run_failures_before_honest_bundles(executors, is_chain=True)
@@ -122,6 +123,7 @@ def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_be
     assert sum_fees_of_failures(chain) > sum_fees_of_failures(plain)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("kinds", [(EquivocatingExecutor,), (WithheldLists,), (ReplayedLists,) * 3])
 def test_A14_equivocating_or_withholding_minority_and_replays_do_no_harm(
     kinds: tuple[type[ExecutorBehaviour], ...],
@@ -131,6 +133,7 @@ def test_A14_equivocating_or_withholding_minority_and_replays_do_no_harm(
     assert list(trial.list_harms(trial.bundles)) == []
 
 
+@pytest.mark.release
 def test_A14_executors_get_certificates_although_another_rollup_tells_each_of_them_something_else() -> None:
     conditions = Conditions(executors=3, bundles=8, failures=Failures(0))
     misled = TrafficTrial(conditions, left_kinds=(MisleadingExecutor,) * 3)
@@ -139,6 +142,7 @@ def test_A14_executors_get_certificates_although_another_rollup_tells_each_of_th
     assert misled.seconds > run_without_harm(conditions).seconds  # Otherwise nobody has believed the lies.
 
 
+@pytest.mark.release
 def test_I32_trial_with_silent_executors_reports_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
     trial = TrafficTrial(Conditions(validators=1, bundles=2))
     with monkeypatch.context() as patch:
@@ -150,6 +154,7 @@ def test_I32_trial_with_silent_executors_reports_timeouts(monkeypatch: pytest.Mo
     assert "fee" in harms
 
 
+@pytest.mark.release
 def test_A25_timeouts_on_a_distant_network_end_once_the_executor_is_back() -> None:
     """Each timeout makes the later verdicts useless, so it could cause the next."""
 

@@ -43,6 +43,11 @@ def cluster() -> ExecutorCluster:
     return ExecutorCluster()
 
 
+def test_executor_of_a_built_in_vm_has_no_session_with_an_execution_client(cluster: ExecutorCluster) -> None:
+    cluster.start_executor(0)
+    assert cluster.replicas[EXECUTOR].session is None
+
+
 @pytest.mark.parametrize("present", [(0, 1, 2), (0, 2)])
 def test_A9_bundles_commit_with_at_most_one_executor_missing(cluster: ExecutorCluster, present: Sequence[int]) -> None:
     for index in present:

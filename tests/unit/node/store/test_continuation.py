@@ -36,7 +36,7 @@ from sequencer.protocol.host.executed_states import ExecutedStates
 from sequencer.protocol.host.peer_messages import GetEpochChanges, SyncRequest
 from sequencer.protocol.host.recovery import RecordKind, VoteRecord
 from sequencer.protocol.items.outcome import ItemResult, Status
-from sequencer.protocol.state.state_tree import build_tree
+from sequencer.protocol.state.state_tree import StateTree, build_tree
 from tests.support.core.execution import make_genesis
 from tests.support.store import (
     NETWORK_ID,
@@ -85,11 +85,15 @@ def open_store(home: Path, genesis: Genesis | None = None) -> closing[NodeStore]
     return closing(NodeStore(home, DISK, options=OPTIONS, genesis=genesis))
 
 
-def add_block(store: NodeStore, block: FinalizedBlock, genesis_hash: bytes = NETWORK_ID) -> None:
+def add_block(
+    store: NodeStore, block: FinalizedBlock, genesis_hash: bytes = NETWORK_ID, sealed_state: StateTree | None = None
+) -> None:
+    """Store a block with its results. With `sealed_state`, it also seals a block of the external rollup 5."""
     header = block.header
     commitment = make_commitment(block)
     result = ItemResult(0, header.digest, Status.COMMIT, "", 1)
-    states = ExecutedStates(commitment, (), {0: build_tree([("block", header.digest)])}, {}, {}, genesis_hash)
+    sealed = {} if sealed_state is None else {5: [(sealed_state, None)]}
+    states = ExecutedStates(commitment, (), {0: build_tree([("block", header.digest)])}, {}, sealed, genesis_hash)
     store.perform(
         [
             effects.PersistBlock(block),
@@ -375,6 +379,24 @@ def test_U4_recovery_undoes_the_archived_blocks_of_an_external_rollup_by_their_n
     with closing(Archive(tmp_path, Durability.OS)) as archive:
         states = [archive.get_evm_state(5, number) for number in range(1, 13)]
         assert [state.get("n") for state in states if state is not None] == list(range(1, 9))
+
+
+def test_U4_recovery_keeps_the_archived_blocks_of_a_rollup_that_has_sealed_none_above_the_export(
+    tmp_path: Path,
+) -> None:
+    home = make_home(tmp_path, DISK)
+    first_block, *later_blocks = CHAIN.blocks
+    sealed = build_tree(list_head_entries(Header(number=1)))
+    with open_store(home) as store:
+        add_block(store, first_block, sealed_state=sealed)
+        for block in later_blocks:
+            add_block(store, block)
+
+    proceed(home, RECOVERY)
+
+    with open_store(home) as store:
+        assert store.archive is not None
+        assert store.archive.get_evm_state(5, 1) is not None
 
 
 @pytest.mark.parametrize(

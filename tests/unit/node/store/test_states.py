@@ -170,6 +170,7 @@ def test_R2_download_is_complete_only_once_its_nodes_are_stored() -> None:
     assert isinstance(request := running.poll(0)[0].message, GetStateNodes)
     assert running.on_nodes(0, StateNodes(request.digest, source.read_for_peer(1, request.nodes))) is not None
     assert (running.poll(1), running.is_complete) == ([], False)
+    assert running.describe().endswith("0 MiB of the state of namespace 1")
     running.on_stored()
     assert running.is_complete
 

@@ -115,6 +115,15 @@ def test_R2_chunks_are_spread_over_all_providers() -> None:
     assert (len(chunks), set(chunks)) == (4, {1, 2, 3})
 
 
+def test_R2_progress_message_counts_the_chunks_that_have_arrived() -> None:
+    harness = serve(DATA, DATA, DATA)
+    for request_for_offer in harness.sync.poll(0, harness.need, at(0)):
+        harness.respond(request_for_offer)
+    first_request, *_ = harness.sync.poll(0, harness.need, at(0))
+    harness.respond(first_request)
+    assert harness.sync.describe() == f"fetching the snapshot of height {MANIFEST.height}: 1 of 4 chunks"
+
+
 def test_R2_open_requests_are_limited_per_peer_and_in_total() -> None:
     group = SigningCommittee(make_genesis(powers=(1,) * 16))
     data = bytes(SNAPSHOT_CHUNK_BYTES * 20)
