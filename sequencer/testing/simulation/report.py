@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from sequencer.testing.simulation.behaviour_registry import select_executor_behaviours
 from sequencer.testing.simulation.faults.plan import ALL_FAULTS
 from sequencer.testing.simulation.features import format_option, make_default_selections, selects_evm
 from sequencer.testing.simulation.options import SimulationOptions
@@ -17,7 +18,10 @@ def format_command(seed: int, options: SimulationOptions, mutant: str | None = N
     faults = "all" if options.faults == ALL_FAULTS else ",".join(options.faults) or "none"
     powers = f" --powers {_join(options.powers)}" if options.powers else ""
     byzantine = f" --byzantine {options.byzantine}" if options.byzantine or mutant else ""
-    is_named = options.behaviours or (options.byzantine and mutant)
+    if options.byzantine:
+        is_named = bool(options.behaviours or mutant)
+    else:  # The command refuses a validator's behaviour that no validator would run.
+        is_named = 0 < len(options.behaviours) == len(select_executor_behaviours(options.behaviours))
     behaviours = f" --behaviours {','.join(options.behaviours) or 'all'}" if is_named else ""
     seeds = f"--seeds {seed}:{seed + 1} --validators {options.validators}{powers}"
     is_custom = mutant or options.faults != ALL_FAULTS or options.behaviours or options.byzantine > 1

@@ -28,6 +28,7 @@ from sequencer.sdk import Client
 from sequencer.testing import Checker, Devnet, DevnetError, wait_until
 from sequencer.testing.devnet.virtual.disk import TAIL_BYTES, CrashImage, FileSystem
 from sequencer.testing.devnet.virtual.scheduler import MACHINE
+from tests.support.waiting import pass_virtual_time
 
 small_devnet = pytest.mark.devnet(1, "alpha", time="virtual", seed=1)
 
@@ -114,7 +115,7 @@ def start_on_node(devnet: Devnet, function: Callable[[], object], *, is_job: boo
             function()
 
     launcher.world.scheduler.call_soon(launcher.world.scheduler.nursery.start_soon, call)
-    time.sleep(0.1)
+    trio.run(pass_virtual_time, 0.1)
 
 
 @small_devnet
