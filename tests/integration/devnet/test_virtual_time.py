@@ -92,7 +92,7 @@ def test_node_with_stalled_writes_stores_no_block_until_it_is_healed(devnet: Dev
 def test_block_whose_sync_hangs_is_not_served_so_a_power_cut_forks_nothing(devnet: Devnet) -> None:
     devnet.wait_for_height(["full0"], 3)
     devnet.stall_writes("val0")
-    time.sleep(6)
+    trio.run(pass_virtual_time, 6)
     height = devnet.get_height("full0")
     followed = devnet.get_commitment("full0", height)
     assert devnet.is_responding("val0")
