@@ -15,6 +15,7 @@ import pytest
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.node.store.database import Record, RocksDatabase
 from sequencer.node.store.disk import Disk
+from sequencer.node.store.export_file import open_export_file, write_export_file
 from sequencer.node.store.node_store import NodeStore
 from sequencer.node.store.states import ROOTS_KEY, StateStore
 from sequencer.protocol.errors import DamagedStateError, PeerError, StoreError
@@ -173,6 +174,14 @@ def test_R2_download_is_complete_only_once_its_nodes_are_stored() -> None:
     assert running.describe().endswith("0 MiB of the state of namespace 1")
     running.on_stored()
     assert running.is_complete
+
+
+def test_U4_export_file_holds_a_large_state_beside_the_export(tmp_path: Path) -> None:
+    path = tmp_path / "val0.export"
+    write_export_file(path, b"export", [(1, TREE)])
+    export, states = open_export_file(path)
+    assert export == b"export"
+    assert states.open(1, TREE.root).get_entries() == TREE.get_entries()
 
 
 def open_store(home: Path) -> closing[NodeStore]:
