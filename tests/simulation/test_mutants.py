@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import tomllib
 from dataclasses import replace
 from functools import cache
@@ -12,7 +11,7 @@ from statistics import median
 import msgspec
 import pytest
 
-from sequencer.testing.conformance.handlers import find_handlers
+from sequencer.testing.conformance.results import bind_vector, call_node_handler, run_check
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY, VectorCase, VectorFile
 from sequencer.testing.simulation.features import selects_evm
 from sequencer.testing.simulation.mutants import catalogue
@@ -25,7 +24,6 @@ from tests.support.tools import needs_engine
 EDITS = {name: mutant.edits for name, mutant in MUTANTS.items()} | {
     tag: {tag: edit} for tag, edit in VOTE_LOG_EDITS.items()
 }
-HANDLERS = find_handlers()
 VECTORS = {
     name: (handler, case)
     for handler, cases in tomllib.loads(Path(catalogue.__file__).with_name("vectors.toml").read_text()).items()
@@ -47,12 +45,8 @@ def read_cases(handler: str) -> dict[str, VectorCase]:
 
 
 def passes(handler: str, case: VectorCase) -> bool:
-    """Return whether the node computes a case's output. As in a conformance run, an exception is a failure."""
-    try:
-        output = HANDLERS[handler](case.input)
-    except Exception:  # noqa: BLE001
-        return False
-    return bool(json.loads(json.dumps(output)) == case.expected)
+    """Return whether the node passes a case, as a conformance run would judge it."""
+    return run_check(bind_vector(handler, case, call_node_handler)).status == "passed"
 
 
 @pytest.mark.parametrize("name", [make_parameter(name) for name in MUTANTS])
