@@ -114,6 +114,26 @@ def test_A14_speculation_triggered_by_other_rollups_is_limited_per_block(
     assert len(passes) == expected + 1
 
 
+def test_A14_executor_that_is_behind_predicts_after_the_blocks_that_it_had_and_signs_roots_at_once(
+    gamma: AttesterHarness,
+) -> None:
+    (decided,) = gamma.on_block(gamma.chain.order(gamma.chain.sign(put(GAMMA, "x"))))
+
+    def run_behind(block: ExecutedBlock) -> list[ExecutorVote]:
+        gamma.pool.on_executed(block)
+        gamma.attester.on_executed(block)
+        return gamma.attester.sign_due_votes(gamma.pool, verdicts_changed=False, queued_blocks=2)
+
+    first = gamma.chain.sign(put(GAMMA, "y"))
+    assert run_behind(gamma.chain.order(first)) == []
+    votes = run_behind(gamma.chain.certify(decided.attestation))
+    assert [roots.height for roots in get_roots(votes)] == [gamma.engine.height]
+    assert get_verdicts(votes) == []
+    second = gamma.chain.sign(put(GAMMA, "z"))
+    votes = run_behind(gamma.chain.order(second))
+    assert get_verdicts(votes) == [(first.id, Verdict.YES), (second.id, Verdict.YES)]
+
+
 def test_A14_executor_signs_one_list_for_the_bundles_of_a_block_on_its_rollup(gamma: AttesterHarness) -> None:
     first, other, second = (gamma.chain.sign(put(rollup, "x")) for rollup in (GAMMA, DELTA, GAMMA))
     (vote,) = gamma.on_block(gamma.chain.order(first, other, second))
