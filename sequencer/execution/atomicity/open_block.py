@@ -19,6 +19,7 @@ from sequencer.execution.security.supervisor import Supervisor
 from sequencer.protocol.chain.block import BlockHeader
 from sequencer.protocol.chain.deadlines import compute_catch_up_ticks
 from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.items.bundle import GAS_PER_WORK, Bundle
 from sequencer.protocol.items.item import CheckedItem
 from sequencer.protocol.items.leaves import ExecutionEntry
 from sequencer.protocol.items.outcome import Status
@@ -85,6 +86,14 @@ class OpenBlock:
         if self.has_forked_rollups:
             return self.evm.run_loading(start)
         return start()
+
+    def count_local_work(self, bundle: Bundle) -> int:
+        """Return a bundle's work without the gas of the rollups that this node does not execute."""
+        foreign_gas = 0
+        for rollup, gas in bundle.declared_gas.items():
+            if rollup not in self.vms:
+                foreign_gas += gas
+        return bundle.work - foreign_gas // GAS_PER_WORK
 
     def advance_clock(self, header: BlockHeader, parent_ms: int) -> None:
         """Advance the deadline clock by the time since the parent block. Without this call, it gains a whole tick."""

@@ -13,7 +13,7 @@ from sequencer.protocol.ethereum.mailbox import read_sent, read_taken
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.state import is_contract, read_account
 from sequencer.protocol.ethereum.transaction import Transaction
-from sequencer.protocol.items.wrapper import EthereumLeg, Wrapper
+from sequencer.protocol.items.wrapper import INVALID_WRAPPER, EthereumLeg, Wrapper
 from sequencer.protocol.primitives import Digest, RollupId
 from sequencer.vm.evm.execution import REVERTED, Execution, Sliced
 from sequencer.vm.evm.mailbox import PERMIT, Mailbox
@@ -86,7 +86,7 @@ def check_validity(wrapper: Wrapper, rollup: RollupId) -> LegFailure | None:
         return None
     position, rejection = wrapper.defect
     problem = f"{rejection.reason.value} at {rejection.path}: {rejection.detail}"
-    return LegFailure(rollup, "INVALID_WRAPPER", f"legs[{position}]", "a valid wrapper", problem)
+    return LegFailure(rollup, INVALID_WRAPPER, f"legs[{position}]", "a valid wrapper", problem)
 
 
 def check_deadline(wrapper: Wrapper, rollups: Container[RollupId], block: BlockContext) -> LegFailure | None:
