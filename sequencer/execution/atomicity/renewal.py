@@ -69,12 +69,12 @@ class Renewals:
 
     def _renew(self, item: PendingItem) -> None:
         assert item.bundle is not None
-        if item.has_expired or not all(participant.is_external for participant in item.participants.values()):
+        if item.has_expired:
             return
         period = self._block.config.blocking_ticks
         latest = item.tick + min(item.bundle.decide_within, MAX_BLOCKING_PERIODS * period)
         deadline = min(self._block.tick + period, latest)
-        if deadline > item.deadline:
+        if deadline > item.deadline and all(participant.is_external for participant in item.participants.values()):
             self._block.table.move_deadline(item, deadline)
 
 

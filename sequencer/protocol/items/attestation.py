@@ -104,7 +104,7 @@ class BundleVerdict(WireStruct, frozen=True, dict=True):
     def validate(self) -> None:
         if (self.verdict is Verdict.YES) != (self.reason == "") or (self.reason and not _REASON.match(self.reason)):
             raise DecodeError("reason", "must be empty for YES and <code>@<path> for NO")
-        if any(left[:2] >= right[:2] for left, right in pairwise(self.outputs)):
+        if len(self.outputs) > 1 and any(left[:2] >= right[:2] for left, right in pairwise(self.outputs)):
             raise DecodeError("outputs", "must be strictly ascending by leg and name")
         if self.outputs and self.verdict is Verdict.NO:
             raise DecodeError("outputs", "must be empty for NO")
@@ -130,11 +130,11 @@ class VerdictList(_Attestation, frozen=True, tag=AttestationKind.VERDICTS.value)
 
     def compute_digest(self, revision: int, omitted: Iterable[Digest]) -> Digest:
         """Return the digest of a revision that has these verdicts and also those with the `omitted` digests."""
-        digests = sorted([*(verdict.digest for verdict in self.verdicts), *omitted])
+        digests = sorted([verdict.digest for verdict in self.verdicts] + list(omitted))
         return hash_tagged(Tag.ATTESTATION, encode((self.KIND, self.rollup, self.height, self.part, revision, digests)))
 
     def validate(self) -> None:
-        if any(verdict.rollup != self.rollup for verdict in self.verdicts):
+        if {verdict.rollup for verdict in self.verdicts} - {self.rollup}:
             raise DecodeError("verdicts", "must all be of the list's rollup")
         if len({verdict.bundle_id for verdict in self.verdicts}) < len(self.verdicts):
             raise DecodeError("verdicts", "must be on distinct bundles")
