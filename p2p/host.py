@@ -50,7 +50,8 @@ class Host:
     def __init__(self, config: NetworkConfig, role: StreamName, counters: Counter[str]) -> None:
         local = config.hosts[role]
         protocols = list(config.list_protocol_ids(role))
-        self.libp2p = Libp2pHost(local.seed, protocols, self._on_stream, ErrorLog(counters, config.log_warning))
+        self.errors = ErrorLog(counters, config.log_warning)
+        self.libp2p = Libp2pHost(local.seed, protocols, self._on_stream, self.errors)
         self.peer_id = self.libp2p.peer_id
         self._config = config
         self._role = role

@@ -190,6 +190,11 @@ class Libp2pNetwork:
         await self._gossip.publish(self._topics[topic], data)
         return True
 
+    def list_gossip_recipients(self, topic: TopicName) -> frozenset[str]:
+        if self._gossip is None or topic not in self._topics:
+            return frozenset()
+        return self._gossip.list_recipients(self._topics[topic])
+
     def refund_gossip(self, peer_id: str) -> None:
         if self._gossip is not None:
             self._gossip.refund(peer_id)
@@ -412,7 +417,7 @@ class Libp2pNetwork:
                     connection.abort("evicted")
 
     def _get_buffered_bytes(self, connection: PeerConnection) -> int:
-        queued = 0 if self._gossip is None else self._gossip.get_queued_bytes(connection.muxer)
+        queued = 0 if self._gossip is None else self._gossip.get_queued_bytes(connection)
         return connection.muxer.buffered_bytes + queued
 
     async def _serve_follower(self, peer: Peer, connection: PeerConnection) -> None:

@@ -21,7 +21,7 @@ class PeerLimits:
     max_buffer_bytes: Annotated[int, Meta(ge=8 << 20)] = 32 << 20
     """The buffers of all untrusted peers together. Beyond it, the peer with the largest buffers is disconnected."""
     cpu_share: Annotated[float, Meta(gt=0, le=1)] = 0.05
-    """The fraction of a core for the gossip of all untrusted peers. Their connections have a second such budget."""
+    """The fraction of a core for all untrusted peers, once each for connections, gossiped items and other gossip."""
     cpu_share_per_address: Annotated[float, Meta(gt=0, le=1)] = 0.04
     """The limit of `cpu_share` for one address."""
     cpu_share_per_peer: Annotated[float, Meta(gt=0, le=1)] = 0.03

@@ -24,7 +24,7 @@ MAX_HANDSHAKES: Final = 64
 """The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""
 MAX_REFUSED_CONNECTIONS: Final = 32
 """The limit on refused peers that are still connected to learn the reason. A further one evicts the oldest."""
-MAX_GOSSIP_BYTES: Final = (64 << 10) + 32
+MAX_GOSSIP_BYTES: Final = (64 << 10) + 64
 """The largest payload of a gossip message, which fits a transaction of 64 KiB and its framing."""
 GOSSIP_ORIGIN_BYTES_PER_SECOND: Final = 512 << 10
 """The rate limit per origin and topic."""
@@ -39,6 +39,8 @@ MAX_GOSSIP_ORIGINS: Final = 1024
 MAX_GOSSIP_PEER_QUEUE: Final = 512
 """Outgoing packets per peer. libp2p's default of 32 drops bursts."""
 MAX_GOSSIP_PEER_QUEUE_BYTES: Final = 4 << 20
+MAX_GOSSIP_BACKLOG_BYTES: Final = 4 << 20
+"""The limit on the messages with transactions that one peer has delivered and that wait for their validation."""
 
 MAX_FOLLOWER_MESSAGE_BYTES: Final = 64 << 10
 """The limit for untrusted followers. They send only requests, of which that for tree nodes is the largest."""

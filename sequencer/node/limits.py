@@ -34,6 +34,7 @@ LimitName: TypeAlias = Literal[
     "state_cache_bytes",
     "turn_events",
     "vote_log_records",
+    "withheld_entries",
     "work_per_slice",
 ]
 Limits: TypeAlias = Mapping[LimitName, int]

@@ -4,7 +4,16 @@ from __future__ import annotations
 
 import trio
 
-from p2p.network import EventHandler, GossipArrived, NetworkEvent, OpenPeerDown, OpenPeerUp, Source, ValidationResult
+from p2p.network import (
+    EventHandler,
+    GossipArrived,
+    NetworkEvent,
+    OpenPeerDown,
+    OpenPeerUp,
+    Source,
+    Validation,
+    ValidationResult,
+)
 
 
 class EventLog(EventHandler):
@@ -14,6 +23,8 @@ class EventLog(EventHandler):
         self.log: list[NetworkEvent] = []
         self.open_peers: set[str] = set()
         """The known peers whose `open` stream is up. Their up and down events are not in `log`."""
+        self.omitted: frozenset[str] = frozenset()
+        """The ids of the peers to which no gossip is forwarded."""
         self._paused: set[Source] = set()
         self._changed = trio.lowlevel.ParkingLot()
 
@@ -26,15 +37,16 @@ class EventLog(EventHandler):
             self.log.append(event)
         self._changed.unpark_all()
 
-    async def on_gossip(self, event: GossipArrived) -> ValidationResult:
+    async def on_gossip(self, event: GossipArrived) -> Validation:
         """Reject data that starts with "invalid", and record all else. Data that starts with "stale" is ignored."""
         if event.data.startswith(b"invalid"):
-            return ValidationResult.REJECT
+            return Validation(ValidationResult.REJECT)
         await self.wait_for_capacity(event.topic)
         self.on_event(event)
         if event.data.startswith(b"for validators"):
-            return ValidationResult.ACCEPT_FOR_VALIDATORS
-        return ValidationResult.IGNORE if event.data.startswith(b"stale") else ValidationResult.ACCEPT
+            return Validation(ValidationResult.ACCEPT_FOR_VALIDATORS, self.omitted)
+        result = ValidationResult.IGNORE if event.data.startswith(b"stale") else ValidationResult.ACCEPT
+        return Validation(result, self.omitted)
 
     def has_capacity(self, source: Source) -> bool:
         return source not in self._paused

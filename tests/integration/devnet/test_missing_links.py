@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from unittest.mock import patch
 
 import pytest
 
+from p2p.py_libp2p.gossipsub import HardenedRouter
 from sequencer.cli.main import main
 from sequencer.testing import Devnet
 from sequencer.testing.devnet.api import wait_until
@@ -46,6 +48,26 @@ def test_F8_quorum_with_one_validator_down_and_one_broken_link_commits_also_afte
     wait_until(lambda: devnet.is_responding("val0"), MAX_SECONDS, "val0 to start")
     devnet.wait_for_height(["val0"], devnet.get_height("val2") + 3, MAX_SECONDS)
     assert_receipts_from(devnet, "val0")
+
+
+@pytest.mark.devnet(rollups="alpha", full_nodes=2, profile="public", time="virtual", seed=1)
+def test_validators_forward_gossip_only_to_those_that_its_origin_cannot_reach(devnet: Devnet) -> None:
+    with devnet.client() as client:
+        names = {validator.open: validator.name for validator in client.genesis.validators}
+
+    def list_recipients_of_copies() -> set[str]:
+        with patch.object(HardenedRouter, "send_message", autospec=True, side_effect=send_message) as spy:
+            assert_receipts_from(devnet, "full0")
+        calls = [call.args for call in spy.call_args_list]
+        copies = [peers for router, message, peers in calls if message.from_id != router.pubsub.my_id.to_bytes()]
+        return {names.get(str(peer), "follower") for peers in copies for peer in peers}
+
+    send_message = HardenedRouter.send_message
+    devnet.kill("val3")
+    devnet.wait_for_height(["full0", "full1"], devnet.get_height("val2") + 5, MAX_SECONDS)
+    assert list_recipients_of_copies() == {"follower"}
+    break_links(devnet, "full0", ["val0"])
+    assert list_recipients_of_copies() == {"follower", "val0"}
 
 
 def test_F8_validators_that_reach_only_one_other_return_receipts(devnet: Devnet) -> None:

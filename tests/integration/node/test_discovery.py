@@ -17,7 +17,7 @@ import trio
 from p2p.address_book import MAX_ENTRIES_PER_SOURCE, MAX_SHARED_PINNED, AddressBook
 from p2p.addresses import HostPort, Scope
 from p2p.libp2p_network import Libp2pNetwork
-from p2p.network import EventHandler, GossipArrived, LocalHost, NetworkEvent, ValidationResult
+from p2p.network import EventHandler, GossipArrived, LocalHost, NetworkEvent, Validation, ValidationResult
 from p2p.py_libp2p.records import sign_record
 from sequencer.api.health import is_ready
 from sequencer.node.home.address_file import ADDRESS_BOOK_FILE
@@ -199,8 +199,8 @@ class Withholder(EventHandler):
     def on_event(self, event: NetworkEvent) -> None:
         pass
 
-    async def on_gossip(self, event: GossipArrived) -> ValidationResult:
-        return ValidationResult.IGNORE
+    async def on_gossip(self, event: GossipArrived) -> Validation:
+        return Validation(ValidationResult.IGNORE)
 
 
 async def run_hostile_node(network: Internet, template: str) -> None:

@@ -9,7 +9,7 @@ import trio
 
 from p2p.errors import ConfigurationError
 from p2p.network import GossipArrived, LocalHost, NetworkConfig, NetworkEvent, RemotePeer
-from p2p.protocols import MAX_GOSSIP_BYTES
+from p2p.protocols import MAX_GOSSIP_BYTES, get_gossip_topic
 from tests.support.p2p_cluster import (
     ANY_PORT,
     NETWORK_ID,
@@ -150,3 +150,38 @@ async def test_message_for_validators_is_forwarded_to_them_but_not_to_followers(
         await publish_until_received(origin, listener, b"last")
         assert validators[0].count("items_accepted_for_validators") > 0
         assert listener.count("items_accepted_for_validators") == 0
+
+
+@pytest.mark.parametrize("data", [b"for everybody", b"for validators"])
+async def test_message_is_not_forwarded_to_omitted_peers(data: bytes) -> None:
+    async with (
+        run_cluster(2) as validators,
+        run_node(make_follower_config(b"origin", validators[0])) as origin,
+    ):
+        await publish_until_received(origin, validators[1], b"first")
+        validators[0].omitted = frozenset({get_peer(1, "open").peer_id})
+        await publish_until_received(origin, validators[0], data)
+        await publish_until_received(validators[0], validators[1], b"last")
+        assert not any(received.startswith(data) for received in get_gossip(validators[1].log))
+
+
+async def test_recipients_are_the_known_peers_that_are_connected() -> None:
+    async with run_cluster(3) as nodes:
+        network = nodes[0].network
+        peer_ids = [get_peer(number, "open").peer_id for number in (1, 2)]
+        await wait_until(lambda: network.list_gossip_recipients("items") == set(peer_ids))
+        await nodes[2].stop()
+        await wait_until(lambda: network.list_gossip_recipients("items") == {peer_ids[0]})
+        assert not network.list_gossip_recipients("verdicts")
+
+
+async def test_messages_are_advertised_under_the_ids_by_which_they_are_recognized() -> None:
+    """A peer would otherwise request every advertised message, although it has it."""
+    async with run_cluster(2) as nodes:
+        await wait_for_mesh(nodes)
+        await publish_until_received(nodes[0], nodes[1], b"message")
+        sender, receiver = (node.network._gossip for node in nodes)
+        assert sender is not None
+        assert receiver is not None
+        advertised = sender._router.mcache.window(get_gossip_topic("items", NETWORK_ID))
+        assert any(map(receiver._gossipsub._pubsub.seen_messages.has, advertised))

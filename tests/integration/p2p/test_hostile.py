@@ -48,6 +48,7 @@ from tests.support.p2p_cluster import (
 from tests.support.waiting import wait_until
 
 TOPIC = get_gossip_topic("items", NETWORK_ID)
+VERDICT_TOPIC = get_gossip_topic("verdicts", NETWORK_ID)
 MESHSUB = "/meshsub/1.1.0"
 UNTRUSTED_SEED = bytes([77]) * 32
 WHOLE_CORE = PeerLimits(cpu_share=1, cpu_share_per_address=1, cpu_share_per_peer=1)
@@ -211,7 +212,7 @@ async def test_item_flood_does_not_use_the_forwarder_budget_for_verdicts(monkeyp
     monkeypatch.setattr(gossip, "GOSSIP_FORWARDER_BYTES_PER_SECOND", 1)
     async with run_cluster(2, is_verdict_gossip_enabled=True, limits=WHOLE_CORE) as (node, _):
         item = rpc_pb2.Message(topicIDs=[TOPIC], data=b"x", from_id=b"\x00\x24" + bytes(36))
-        votes = sign_message([get_gossip_topic("verdicts", NETWORK_ID)], b"1", bytes(60_000))
+        votes = sign_message([VERDICT_TOPIC], b"1", bytes(60_000))
         async with send_raw(node, encode_packet(publish=[item] * 150)):
             await node.wait_for_count("gossip_forwarder_over_budget")
         async with send_raw(node, encode_packet(publish=[votes])):
@@ -317,16 +318,16 @@ async def test_subscriber_that_never_accepts_a_stream_leaves_no_state() -> None:
         async def serve(connection: PeerConnection) -> bool:
             subscription = rpc_pb2.RPC.SubOpts(subscribe=True, topicid=TOPIC)
             await (await connection.open_stream(MESHSUB)).write(encode_packet(subscriptions=[subscription]))
-            while not router._pending_messages:
-                await node.network.publish(b"%d" % RANDOM.getrandbits(64))
-                with trio.move_on_after(0.02):
-                    await wait_until(lambda: router._pending_messages)
+            await wait_until(lambda: node.network.get_statistics().gossip_peers == 2)
+            await node.network.publish(b"message")
             return True
 
         async with run_raw_host(UNTRUSTED_SEED, "open") as host:
             with trio.fail_after(TIMEOUT_SECONDS):
                 assert await host.dial(get_peer(0, "open", node.network.get_listen_addresses()["open"]), serve)
-                await wait_until(lambda: not any(router._pending_messages.values()))
+                await wait_until(lambda: node.network.get_statistics().gossip_peers == 1)
+        assert not any(router._pending_messages.values())
+        assert host.peer_id not in map(str, router.mesh[TOPIC])
 
 
 async def test_replayed_messages_do_not_use_the_budget_of_their_origin() -> None:
@@ -444,3 +445,48 @@ async def test_flood_that_a_trusted_peer_relays_is_charged_to_its_origin_and_doe
     ):
         await wait_until(lambda: b"own" in get_gossip(node))
         assert get_gossip(node) == [b"0", b"own"]
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+async def test_verdict_overtakes_a_full_backlog_of_transactions(
+    is_allowed: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(gossip, "MAX_GOSSIP_BACKLOG_BYTES", 3 * (gossip.MESSAGE_OVERHEAD_BYTES + 1))
+    seed = SEEDS["open"][4]
+    allowed = frozenset({get_peer(4, "open").peer_id} if is_allowed else ())
+    items = b"".join(create_signed([TOPIC], b"%d" % number, b"%d" % number, seed) for number in range(5))
+    async with run_cluster(2, is_verdict_gossip_enabled=True, allowed_peer_ids=allowed) as (node, _):
+        node.pause("items")
+        async with send_raw(node, items + create_signed([VERDICT_TOPIC], b"5", b"verdict", seed), seed=seed):
+            await wait_until(lambda: get_gossip(node))
+            assert node.count("gossip_backlog_full") == 2
+            node.resume()
+            await wait_until(lambda: not node.network.get_statistics().queue_sizes["p2p_gossip_backlog_bytes"])
+        assert get_gossip(node) == [b"verdict", b"0", b"1", b"2"]
+
+
+async def test_debt_for_transactions_does_not_delay_a_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(gossip, "USEFUL_WORK_WEIGHT", 1e9)
+    items = [sign_message([TOPIC], data, data) for data in (b"0", b"1")]
+    async with run_cluster(2, is_verdict_gossip_enabled=True) as (node, _):
+        async with send_raw(node, encode_packet(publish=items)):
+            await node.wait_for_count("gossip_throttled")
+            async with send_raw(node, create_signed([VERDICT_TOPIC], b"2", b"verdict"), seed=bytes([80]) * 32):
+                await wait_until(lambda: b"verdict" in get_gossip(node))
+        await wait_until(lambda: not node.network.get_statistics().queue_sizes["p2p_gossip_backlog_bytes"])
+        assert get_gossip(node) == [b"0", b"verdict"]
+
+
+@pytest.mark.parametrize("topic", [TOPIC, VERDICT_TOPIC])
+async def test_vote_is_not_starved_by_the_flood_of_an_allowed_peer(topic: str) -> None:
+    seed = SEEDS["open"][4]
+    flood = [sign_message([topic], b"%03d" % number, b"%d" % number, seed) for number in range(250)]
+    allowed = frozenset({get_peer(4, "open").peer_id})
+    async with (
+        run_cluster(2, is_verdict_gossip_enabled=True, allowed_peer_ids=allowed) as (node, other),
+        send_raw(node, encode_packet(publish=flood), seed=seed),
+    ):
+        await node.wait_for(lambda log: any(isinstance(event, GossipArrived) for event in log))
+        assert other.network.send("node0", "votes", b"vote")
+        await node.wait_for_messages(1)
+        assert len(get_gossip(node)) < len(flood)

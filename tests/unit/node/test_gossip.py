@@ -16,13 +16,15 @@ from sequencer.node.peers.gossip import (
     MAX_WAITING_BYTES,
     GossipBatcher,
     OtherDirectoryError,
+    Recipients,
     check_gossiped_items,
     decode_gossip_message,
 )
 from sequencer.node.peers.verdict_gossip import VerdictGossip
 from sequencer.protocol.codec import encode
+from sequencer.protocol.committee import Committee, Validator
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.parameters import MAX_ITEM_BYTES
+from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE, MAX_ITEM_BYTES
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing.devnet.network import DevnetConfig, generate_network
 from tests.support.p2p_cluster import make_config
@@ -38,6 +40,10 @@ class Sink(Libp2pNetwork):
         self.published: list[bytes] = []
         self.times: list[float] = []
         self.is_open = True
+        self.recipients: frozenset[str] = frozenset()
+
+    def list_gossip_recipients(self, topic: TopicName) -> frozenset[str]:
+        return self.recipients
 
     async def publish(self, data: bytes, topic: TopicName = "items") -> bool:
         if self.is_open:
@@ -64,7 +70,7 @@ async def test_items_queued_together_share_a_message(autojump_clock: trio.testin
 
     await drain(gossip)
 
-    assert [decode_gossip_message(data) for data in sink.published] == [items]
+    assert [decode_gossip_message(data).entries for data in sink.published] == [items]
     assert gossip.counters["gossip_items_published"] == 100
     assert gossip.get_queue_sizes() == {"gossip_items": 0, "gossip_items_bytes": 0}
 
@@ -91,7 +97,7 @@ async def test_large_items_are_split_across_messages_without_loss(autojump_clock
     await drain(gossip)
 
     assert all(len(data) <= MAX_GOSSIP_BYTES for data in sink.published)
-    assert tuple(item for data in sink.published for item in decode_gossip_message(data)) == items
+    assert tuple(item for data in sink.published for item in decode_gossip_message(data).entries) == items
 
 
 async def test_items_that_exceed_the_queue_or_a_message_are_dropped() -> None:
@@ -110,6 +116,8 @@ async def test_items_that_exceed_the_queue_or_a_message_are_dropped() -> None:
         encode(()),
         encode((TIME,)),
         encode((b"short", b"x")),
+        encode((TIME + bytes(23), b"x")),
+        encode((TIME + bytes(31), b"x")),
         encode((TIME, "text")),
         encode((TIME, b"")),
         encode((TIME, 1)),
@@ -135,10 +143,10 @@ async def test_only_wanted_items_are_checked_and_the_first_invalid_one_ends_the_
         screened.append(item)
         return item != b"unwanted"
 
-    message = encode((TIME, b"unwanted", good.item_bytes, good.item_bytes))
-    assert await check_gossiped_items(message, genesis.item_rules, is_wanted) == {good.item_bytes: good}
+    entries = (b"unwanted", good.item_bytes, good.item_bytes)
+    assert await check_gossiped_items(entries, genesis.item_rules, is_wanted) == {good.item_bytes: good}
     with pytest.raises(DecodeError):
-        await check_gossiped_items(encode((TIME, bad.item_bytes, good.item_bytes)), genesis.item_rules, is_wanted)
+        await check_gossiped_items((bad.item_bytes, good.item_bytes), genesis.item_rules, is_wanted)
     assert screened == [b"unwanted", good.item_bytes, bad.item_bytes]
 
 
@@ -148,12 +156,28 @@ async def test_O7_item_of_the_maximum_size_is_gossiped(autojump_clock: trio.test
     gossip = GossipBatcher(sink)
     gossip.publish(items)
     await drain(gossip)
-    assert [decode_gossip_message(data) for data in sink.published] == [items]
+    assert [decode_gossip_message(data).entries for data in sink.published] == [items]
+
+
+@pytest.mark.parametrize("directory", [b"", bytes(range(32))])
+async def test_header_lists_the_reached_validators_and_leaves_room_for_the_largest_item(
+    autojump_clock: trio.testing.MockClock, directory: bytes
+) -> None:
+    validators = tuple(Validator("", bytes(32), 1, open=f"peer{index}") for index in range(MAX_COMMITTEE_SIZE))
+    committee = Committee(5, validators, bytes(32))
+    sink = Sink()
+    sink.recipients = frozenset({"peer0", "peer2", "peer127", "seed"})
+    gossip = GossipBatcher(sink, "items", Mock(return_value=Mock(directory_digest=directory)), lambda: committee)
+    gossip.publish([bytes(MAX_ITEM_BYTES)])
+    await drain(gossip)
+    [data] = sink.published
+    assert bytes.fromhex("0000000000000005" + "80" + "00" * 14 + "05") in data[:48]
+    assert decode_gossip_message(data, directory) == ((bytes(MAX_ITEM_BYTES),), Recipients(5, 2**127 + 0b101))
 
 
 def test_A50_message_of_another_directory_is_not_checked() -> None:
     digest = bytes(range(32))
-    assert decode_gossip_message(encode((TIME + digest[:6], b"item")), digest) == (b"item",)
+    assert decode_gossip_message(encode((TIME + digest[:6], b"item")), digest) == ((b"item",), None)
     for header, own in ((TIME, digest), (TIME + digest[:6], b""), (TIME + bytes(6), digest)):
         with pytest.raises(OtherDirectoryError):
             decode_gossip_message(encode((header, b"item")), own)
@@ -176,7 +200,7 @@ async def test_steady_entries_are_neither_lost_nor_queued_for_more_than_one_paus
             gossip.publish([b"%d" % number])
             await trio.sleep(interval)
     for data, time in zip(sink.published, sink.times, strict=True):
-        for entry in decode_gossip_message(data):
+        for entry in decode_gossip_message(data).entries:
             assert time - queued_at.pop(entry) <= max_wait
     assert not queued_at
 

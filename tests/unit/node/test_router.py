@@ -13,7 +13,7 @@ from structlog.testing import LogCapture
 
 from p2p.addresses import HostPort, compute_peer_id, format_peer_address
 from p2p.libp2p_network import Libp2pNetwork
-from p2p.network import GossipArrived, MessageArrived, ValidationResult
+from p2p.network import GossipArrived, MessageArrived, Validation, ValidationResult
 from sequencer.node.home.config import NodeConfig, P2pConfig
 from sequencer.node.home.home import Home, NodeKeys, get_validator_hosts
 from sequencer.node.home.identity import make_network_config
@@ -21,6 +21,7 @@ from sequencer.node.home.peer_directory import PeerDirectory
 from sequencer.node.logs import WireRecorder
 from sequencer.node.peers.event_queue import MAX_QUEUED_EVENT_BYTES, EventQueue
 from sequencer.node.peers.follower_server import FollowerServer
+from sequencer.node.peers.gossip import Recipients
 from sequencer.node.peers.peer_limiter import RESPONSE_BURST_BYTES, PeerLimiter
 from sequencer.node.peers.router import MessageRouter
 from sequencer.protocol.chain.batch import Batch, BatchHeader
@@ -65,6 +66,7 @@ DELIVERY_SECONDS = 0.1
 MESSAGE = GetBlockHeaders(bytes(32), 3)
 NETWORK = generate_network(DevnetConfig(2, "alpha", 7))
 VALIDATORS = NETWORK.genesis.committee.validators
+HEADER_WITH_RECIPIENTS = bytes(8) + Recipients(NETWORK.genesis.committee.epoch, 0b11).to_bytes()
 
 
 @pytest.fixture(scope="module")
@@ -297,24 +299,24 @@ async def test_gossip_is_accepted_and_delivered_only_if_it_has_a_wanted_valid_bu
     builder = BundleBuilder(genesis).add_leg("alpha", account, [operation("set", "kv/a", 1)])
     signed = sign_bundle(builder.build(account, 0, 1), (account,))
     results = [
-        await harness.router.on_gossip(GossipArrived("peer", encode((bytes(8), item))))
+        (await harness.router.on_gossip(GossipArrived("peer", encode((bytes(8), item))))).result
         for item in (b"unwanted", b"malformed", signed.item_bytes)
     ]
     assert results == [ValidationResult.IGNORE, ValidationResult.REJECT, ValidationResult.ACCEPT]
     assert harness.event_queue.pop() == ItemsGossiped((signed.item_bytes,), {signed.item_bytes: signed})
     harness.is_worth_gossiping = False
     arrival = GossipArrived("peer", encode((bytes(8), signed.item_bytes)))
-    assert await harness.router.on_gossip(arrival) is ValidationResult.IGNORE
+    assert await harness.router.on_gossip(arrival) == Validation(ValidationResult.IGNORE)
     nursery.cancel_scope.cancel()
 
 
-async def test_O7_retransmission_of_an_overdue_item_is_forwarded_without_being_decoded(
+async def test_O7_retransmission_of_an_overdue_item_is_forwarded_to_everybody_without_being_decoded(
     nursery: trio.Nursery, genesis: Genesis
 ) -> None:
     harness = RouterHarness(genesis)
     await harness.start(nursery)
-    arrival = GossipArrived("peer", encode((bytes(8), b"unwanted", b"overdue")))
-    assert await harness.router.on_gossip(arrival) is ValidationResult.ACCEPT
+    arrival = GossipArrived("peer", encode((HEADER_WITH_RECIPIENTS, b"unwanted", b"overdue")))
+    assert await harness.router.on_gossip(arrival) == Validation(ValidationResult.ACCEPT)
     assert harness.event_queue.pop() == ItemsGossiped((b"overdue",))
     nursery.cancel_scope.cancel()
 
@@ -322,7 +324,9 @@ async def test_O7_retransmission_of_an_overdue_item_is_forwarded_without_being_d
 async def test_A14_executor_votes_of_one_gossip_message_are_delivered_as_one_event(nursery: trio.Nursery) -> None:
     harness = RouterHarness(EXTERNAL_GENESIS)
     await nursery.start(harness.router.run, harness.event_queue)
-    assert await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES), "verdicts")) is ValidationResult.ACCEPT
+    assert await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES), "verdicts")) == Validation(
+        ValidationResult.ACCEPT
+    )
     assert harness.event_queue.pop() == ExecutorVotesReceived(VOTES)
     nursery.cancel_scope.cancel()
 
@@ -356,7 +360,17 @@ async def test_A14_roots_and_heartbeats_are_forwarded_only_to_validators(nursery
     harness = RouterHarness(EXTERNAL_GENESIS)
     await nursery.start(harness.router.run, harness.event_queue)
     result = await harness.router.on_gossip(GossipArrived("peer", pack(*VOTES[2:]), "verdicts"))
-    assert result is ValidationResult.ACCEPT_FOR_VALIDATORS
+    assert result == Validation(ValidationResult.ACCEPT_FOR_VALIDATORS)
+
+
+async def test_votes_are_forwarded_to_their_recipients_only_when_they_are_retransmitted(nursery: trio.Nursery) -> None:
+    harness = RouterHarness(EXTERNAL_GENESIS)
+    await nursery.start(harness.router.run, harness.event_queue)
+    arrival = GossipArrived("executor", encode((HEADER_WITH_RECIPIENTS, encode(VOTES[0]))), "verdicts")
+    omitted = [(await harness.router.on_gossip(arrival)).omitted for _ in range(3)]
+    assert omitted == [{validator.open for validator in VALIDATORS}, set(), set()]
+    items = GossipArrived("peer", encode((HEADER_WITH_RECIPIENTS, b"unwanted")))
+    assert "executor" in (await harness.router.on_gossip(items)).omitted
 
 
 async def test_only_an_executors_first_vote_on_paid_work_is_refunded(nursery: trio.Nursery) -> None:

@@ -13,6 +13,7 @@ from prometheus_client import CollectorRegistry
 from sequencer.node.home.home import Home
 from sequencer.node.home.identity import find_executor_identity
 from sequencer.node.node import NodeHooks
+from sequencer.node.peers.gossip import decode_gossip_message
 from sequencer.node.peers.verdict_gossip import VerdictGossip, VerdictValidator
 from sequencer.protocol.chain.genesis import Genesis, GenesisExecutor, Rollup, RollupKind
 from sequencer.protocol.codec import decode, encode
@@ -56,10 +57,11 @@ def sign(attestation: Attestation) -> ExecutorVote:
 
 
 VOTES = tuple(sign(attestation) for attestation in ATTESTATIONS)
+ENTRIES = tuple(map(encode, VOTES))
 
 
 def decode_votes(data: bytes) -> tuple[ExecutorVote, ...]:
-    return VerdictValidator(lambda: EXTERNAL_GENESIS).unpack(data)[0]
+    return VerdictValidator(lambda: EXTERNAL_GENESIS).unpack(decode_gossip_message(data).entries).votes
 
 
 def pack(*votes: ExecutorVote) -> bytes:
@@ -105,20 +107,20 @@ def test_malformed_message_is_rejected(data: bytes) -> None:
 
 def test_repeated_votes_are_delivered_but_are_not_new() -> None:
     validator = VerdictValidator(lambda: EXTERNAL_GENESIS)
-    assert validator.unpack(pack(*VOTES)).verified in VOTES
-    assert validator.unpack(pack(*VOTES)) == (VOTES, None)
+    assert validator.unpack(ENTRIES).verified in VOTES
+    assert validator.unpack(ENTRIES) == (VOTES, None)
 
 
 def test_forged_vote_cannot_hide_among_repeated_ones() -> None:
     validator = VerdictValidator(lambda: EXTERNAL_GENESIS)
-    validator.unpack(pack(*VOTES))
+    validator.unpack(ENTRIES)
     for forged in (
         replace(VOTES[0], signature=bytes(64)),
         replace(VOTES[0], executor=2),
         replace(VOTES[0], attestation=HeartbeatAttestation(4, 7)),
     ):
         with pytest.raises(PeerError):
-            validator.unpack(pack(*VOTES, forged))
+            validator.unpack([*ENTRIES, encode(forged)])
 
 
 def falsify_votes(home: Home, genesis: Genesis) -> tuple[ExecutorVote, ...]:

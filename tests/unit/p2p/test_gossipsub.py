@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+import pytest
 import trio
 from libp2p.peer.id import ID
 from libp2p.pubsub.pb import rpc_pb2
-from libp2p.pubsub.rpc_queue import RpcQueue
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from p2p.protocols import MAX_GOSSIP_BYTES, MAX_GOSSIP_PEER_QUEUE_BYTES
+from p2p.protocols import MAX_GOSSIP_BYTES, MAX_GOSSIP_PEER_QUEUE, MAX_GOSSIP_PEER_QUEUE_BYTES
 from p2p.py_libp2p.gossipsub import MAX_IHAVE_IDS, HardenedRouter, PeerQueue
 
 UNTRUSTED = ID(b"untrusted")
@@ -20,11 +20,13 @@ class GossipHarness:
     """A router with one topic, and the send queue of one untrusted peer."""
 
     def __init__(self) -> None:
-        self.router = HardenedRouter(frozenset())
+        self.router = HardenedRouter(frozenset({"urgent"}))
         self.router.mesh["topic"] = set()
-        self._queue = RpcQueue(max_size=1_000)
+        self._queue = PeerQueue()
         seen = SimpleNamespace(has=lambda _: False)
-        self.router.pubsub = SimpleNamespace(peer_queues={UNTRUSTED: self._queue}, seen_messages=seen, peer_topics={})  # type: ignore[assignment] # a minimal fake
+        self.router.pubsub = SimpleNamespace(
+            peer_queues={UNTRUSTED: self._queue}, seen_messages=seen, peer_topics={}, peers={}
+        )  # type: ignore[assignment] # a minimal fake
 
     async def drain(self) -> list[rpc_pb2.RPC]:
         self._queue.close()
@@ -34,13 +36,13 @@ class GossipHarness:
         return packets
 
 
-def make_message(number: int) -> rpc_pb2.Message:
-    return rpc_pb2.Message(from_id=b"origin", seqno=b"%d" % number, data=bytes(MAX_GOSSIP_BYTES), topicIDs=["topic"])
+def make_message(number: int, topic: str = "topic") -> rpc_pb2.Message:
+    return rpc_pb2.Message(from_id=b"origin", seqno=b"%d" % number, data=bytes(MAX_GOSSIP_BYTES), topicIDs=[topic])
 
 
 async def test_iwant_with_repeated_ids_sends_the_message_once() -> None:
     harness = GossipHarness()
-    harness.router.mcache.put(make_message(1))
+    harness.router.mcache.msgs[b"origin1"] = make_message(1)
     await harness.router.handle_iwant(rpc_pb2.ControlIWant(messageIDs=[b"origin1"] * 1_000), UNTRUSTED)
     assert sum(len(packet.publish) for packet in await harness.drain()) == 1
 
@@ -49,7 +51,7 @@ async def test_iwant_responses_are_rate_limited(mock_clock: MockClock) -> None:
     """The 2 MiB burst covers 28 messages at a cost of 64 + 8 KiB each."""
     harness = GossipHarness()
     for number in range(100):
-        harness.router.mcache.put(make_message(number))
+        harness.router.mcache.msgs[b"origin%d" % number] = make_message(number)
     wanted = [b"origin%d" % number for number in range(100)]
     await harness.router.handle_iwant(rpc_pb2.ControlIWant(messageIDs=wanted), UNTRUSTED)
     assert sum(len(packet.publish) for packet in await harness.drain()) == 28
@@ -92,8 +94,20 @@ async def test_peer_queue_is_bounded_in_bytes() -> None:
     queue = PeerQueue()
     packet = rpc_pb2.RPC(publish=[make_message(1)])
     queued = 0
-    while queue.push(packet):
+    while queue.push(packet, priority=True):
         queued += 1
     assert queued == MAX_GOSSIP_PEER_QUEUE_BYTES // packet.ByteSize()
     assert await queue.pop() == packet
-    assert [queue.push(packet), queue.push(packet)] == [True, False]
+    assert [queue.push(packet, priority=True), queue.push(packet, priority=True)] == [True, False]
+
+
+@pytest.mark.parametrize("size", [1, MAX_GOSSIP_BYTES])
+async def test_message_with_priority_overtakes_a_full_queue(size: int) -> None:
+    harness = GossipHarness()
+    for _ in range(MAX_GOSSIP_PEER_QUEUE + 1):
+        harness.router.send_message(rpc_pb2.Message(data=bytes(size), topicIDs=["topic"]), [UNTRUSTED])
+    urgent = make_message(1, "urgent")
+    harness.router.send_message(urgent, [UNTRUSTED])
+    first, *others = await harness.drain()
+    assert list(first.publish) == [urgent]
+    assert 0 < len(others) < MAX_GOSSIP_PEER_QUEUE

@@ -31,6 +31,7 @@ SMALL_LIMITS: dict[LimitName, tuple[int, ...]] = {
     "state_cache_bytes": (16 << 10, 256 << 10),
     "turn_events": (1, 4),
     "vote_log_records": (32, 128),
+    "withheld_entries": (1, 8),
     "work_per_slice": (1, 4),
 }
 """The choices for each limit that may differ between nodes."""

@@ -1,0 +1,67 @@
+"""Avoid forwarding a gossip message to the validators that its origin has reached itself.
+
+The header of a message lists its *recipients*, the validators to which its origin has sent it. For example, an executor
+reaches three of four validators. Each of the three then forwards the message only to the fourth.
+
+Nobody can verify that list, and a peer could republish another's entries with a false one. A node therefore remembers
+the entries that it has *withheld* from some validators, and forwards the next message that repeats them to everybody.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, defaultdict
+
+from p2p.network import Validation, ValidationResult
+from p2p.protocols import TopicName
+from sequencer.node.limits import get_limit
+from sequencer.node.peers.gossip import GossipMessage
+from sequencer.protocol.committee import Committee
+
+MAX_WITHHELD_ENTRIES = 16_384
+MAX_EXECUTOR_PEERS = 1_024
+
+
+class CopyFilter:
+    """Selects the peers that need no copy of a valid gossip message."""
+
+    def __init__(self) -> None:
+        self._withheld: defaultdict[TopicName, OrderedDict[int, None]] = defaultdict(OrderedDict)
+        """The hashes of the withheld entries. Python's hash of bytes is keyed, so no peer can construct collisions."""
+        self._executors: set[str] = set()
+
+    def add_executor(self, peer_id: str) -> None:
+        """Record a peer that has published a valid executor vote. If it has only copied the vote, that is its loss."""
+        if len(self._executors) >= MAX_EXECUTOR_PEERS:
+            self._executors.clear()  # Each executor is added again with its next vote.
+        self._executors.add(peer_id)
+
+    def remove_peer(self, peer_id: str) -> None:
+        """Forget a peer that has disconnected, because it may return without being an executor."""
+        self._executors.discard(peer_id)
+
+    def select(
+        self, topic: TopicName, message: GossipMessage, result: ValidationResult, committee: Committee
+    ) -> Validation:
+        """Return whether to forward a message with this validation result, and which peers to omit."""
+        withheld = self._withheld[topic]
+        repeated = {entry for entry in message.entries if hash(entry) in withheld}
+        # A short withheld entry must not carry a long, useless message through the network.
+        if result is ValidationResult.IGNORE and 2 * sum(map(len, repeated)) >= sum(map(len, message.entries)):
+            result = ValidationResult.ACCEPT
+        is_accepted = result is not ValidationResult.IGNORE
+        if repeated and is_accepted:
+            for entry in repeated:
+                del withheld[hash(entry)]
+            return Validation(result)
+        recipients = [] if message.recipients is None else message.recipients.list_indices(committee)
+        if not recipients:
+            return Validation(result)
+        if is_accepted:
+            withheld.update(dict.fromkeys(map(hash, message.entries)))
+            for _ in range(len(withheld) - get_limit("withheld_entries", MAX_WITHHELD_ENTRIES)):
+                withheld.popitem(last=False)
+        omitted = {committee.validators[index].open for index in recipients}
+        # An executor could only relay a transaction, which is needless once a quorum has it.
+        if topic == "items" and committee.is_quorum(recipients):
+            omitted |= self._executors - {validator.open for validator in committee.validators}
+        return Validation(result, frozenset(omitted))
