@@ -50,6 +50,7 @@ def test_F8_quorum_with_one_validator_down_and_one_broken_link_commits_also_afte
     assert_receipts_from(devnet, "val0")
 
 
+@pytest.mark.release
 @pytest.mark.devnet(rollups="alpha", full_nodes=2, profile="public", time="virtual", seed=1)
 def test_validators_forward_gossip_only_to_those_that_its_origin_cannot_reach(devnet: Devnet) -> None:
     with devnet.client() as client:
