@@ -60,7 +60,7 @@ def test_node_with_all_variants_passes_the_binding_steps(monkeypatch: pytest.Mon
         ("vote_steps", "ordering.consensus.inclusion.SUSPENSION_ROUNDS", 0),
         ("sync_steps", "replica.sync.peer_rotation.PeerRotation.choose", lambda *_, **__: None),
         ("member_steps", "replica.certification.share_exchange.MAX_RESENT_MESSAGES", 4),
-        ("relay_steps", "replica.relays.ranked_inclusion.SEEN_HEIGHTS", 3),
+        ("relay_steps", "replica.relays.leader_relay.LeaderRelay.add_to_lane", lambda *_: False),
         ("executor_steps", "replica.attestation.attester.REPUBLISH_HEIGHTS", 5),
     ],
 )

@@ -149,5 +149,4 @@ VARIANTS = {
         "executor_steps",
         set_constants("replica.attestation", {"watcher.MAX_CHALLENGE_PRICE": 40, "watcher.RESEND_HEIGHTS": 4}),
     ),
-    "relays ranges later": Variant("relay_steps", set_constants("replica.relays", {"inbox_relay.HEIGHTS_PER_RANK": 6})),
 }

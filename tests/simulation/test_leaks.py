@@ -19,14 +19,14 @@ def test_I11_byte_count_that_does_not_drain_fails_the_run(monkeypatch: pytest.Mo
     pop_items = OwnLane._pop_items
 
     def pop_and_leak(lane: OwnLane) -> list[tuple[Digest, bytes]]:
-        lane._urgent_bytes += 1
+        lane._waiting_bytes += 1
         return pop_items(lane)
 
     monkeypatch.setattr(OwnLane, "_pop_items", pop_and_leak)
     monkeypatch.setattr(run_until_nothing_is_owed, "__kwdefaults__", {"max_wait_us": 10_000_000})
     (violation,) = run_seed(0, SimulationOptions(plan=())).violations
     assert violation.rule == "I11"
-    assert "own_lane_urgent_bytes" in violation.detail
+    assert "own_lane_waiting_bytes" in violation.detail
 
 
 def test_I11_byte_count_that_differs_from_its_table_fails_the_run(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -35,8 +35,8 @@ def read_inbox_position(read: ReadState) -> tuple[int, Digest]:
     return (0, ZERO_DIGEST)
 
 
-def admit_range(system: Journal, certified: CertifiedRange, committee: Committee) -> Rejection | None:
-    """Advance the inbox if a quorum of `committee` signed its next range, or else only return a rejection (B4)."""
+def check_range(certified: CertifiedRange, committee: Committee, position: tuple[int, Digest]) -> Rejection | None:
+    """Return a rejection unless a quorum of `committee` signed a range that continues the inbox at `position` (B4)."""
     inbox_range = certified.inbox_range
     if certified.epoch != committee.epoch:
         return Rejection(Reason.STALE, "item.body.epoch", f"must be {committee.epoch}")
@@ -44,8 +44,16 @@ def admit_range(system: Journal, certified: CertifiedRange, committee: Committee
     signers = [indices.get(key, -1) for key in certified.signers]
     if signers != sorted(set(signers) - {-1}) or not committee.is_quorum(signers):
         return Rejection(Reason.BAD_SIGNATURE, "item.body.signers", "must be a quorum of the committee, in its order")
-    if (inbox_range.first_index, inbox_range.previous_hash) != read_inbox_position(system.get):
+    if (inbox_range.first_index, inbox_range.previous_hash) != position:
         return Rejection(Reason.STALE, "item.body.first_index", "does not continue the executed inbox")
+    return None
+
+
+def admit_range(system: Journal, certified: CertifiedRange, committee: Committee) -> Rejection | None:
+    """Advance the inbox if a quorum of `committee` signed its next range, or else only return a rejection (B4)."""
+    if rejection := check_range(certified, committee, read_inbox_position(system.get)):
+        return rejection
+    inbox_range = certified.inbox_range
     deposits = (entry.gwei for entry in map(inbox.decode_entry, inbox_range.entries) if isinstance(entry, Deposit))
     deposited = system.get_amount(inbox.ETHER_DEPOSITED_KEY) + sum(deposits)
     if deposited > U64_MAX:  # The contract prevents this, but a Byzantine quorum must not be able to crash a node.

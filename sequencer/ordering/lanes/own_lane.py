@@ -12,6 +12,7 @@ and holds batches up to 120. That peer is sent the batches 121 to 154, and the r
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from sequencer.ordering.lanes.lane import Lane
@@ -26,8 +27,6 @@ MAX_WAITING_BYTES = 4 << 20
 """Limit on the items queued for batching. Further items stay in the mempool."""
 CONGESTED_BATCHES = 3
 """A lane is congested if a block orders one of its batches and leaves at least this many."""
-URGENT_INTERVAL_DIVISOR = 4
-"""An urgent item, such as a certified verdict, waits only for this part of the interval between batches."""
 ITEM_OVERHEAD_BYTES = 5
 """The largest msgpack framing overhead per item."""
 
@@ -67,9 +66,8 @@ class OwnLane:
         """Set while the validator cannot rule out that it has signed batches above `top` (D3)."""
         self._waiting: list[tuple[Digest, bytes]] = []
         self._waiting_bytes = 0
-        self._urgent = 0
-        """The number of urgent items at the front of `_waiting`."""
-        self._urgent_bytes = 0
+        self._relayed: list[bytes] = []
+        """The items with which the next batch starts. They wait only while no batch may be created (A14)."""
         self._waiting_since_ms: int | None = None
         self.interval_ms = self._parameters.batch_interval_ms
         """The minimum time between small batches. The replica adapts it to the load (rule L1)."""
@@ -93,9 +91,9 @@ class OwnLane:
         return self._waiting_bytes
 
     @property
-    def urgent_sizes(self) -> tuple[int, int]:
-        """The number of queued urgent items, and their size including framing."""
-        return self._urgent, self._urgent_bytes
+    def relayed_bytes(self) -> int:
+        """The size of the items that `set_relayed` has taken for the next batch, including framing."""
+        return sum(len(item) + ITEM_OVERHEAD_BYTES for item in self._relayed)
 
     @property
     def receivers(self) -> int:
@@ -115,18 +113,22 @@ class OwnLane:
         if self._waiting_since_ms is None:
             self._waiting_since_ms = now_ms
 
-    def add_urgent(self, item_id: Digest, item: bytes, now_ms: int) -> bool:
-        """Queue an item ahead of all ordinary ones. Return False if urgent items would exceed half a batch."""
-        size = len(item) + ITEM_OVERHEAD_BYTES
-        if self.is_paused or self._urgent_bytes + size > self._parameters.max_batch_bytes // 2:
-            return False
-        self._waiting.insert(self._urgent, (item_id, item))
-        self._waiting_bytes += size
-        self._urgent += 1
-        self._urgent_bytes += size
-        if self._waiting_since_ms is None:
-            self._waiting_since_ms = now_ms
-        return True
+    def set_relayed(self, items: Iterable[bytes]) -> None:
+        """Choose the items with which the next batch starts, in place of any earlier choice.
+
+        An item is left out if it does not fit into the batch together with those before it.
+        """
+        self._relayed = []
+        size = ITEM_OVERHEAD_BYTES
+        for item in items:
+            new_size = size + len(item) + ITEM_OVERHEAD_BYTES
+            if new_size <= self._parameters.max_batch_bytes and len(self._relayed) < MAX_BATCH_ITEMS:
+                self._relayed.append(item)
+                size = new_size
+
+    def has_room(self, floor: Position) -> bool:
+        """Return whether the window above the finalized position `floor` has room for another batch (rule L1)."""
+        return self.top.position + 1 <= floor + self._parameters.lane_window
 
     def on_finalized(self, previous_floor: Position, floor: Position) -> None:
         """Record whether the lane is congested, given that a block has moved its finalized position to `floor`.
@@ -145,7 +147,7 @@ class OwnLane:
         fill the window, and every item would wait behind all of them (rule L1).
         """
         # mutant: lane_window_ignored.1
-        if self._waiting_since_ms is None or self.top.position + 1 > floor + self._parameters.lane_window:
+        if self._waiting_since_ms is None or not self.has_room(floor):
             return None
         if not self._built_ms or self._waiting_bytes >= self._parameters.batch_target_bytes:
             return self._waiting_since_ms
@@ -158,9 +160,6 @@ class OwnLane:
         """Return the time in ms between two small batches while the lane has `unfinalized` batches."""
         if self._is_congested:
             return CONGESTED_BATCHES * max(self.interval_ms, self._parameters.pace_ms)
-        if self._urgent and unfinalized < min(self.max_advance, CONGESTED_BATCHES):
-            # The verdicts on one bundle arrive within moments of each other, and should reach the same block.
-            return self.interval_ms // URGENT_INTERVAL_DIVISOR
         blocks_needed = max(1, (unfinalized + self.max_advance - 1) // self.max_advance)
         # Spare CPU time shortens the interval, but distance keeps the blocks apart. A batch is unfinalized for over two
         # blocks, so this spacing yields no more batches than the blocks can take.
@@ -170,10 +169,12 @@ class OwnLane:
         return max(blocks_needed * self.interval_ms, min(spacing_ms, full_ms))
 
     def build(self, now_ms: int) -> tuple[Batch, tuple[Digest, ...]]:
-        """Sign the next batch and return it with its item ids. The caller must persist it before sending it."""
+        """Sign the next batch and return it with the ids of its queued items. The caller must persist it first."""
         # mutant: accepted_item_lost.1
         taken = self._pop_items()
-        payload = encode_payload([item for _, item in taken])
+        items = self._relayed + [item for _, item in taken]
+        self._relayed = []
+        payload = encode_payload(items)
         header = BatchHeader(
             epoch=self._epoch,
             lane=self._index,
@@ -181,7 +182,7 @@ class OwnLane:
             parent=self.top.digest,
             payload_hash=compute_payload_hash(payload),
             payload_bytes=len(payload),
-            item_count=len(taken),
+            item_count=len(items),
         )
         signing_bytes = compute_signing_bytes(
             self._genesis_hash, self._epoch, SignatureKind.BATCH_HEADER, header.position, header.digest
@@ -195,17 +196,15 @@ class OwnLane:
         return batch, tuple(item_id for item_id, _ in taken)
 
     def _pop_items(self) -> list[tuple[Digest, bytes]]:
-        """Remove and return as many items from the front of the queue as fit into one batch."""
+        """Remove and return as many items from the front of the queue as fit into one batch behind the relayed ones."""
         taken: list[tuple[Digest, bytes]] = []
-        size = ITEM_OVERHEAD_BYTES
-        for item_id, item in self._waiting[:MAX_BATCH_ITEMS]:
+        size = ITEM_OVERHEAD_BYTES + self.relayed_bytes
+        for item_id, item in self._waiting[: MAX_BATCH_ITEMS - len(self._relayed)]:
             size += len(item) + ITEM_OVERHEAD_BYTES
-            if taken and size > self._parameters.max_batch_bytes:
+            if (taken or self._relayed) and size > self._parameters.max_batch_bytes:
                 break
             taken.append((item_id, item))
         del self._waiting[: len(taken)]
-        self._urgent_bytes -= sum(len(item) + ITEM_OVERHEAD_BYTES for _, item in taken[: self._urgent])
-        self._urgent = max(0, self._urgent - len(taken))
         self._waiting_bytes -= sum(len(item) + ITEM_OVERHEAD_BYTES for _, item in taken)
         return taken
 

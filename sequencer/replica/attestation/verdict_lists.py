@@ -5,10 +5,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from sequencer.execution.atomicity.pending_record import PendingRecord
-from sequencer.protocol.codec import encode
-from sequencer.protocol.crypto.hashing import Tag, hash_tagged
 from sequencer.protocol.items.attestation import MAX_LISTED_VERDICTS, Attestation, Verdict, VerdictList
-from sequencer.protocol.primitives import Digest, Height, RollupId
+from sequencer.protocol.primitives import Height, RollupId
 
 INITIAL_ALLOWANCE = 64
 """The revisions of a new list that a node verifies for each seat."""
@@ -50,16 +48,6 @@ def compute_allowance(age_ticks: int) -> int:
     return INITIAL_ALLOWANCE + age_ticks
 
 
-def compute_subject(attestation: Attestation) -> Digest:
-    """Return the digest that decides in which order validators put an attestation's certificate into their lanes.
-
-    All revisions of a list have the same subject.
-    """
-    if isinstance(attestation, VerdictList):
-        return hash_tagged(Tag.RANK, encode(get_list_id(attestation)))
-    return attestation.digest
-
-
 def concerns_other_rollups(attestation: Attestation) -> bool:
     """Return whether the executors of other rollups need an attestation before it is in the log.
 
@@ -70,11 +58,3 @@ def concerns_other_rollups(attestation: Attestation) -> bool:
     if attestation.revision:
         return True
     return any(verdict.verdict is Verdict.NO or verdict.outputs for verdict in attestation.verdicts)
-
-
-def compute_urgent_height(deadline: Height, min_decide_within: int) -> Height:
-    """Return the height from which every validator includes a verdict at once, because its deadline is near (A21).
-
-    Any further delay would let faulty leaders force a timeout.
-    """
-    return deadline - min_decide_within + 1

@@ -2,30 +2,29 @@
 
 Each validator reads the L1 by itself, cuts the entries into the same ranges and broadcasts its signatures on them.
 A signature covers the whole inbox up to the end of its range, so a quorum's votes on a later range also certify
-the ones before it. One INBOX item therefore joins as many ranges as fit, and validators take turns to put it in their
-lanes. The signatures need no record in the vote log, because execution admits only one range at each index.
+the ones before it. One INBOX item therefore joins as many ranges as fit, and the leader puts it into its
+block. The signatures need no record in the vote log, because execution admits only one range at each index.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from sequencer.ordering.mempool.interface import AddToLane
+from sequencer.execution.atomicity.inbox import check_range
 from sequencer.protocol.bounds import TableBounds
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.signatures import Signer, Verifier
 from sequencer.protocol.host.effects import BanPeer, Broadcast, Effect, OutputQueue, Send
 from sequencer.protocol.items.inbox import InboxRange, RangeVote, cut_ranges, encode_inbox_item, join_ranges
+from sequencer.protocol.items.item import CertifiedRange
 from sequencer.protocol.parameters import MAX_COMMITTEE_SIZE
-from sequencer.protocol.primitives import Digest, Height, Instant, ValidatorIndex
-from sequencer.replica.relays.ranked_inclusion import InclusionCandidate, RankedInclusion
+from sequencer.protocol.primitives import Digest, ValidatorIndex
+from sequencer.replica.relays.leader_relay import MissingItem, RelayedItem
 
 MAX_RANGES = 32
 """The number of unexecuted ranges that a validator holds and signs. They have at most 1.5 MiB."""
-HEIGHTS_PER_RANK = 4
-"""Blocks between successive validators' turns. An item usually needs three blocks from a lane to execution."""
 
 
 class InboxPosition(NamedTuple):
@@ -36,7 +35,7 @@ class InboxPosition(NamedTuple):
 
 
 class InboxRelay:
-    """Signs ranges of L1 inbox entries, collects the committee's votes, and puts certified ranges into the lane."""
+    """Signs ranges of L1 inbox entries, collects the votes, and builds the next item. Implements `ItemSource`."""
 
     def __init__(
         self, genesis_hash: Digest, committee: Committee, verifier: Verifier, executed: tuple[int, Digest]
@@ -45,7 +44,6 @@ class InboxRelay:
         self._verifier = verifier
         self._committee = committee
         self._own_index: ValidatorIndex | None = None
-        self._inclusion = RankedInclusion(None, committee.size, None, HEIGHTS_PER_RANK)
         self._executed = InboxPosition(*executed)
         self._ranges: deque[InboxRange] = deque()
         """Consecutive ranges that continue the executed inbox."""
@@ -53,10 +51,10 @@ class InboxRelay:
         """The latest votes of each validator, including this one, by end index."""
         self._verified: dict[int, dict[ValidatorIndex, bytes]] = {}
         """The valid signatures on the ranges, by end index."""
-        self._candidate: InclusionCandidate | None = None
+        self._item: bytes | None = None
+        """The next INBOX item, once a quorum has signed it."""
         self.is_lagging = False
         """Whether the next item is certified and more entries wait behind it, so that EVM items must yield (B4)."""
-        self._height: Height = 0
         self._is_changed = False
         self.halt_reason: str | None = None
         """Why this node no longer signs ranges, if it has seen a finalized L1 block change (B7)."""
@@ -85,7 +83,7 @@ class InboxRelay:
     def list_missing_signers(self) -> list[str]:
         """Return the names of the validators whose votes the next range lacks, or nothing if a quorum has signed."""
         signers = self._verified.get(self._ranges[0].end_index, {}) if self._ranges else {}
-        if self._candidate is not None or self._own_index is None:
+        if self._item is not None or self._own_index is None:
             return []
         return [validator.name for index, validator in enumerate(self._committee.validators) if index not in signers]
 
@@ -97,20 +95,19 @@ class InboxRelay:
             "inbox_verified": (len(self._verified), MAX_RANGES),
         }
 
-    def rebind(self, committee: Committee, own_index: ValidatorIndex | None, add_to_lane: AddToLane | None) -> None:
-        """Switch to the committee and lane that follow state sync or an epoch change (R2, E5).
+    def rebind(self, committee: Committee, own_index: ValidatorIndex | None) -> None:
+        """Switch to the committee that follows state sync or an epoch change (R2, E5).
 
         A new committee must sign the ranges again.
         """
         if committee.epoch != self._committee.epoch:
             self._votes = {}
             self._verified = {}
-            self._candidate = None
+            self._item = None
         self._committee = committee
         self._own_index = own_index
         self._is_changed = True
         self.is_lagging &= own_index is not None
-        self._inclusion.rebind(own_index, committee.size, add_to_lane, committee.epoch)
 
     def on_entries(self, block: InboxRange) -> None:
         """Store the ranges of a finalized L1 block that continue `position`, as far as there is room."""
@@ -131,7 +128,7 @@ class InboxRelay:
         self.is_lagging = False
         self._votes = {}
         self._verified = {}
-        self._candidate = None
+        self._item = None
 
     def on_vote(self, peer: ValidatorIndex, vote: RangeVote) -> bool:
         """Store a vote of the authenticated `peer`, and return whether it concerns a range that this node holds.
@@ -148,17 +145,16 @@ class InboxRelay:
         self._is_changed |= is_held
         return is_held
 
-    def on_executed(self, height: Height, executed: tuple[int, Digest]) -> None:
+    def on_executed(self, executed: tuple[int, Digest]) -> None:
         """Discard the inbox ranges that have been executed, and halt if they differ from what this node has read."""
         previous = self._executed
-        self._height = height
         self._executed = InboxPosition(*executed)
-        self._is_changed |= bool(self._ranges)
         if previous == self._executed:
             return
+        self._is_changed = True
         count, inbox_hash = executed
         self._verified = {end: signatures for end, signatures in self._verified.items() if end > count}
-        self._candidate = None
+        self._item = None
         for votes in self._votes.values():
             for end_index in [end for end in votes if end <= count]:
                 del votes[end_index]
@@ -173,15 +169,28 @@ class InboxRelay:
         if self._own_index in self._votes:
             self.effects.extend(Send(peer, vote) for vote in self._votes[self._own_index].values())
 
-    def poll(self, signer: Signer | None, now: Instant) -> None:
-        """Sign the new ranges if there is a `signer`, and include the certified ones when they are due."""
+    def poll(self, signer: Signer | None) -> None:
+        """Sign the new ranges if there is a `signer`, and build the next item from the certified ones."""
         if not self._is_changed or self._own_index is None:
             return
         self._is_changed = False
         if signer is not None:
             self._sign(self._votes.setdefault(self._own_index, {}), signer.sign)
         self._assemble()
-        self._inclusion.include(() if self._candidate is None else (self._candidate,), self._height, now)
+
+    @property
+    def may_have_items(self) -> bool:
+        """Whether this node holds an unexecuted range."""
+        return bool(self._ranges)
+
+    def list_missing(self, carried: Sequence[RelayedItem]) -> list[MissingItem]:
+        """Return the next INBOX item, unless one of the `carried` items already continues the executed inbox."""
+        for item in carried:
+            if isinstance(item, CertifiedRange) and check_range(item, self._committee, self._executed) is None:
+                return []
+        if self._is_changed:
+            self._assemble()  # A proposal can follow the execution of a block before the next `poll`.
+        return [] if self._item is None else [MissingItem(self._item)]
 
     def _sign(self, votes: dict[int, RangeVote], sign: Callable[[bytes], bytes]) -> None:
         epoch = self._committee.epoch
@@ -202,9 +211,7 @@ class InboxRelay:
             validators = self._committee.validators
             verified = self._verified[certified[-1].end_index]
             signatures = [(validators[peer].public_key, verified[peer]) for peer in sorted(verified)]
-            item = encode_inbox_item(certified[-1], self._committee.epoch, signatures)
-            # Validators may know different ends, so the start of the item decides whose turn it is.
-            self._candidate = InclusionCandidate(self._executed.inbox_hash, self._executed.inbox_hash, item)
+            self._item = encode_inbox_item(certified[-1], self._committee.epoch, signatures)
 
     def _is_certified(self, inbox_range: InboxRange) -> bool:
         """Verify the new votes for the range, and return whether a quorum has signed it."""

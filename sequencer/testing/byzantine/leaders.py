@@ -7,17 +7,20 @@ from dataclasses import replace
 from sequencer.protocol.chain.block import FLAG_LAGGING, BlockHeader, Proposal, compute_flags
 from sequencer.protocol.chain.vote import Vote, VoteKind
 from sequencer.protocol.host.effects import Broadcast, Send
-from sequencer.protocol.host.events import MessageReceived
+from sequencer.protocol.host.events import ExecutorVotesReceived, MessageReceived
+from sequencer.protocol.host.peer_messages import EvidenceMessage
+from sequencer.protocol.items.inbox import RangeVote
 from sequencer.protocol.primitives import ValidatorId, View
 from sequencer.testing.byzantine.behaviour import Behaviour, RewritingLeader, get_own_proposal
 from sequencer.testing.byzantine.host import MILLISECOND, BoundedDict, Effect, Event
 
 
 class CensoringLeader(RewritingLeader):
-    """A leader that censors one validator's lane (its chain of batches).
+    """A leader that censors one validator's lane (its chain of batches), and adds no relayed items to its blocks.
 
     It censors the same random peer for a whole epoch. A block's cut names the last ordered batch of every lane. This
-    leader never advances the victim's entry (P2).
+    leader never advances the victim's entry (P2). It also hides the executors' votes, the votes on L1 entries and its
+    peers' evidence from its replica, which therefore omits the items that it would build from them (A14).
     """
 
     name = "censoring_leader"
@@ -25,6 +28,12 @@ class CensoringLeader(RewritingLeader):
     def on_epoch(self) -> None:
         super().on_epoch()
         self._victim = self.committee.indices[self.rng.choice(self.peers)]
+
+    def on_event(self, event: Event) -> bool:
+        content = event.message if isinstance(event, MessageReceived) else event
+        if isinstance(content, ExecutorVotesReceived | RangeVote | EvidenceMessage):
+            return False
+        return super().on_event(event)
 
     def rewrite(self, header: BlockHeader, parent: BlockHeader | None) -> BlockHeader:
         if parent is None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 
 from sequencer_spec.attestation.lists import compute_allowance, count_missing_final, is_final, is_missing
 from sequencer_spec.execution.certificates import are_outputs_referenced
@@ -31,9 +31,6 @@ class Part:
         self._signatures: dict[int, bytes] = {}
         self._verified: defaultdict[int, list[int]] = defaultdict(list)
         """The revisions that were verified for each seat."""
-        self.certificate: ExecutorCertificate | None = None
-        self.since = 0
-        """The executed height from which the validators' turns to add the certificate count."""
 
     def wants(self, state: ChainState, seat: int, verdict_list: VerdictList) -> bool:
         """Return whether a node verifies the list, which then replaces the one that it holds for the seat (A14)."""
@@ -66,9 +63,12 @@ class Part:
                 believed.append(verdict)
         return believed
 
-    def update_certificate(self, state: ChainState, seats: list[int]) -> None:
-        """Choose the certificate that a validator offers now, from the lists of these ascending seats (A14)."""
-        missing = [verdict for verdict in dict.fromkeys(self._list_verdicts()) if is_missing(state, verdict)]
+    def make_certificate(
+        self, state: ChainState, seats: list[int], carried: Container[BundleVerdict]
+    ) -> ExecutorCertificate | None:
+        """Certify the missing verdicts other than the `carried` ones, from the lists of these ascending seats (A14)."""
+        listed = dict.fromkeys(self._list_verdicts())
+        missing = [verdict for verdict in listed if is_missing(state, verdict) and verdict not in carried]
         final_first = sorted(missing, key=lambda verdict: not is_final(state, verdict))
 
         taken = []
@@ -78,18 +78,10 @@ class Part:
                 seats = supporters
                 taken.append(verdict)
 
-        ordered = [item for item, _ in state.items]
-        if not taken or (self.certificate and self.certificate.item_bytes in ordered):
-            self.certificate = None
-
-        offered = self.certificate.verdicts if self.certificate else ()
-        if all(verdict in offered for verdict in taken):
-            return
-        if taken[0] not in offered:
-            self.since = state.height
-
+        if not taken:
+            return None
         votes = [ExecutorVote(self.lists[seat], seat, self._signatures[seat]) for seat in seats[: self.threshold]]
-        self.certificate = combine_votes(votes).select([verdict.bundle_id for verdict in taken])
+        return combine_votes(votes).select([verdict.bundle_id for verdict in taken])
 
     def _list_verdicts(self) -> Iterator[BundleVerdict]:
         """Yield the verdicts of all lists, in log order and then by seat (A14)."""

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import replace
 
 from sequencer_spec.attestation.lists import ListId, group_undecided
 from sequencer_spec.attestation.part import Part
-from sequencer_spec.encoding import encode
 from sequencer_spec.execution.certificates import check_attestation
 from sequencer_spec.execution.security.bonds import is_bonded, list_accounts
 from sequencer_spec.execution.state import ChainState
-from sequencer_spec.hashing import Tag, hash_tagged
 from sequencer_spec.signatures import verify
 from sequencer_spec.types.attestation import (
     Attestation,
@@ -22,7 +20,7 @@ from sequencer_spec.types.attestation import (
     combine_votes,
     compute_attestation_signing_bytes,
 )
-from sequencer_spec.types.primitives import Digest, Height, RollupId
+from sequencer_spec.types.primitives import RollupId
 
 EARLY_HEIGHTS = 32
 
@@ -32,13 +30,6 @@ def would_take_effect(state: ChainState, attestation: Attestation) -> bool:
     next_block = state.block._replace(height=state.height + 1)
     rejection = check_attestation(replace(state, block=next_block), attestation)
     return not rejection
-
-
-def compute_subject(attestation: Attestation) -> Digest:
-    """Return the subject of an attestation, by which validators are ranked for adding its certificate (A14)."""
-    if isinstance(attestation, VerdictList):
-        return hash_tagged(Tag.RANK, encode((attestation.rollup, attestation.height, attestation.part)))
-    return attestation.digest
 
 
 def lacks_bond(state: ChainState, rollup: RollupId, seat: int) -> bool:
@@ -126,13 +117,13 @@ class Pool:
             believed += part.list_believed()
         return believed
 
-    def certify_lists(self, state: ChainState) -> Iterator[tuple[ExecutorCertificate, Height]]:
-        """Yield the certificate of each part that has one, with the height from which its turns count (A14)."""
+    def certify_lists(self, state: ChainState, carried: Container[BundleVerdict]) -> Iterator[ExecutorCertificate]:
+        """Yield the certificate of each part that has missing verdicts other than the `carried` ones (A14)."""
         for list_id, part in self._parts.items():
             seats = [seat for seat in sorted(part.lists) if not lacks_bond(state, list_id.rollup, seat)]
-            part.update_certificate(state, seats)
-            if part.certificate is not None:
-                yield part.certificate, part.since
+            certificate = part.make_certificate(state, seats, carried)
+            if certificate is not None:
+                yield certificate
 
     def certify_reports(self, state: ChainState) -> list[ExecutorCertificate]:
         """Certify each rollup's latest roots, heartbeat and assertion, if they would take effect (A13, A14)."""

@@ -9,9 +9,8 @@ Read the modules in this order:
 4. `validator` combines all of these into a model of one validator, which generates the step vectors.
 5. `certifier` signs the results of execution, and `detection` finds evidence of offences.
 
-`finality` and `inclusion` are separate models of one rule each, with their own vectors.
+`finality` is a separate model of one rule, with its own vectors.
 
-The code adds three terms. A *confirmation* is a validator's report, in a HELLO or a link report, that it holds no newer
-batch of this validator's lane (D3). The *detector* is the part of a validator that follows "Handling evidence". An
-*includer* is a validator in its role of adding executor certificates to its lane (A14).
+The code adds two terms. A *confirmation* is a validator's report, in a HELLO or a link report, that it holds no newer
+batch of this validator's lane (D3). The *detector* is the part of a validator that follows "Handling evidence".
 """

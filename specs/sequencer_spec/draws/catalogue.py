@@ -183,7 +183,6 @@ DRAWS = [
     Draw("batch_order", "uneven lanes", "O3", functions.draw_batch_order),
     Draw("signed_height", "intervals", "E2", functions.draw_signed_height),
     Draw("lane_throttling", "useless items", "L9", functions.draw_lane_throttling),
-    Draw("certificate_inclusion", "ranks", "A14", functions.draw_certificate_inclusion),
     Draw("state_price", "growth", "A54", functions.draw_state_price),
     Draw("merkle_list", "elements", "objects#merkle-lists", functions.draw_merkle_list),
     Draw("state_tree", "entries", "objects#state-tree", functions.draw_state_tree),

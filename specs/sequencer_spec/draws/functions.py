@@ -113,27 +113,6 @@ def draw_lane_throttling(rng: Sampler) -> Json:
     return {"lanes": lanes, "parent_height": parent_height, "max_delivery_lag": lag, "items": items}
 
 
-def draw_certificate_inclusion(rng: Sampler) -> Json:
-    """Draw a validator that holds several executor certificates, some of them on the same subject."""
-    validators = rng.integer(1, 20)
-    first_height = rng.integer(1, 2**40)
-    deadlines = {to_hex(rng.randbytes(32)): first_height + rng.randint(1, 50) for _ in range(3)}
-    held = []
-    for number in rng.parts(rng.randint(1, 4)):
-        subject = rng.choice(list(deadlines))
-        held.append({"id": to_hex(fill(number)), "subject": subject, "deadline": deadlines[subject]})
-    return {
-        "validators": validators,
-        "index": rng.randrange(validators),
-        "epoch": rng.integer(0, 2**32),
-        "min_decide_within": rng.randint(6, 11),
-        "held": held,
-        "first_height": first_height,
-        "last_height": first_height + 14,
-        "seen_height": first_height + rng.integer(0, 10) if rng.option(0.5) else None,
-    }
-
-
 def draw_state_price(rng: Sampler) -> Json:
     """Draw a quota and a growth that reach every price up to the highest."""
     rollup = replace(SMALL_GENESIS.rollups[0], id=rng.integer(1, U32_MAX), state_quota=rng.integer(1, 1 << 40))

@@ -64,7 +64,7 @@ _REQUIRED_BY = {
     "changes": "E6.6 E13.1",
     "commitment_certificate": "E5.2 F8.2",
     "hello": "E6.2 E6.3 E6.8 F5.1 U1.1",
-    "lane": "A13.9 A14.11 A14.12 A14.14 A14.15 A14.16 A14.17 A14.18 A14.20",
+    "lane": "A13.9 A14.11 A14.12 A14.14 A14.17 A14.18 A14.20",
     "pings": "p2p#keepalive-and-closing.1",
 }
 """Outputs that bind only in a case that cites one of these requirements."""

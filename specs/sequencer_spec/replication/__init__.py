@@ -9,7 +9,7 @@ Read the modules in this order:
 1. `node` holds the state. `events` has the entry points, and its function `advance` lists all that a node does.
 2. `shares`, `ledger`, `commitments` and `epochs` decrypt, execute and certify a block, and end an epoch.
 3. `block_sync` and `state_sync` catch up, and `serving` answers the peers that do.
-4. `inbox` and `evidence` produce items, which `lane` adds to a member's lane.
+4. `inbox` and `evidence` produce items, which `lane` adds to a member's lane when the caller says that it leads.
 
 The model omits the limits on memory, and requests for single batches. It cannot restore a snapshot, so it continues
 after one only if it is given the skipped blocks.

@@ -148,8 +148,6 @@ def on_finalized(node: Node, blocks: Iterable[FinalizedBlock]) -> None:
     """Queue consecutive finalized blocks for delivery in order of height, even if they lack their batches (O1)."""
     for block in blocks:
         node.batches |= {batch.digest: batch for batch in block.batches}
-        for batch in block.batches:
-            lane.on_batch(node, batch)
         if block.header.height > node.newest_header.height and not block.header.is_suffix:
             node.waiting.append(block)
             lane.detect_unlogged_batch(node, block.header)
@@ -289,7 +287,6 @@ def _dispatch_from_member(node: Node, peer: int, index: int, message: messages.M
             evidence.compare(node, message)
         case Batch():
             node.batches[message.digest] = message
-            lane.on_batch(node, message)
             evidence.observe(node, _make_signed_digest(message, signer=index))
         case L1Vote():
             node.epoch.l1_votes.setdefault(index, message.signature)
@@ -383,6 +380,7 @@ def on_executed(node: Node, parent: BlockHeader) -> None:
     state = node.ledger.state
     ordered = {item for item, _ in state.items}
     node.submitted = [item for item in node.submitted if item not in ordered]
+    node.epoch.relayed = [item for item in node.epoch.relayed if item not in ordered]
     inbox.drop_executed(node)
 
     commitments.compare_results(node)

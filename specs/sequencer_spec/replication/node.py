@@ -153,11 +153,8 @@ class EpochState:
     sharing_times_ms: dict[int, list[int]] = field(default_factory=dict)
     confirmations: set[int] = field(default_factory=set)
     """The members whose HELLOs have reported no unknown batch of the node's lane (D3)."""
-    first_heights: dict[bytes, Height] = field(default_factory=dict)
-    """Since when each ranked item would take effect."""
-    seen_heights: dict[Digest, Height] = field(default_factory=dict)
-    added: dict[bytes, tuple[Digest, Height]] = field(default_factory=dict)
-    """The subject of each ranked item that the node has added, and the height at which it did."""
+    relayed: list[bytes] = field(default_factory=list)
+    """The items that the node has added as a leader, and that no executed block has ordered (A14)."""
     queued: list[bytes] = field(default_factory=list)
     batched: int = 0
     """The number of queued items that are in the lane."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import replace
 from itertools import count
 
@@ -12,6 +13,7 @@ from sequencer.execution.engine.genesis_state import make_genesis_states
 from sequencer.node.store.chain_view import ChainView
 from sequencer.ordering.lanes.lanes import Lanes
 from sequencer.protocol.items.attestation import BundleVerdict
+from sequencer.protocol.primitives import Instant
 from sequencer.protocol.state.state_tree import StateTree
 from sequencer.replica.attestation import attester, root_schedule
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
@@ -140,9 +142,7 @@ def test_A13_executor_that_signs_no_roots_is_reported(monkeypatch: pytest.Monkey
 @pytest.mark.release
 def test_A13_executor_that_attests_while_it_lags_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     poll = AttestationExchange.poll
-    monkeypatch.setattr(
-        AttestationExchange, "poll", lambda exchange, lag, now, **known: poll(exchange, 0, now, **known)
-    )
+    monkeypatch.setattr(AttestationExchange, "poll", lambda exchange, lag, **known: poll(exchange, 0, **known))
     options = SimulationOptions(plan=(CRASH,), parameters=replace(PARAMETERS, max_delivery_lag=8))
     assert "lagged" in run_seed(HONEST_SEED, options).violations[0].detail
 
@@ -173,7 +173,12 @@ def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(mo
 @pytest.mark.release
 @pytest.mark.usefixtures("frequent_roots")
 def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Lanes, "add_certificate", Lanes.add_item)
+    def queue_as_transactions(lanes: Lanes, items: Iterable[bytes], now: Instant) -> bool:
+        for item in items:
+            lanes.add_item(bytes(32), item, now)
+        return False
+
+    monkeypatch.setattr(Lanes, "add_relayed", queue_as_transactions)
     # Only some schedules put a certificate and a transaction into one batch.
     violation = next(violation for seed in range(2, 10) for violation in run_seed(seed, CALM).violations)
     assert "behind a transaction" in violation.detail

@@ -149,9 +149,8 @@ class ExecutionHarness:
 
     def run_block(self, bundles: Iterable[SignedBundle]) -> None:
         """Execute a block of the complete certificates and `bundles`, and then exchange votes."""
-        items = [candidate.item for candidate in self.pool.list_candidates()] + [
-            bundle.item_bytes for bundle in bundles
-        ]
+        items = [certificate.item_bytes for certificate in self.pool.list_certificates(carried=())]
+        items += [bundle.item_bytes for bundle in bundles]
         checked = [(item, check_item(item, self.genesis.item_rules, VERIFY)) for item in items]
         header = make_child(self.validator.header, BLOCK_MS)
         executed = execute(self.validator, header, checked)

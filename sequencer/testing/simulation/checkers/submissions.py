@@ -58,11 +58,10 @@ class SubmissionChecker(Observer):
             self._check_order(node, record)
 
     def _check_order(self, node: SimulatedNode, batch: Batch) -> None:
-        """Check that executor certificates precede transactions, unless the batch is too full for that (A14)."""
+        """Check that executor certificates precede the transactions of their batch (A14)."""
         items = map(self._check_item, decode_payload(batch.payload))
         after_transaction = dropwhile(lambda item: not isinstance(item, ClientItem), items)
-        has_room = len(batch.payload) < self._history.genesis.parameters.max_batch_bytes // 4
-        if has_room and any(isinstance(item, ExecutorCertificate) for item in after_transaction):
+        if any(isinstance(item, ExecutorCertificate) for item in after_transaction):
             self._history.report(
                 "A14", batch.header.position, node.index, "put a certificate behind a transaction", "position"
             )

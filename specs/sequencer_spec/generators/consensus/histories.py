@@ -105,7 +105,7 @@ def _run_batching(given: Json) -> Json:
         if "restart" in step:
             lanes = Lanes(host, header.cut, 0)
         lanes.confirmations = {0} if step.get("is_unconfirmed") else set(range(given["validators"]))
-        # Certificates go first (A14). No case has items beside more than half a batch of them.
+        # Certificates go first (A14). The cases give them only when enough items wait for a batch to be due anyway.
         lanes.waiting = [*map(bytes, step.get("certificates", ())), *lanes.waiting, *map(bytes, step.get("items", ()))]
         lanes.act()
         sizes = [sorted(map(len, decode_payload(batch.payload))) for batch in list(disk.batches.values())[before:]]
@@ -120,40 +120,39 @@ def _list_batching() -> Iterator[Case]:
         return Case(name, rules, {"validators": validators, "parameters": parameters, "steps": steps}, "No " in name)
 
     small = {"items": [10]}
-    for kind in ("items", "certificates"):
-        yield case(
-            f"Waiting {kind} close a batch at once when they reach the target",
-            "L1 O5.1",
-            {kind: [10]},
-            {kind: [600]},
-            {kind: [400]},
-            {kind: [10]},
-            *([{"time": 99}] if kind == "items" else []),  # Certificates may leave sooner.
-            {"time": 100},
-            batch_target_bytes=1_000,
-        )
-        yield case(
-            f"Of large {kind}, a batch takes as many as fit, and the next one the rest",
-            "L1 X7.2",
-            {kind: [30_000] * 3},
-            {"time": 100},
-            max_batch_bytes=65_552,
-            batch_target_bytes=65_552,
-        )
-        yield case(
-            f"No batch of {kind} is created until a quorum has confirmed the lane",
-            "D3.3",
-            {kind: [10], "is_unconfirmed": True},
-            {},
-        )
-        yield case(
-            f"No queue of {kind} exceeds its bound while the window is full",
-            "L1.1 I11.1",
-            small,
-            {kind: [65_000] * 72},
-            {"time": 1_000},
-            lane_window=1,
-        )
+    yield case(
+        "Waiting items close a batch at once when they reach the target",
+        "L1 O5.1",
+        {"items": [10]},
+        {"items": [600]},
+        {"items": [400]},
+        {"items": [10]},
+        {"time": 99},
+        {"time": 100},
+        batch_target_bytes=1_000,
+    )
+    yield case(
+        "Of large items, a batch takes as many as fit, and the next one the rest",
+        "L1 X7.2",
+        {"items": [30_000] * 3},
+        {"time": 100},
+        max_batch_bytes=65_552,
+        batch_target_bytes=65_552,
+    )
+    yield case(
+        "No batch of items is created until a quorum has confirmed the lane",
+        "D3.3",
+        {"items": [10], "is_unconfirmed": True},
+        {},
+    )
+    yield case(
+        "No queue of items exceeds its bound while the window is full",
+        "L1.1 I11.1",
+        small,
+        {"items": [65_000] * 72},
+        {"time": 1_000},
+        lane_window=1,
+    )
     yield case(
         "Items wait only while an earlier batch is unfinalized", "L1", small, small, {"delivered": 1}, {"delivered": 2}
     )
@@ -212,9 +211,10 @@ HANDLERS = [
         "batch_creation",
         """Run the lane of one of the equal `validators` through `steps` (L1, L2). `parameters` replace the defaults.
         A step does any of these, in this order: the clock jumps to `time`; a block that orders the lane up to the
-        position `delivered` is finalized and delivered; the validator performs a `restart`; executor `certificates`
-        and other `items` of these sizes become ready for the lane. A quorum has confirmed the lane (D3) unless the step
-        `is_unconfirmed`. The validator then creates the batches that are due.
+        position `delivered` is finalized and delivered; the validator performs a `restart`; `items` of these sizes
+        become ready for the lane; the validator is about to propose, and holds executor `certificates` of these sizes.
+        A quorum has confirmed the lane (D3) unless the step `is_unconfirmed`. The validator then creates the batches
+        that are due.
         The result of each step is {batches, accepted, unfinalized, exceeded}: the sorted item sizes of each new batch,
         the number of newly accepted items (O5), the number of unfinalized batches, and the tables that exceed their
         bounds (I11).""",

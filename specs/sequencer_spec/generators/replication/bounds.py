@@ -11,7 +11,6 @@ from sequencer_spec.generators.consensus.steps import make_first_hello
 from sequencer_spec.generators.execution.scenario import leg, op, put
 from sequencer_spec.generators.replication.members import send_shares
 from sequencer_spec.generators.replication.network import PEERS, Network
-from sequencer_spec.generators.replication.relays import add_ranked
 from sequencer_spec.generators.replication.rollups import ALPHA, OWN, STEP_MS, RollupScenario
 from sequencer_spec.generators.replication.scenario import Rows, Scenario, start_follower, start_member
 from sequencer_spec.generators.samples import BOB, get_seed, to_wire
@@ -57,11 +56,11 @@ def _flood(s: RollupScenario, verdict: BundleVerdict, count: int, outputs: int =
 
 def _hold_votes() -> Rows:
     s = RollupScenario("lane exceeded")
-    bundle = add_ranked(s, 0)
+    bundle = s.add(put(OWN))
     block = s.extend()
     yes = s.predict(bundle)
-    _flood(s, yes, count=17, outputs=1_023).deliver(block).expect_lane()
-    s.gossip(yes).expect_lane(s.certify(yes))
+    _flood(s, yes, count=17, outputs=1_023).deliver(block).expect_relayed()
+    s.gossip(yes).expect_relayed(s.certify(yes))
     yield "Early votes stay within their bound, and a vote that follows its block counts", RULE, s
 
 
@@ -74,13 +73,13 @@ def _verify_votes() -> Rows:
         s = RollupScenario("lane")
         if not is_final:
             s.add(put(OWN))
-        bundle = add_ranked(s, 0)
+        bundle = s.add(put(OWN))
         yes = s.block().predict(bundle)
         signed = replace(s.make_list(yes), revision=count)
         _flood(s, yes, count).gossip(signed)
         if count == 64 and not is_final:
-            s.expect_lane().block().gossip(signed)
-        yield name, rule, s.expect_lane(s.certify(signed))
+            s.expect_relayed().block().gossip(signed)
+        yield name, rule, s.expect_relayed(s.certify(signed))
 
 
 def _submit() -> Rows:
@@ -162,22 +161,12 @@ def _push(s: Scenario, lane: int, *contents: Sequence[bytes]) -> None:
 
 def _check_batches() -> Rows:
     s = RollupScenario("lane")
-    bundle = add_ranked(s, 1)
+    bundle = s.add(put(OWN))
     junk = [b"x"] * 4_096
     yes = s.block().predict(bundle)
     _push(s, 2, *[junk] * 16)
-    _push(s, 1, [*junk[1:], s.certify(yes)])
-    s.step(observe=["exceeded"]).gossip(yes).idle(8).expect_lane(s.certify(yes))
-    yield "A lane full of junk neither overfills the checked batches nor hides a certificate", f"{RULE} A14.15", s
-
-    s = RollupScenario("lane")
-    bundle = add_ranked(s, 1)
-    yes = s.block().predict(bundle)
-    for _ in range(4):
-        s.deliver(s.network.extend(*junk, lane=1))
-    s.receive(1, s.network.make_batch(s.network.headers[-1], [s.certify(yes)], lane=1))
-    s.gossip(yes).idle(8).expect_lane(s.certify(yes))
-    yield "A certificate in a lane that has delivered 16,384 items still delays a validator", "A14.15", s
+    s.step(observe=["exceeded"]).gossip(yes).expect_relayed(s.certify(yes))
+    yield "A lane full of junk neither overfills the checked batches nor holds up a certificate", RULE, s
 
 
 def _store_invalid_batches() -> Rows:

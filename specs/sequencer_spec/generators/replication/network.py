@@ -12,7 +12,7 @@ from sequencer_spec.evidence import Equivocation, SignedDigest
 from sequencer_spec.generators import samples
 from sequencer_spec.generators.encrypted_bundles import encrypt_message, get_recipients, make_outer, release_shares
 from sequencer_spec.generators.samples import ALICE, BOB, fill, get_encryption_key, get_seed
-from sequencer_spec.hashing import Tag, hash_tagged
+from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
 from sequencer_spec.peer_messages import SnapshotChunk, SnapshotManifest, SnapshotOffer
 from sequencer_spec.proofs import CertifiedChain
 from sequencer_spec.replication.ledger import Ledger
@@ -51,6 +51,8 @@ class Network:
     """Validators with two stake units each. Alice owns v0 and Bob v1. Batches are in lane 0 by default."""
 
     block_interval_ms = BLOCK_INTERVAL_MS
+    may_lead_next = True
+    """Whether the validator under test may lead the view after that of a finalized block."""
 
     def __init__(
         self,
@@ -85,6 +87,8 @@ class Network:
         self.blocks: list[FinalizedBlock] = []
         self.ledger = Ledger(self.genesis)
         self.headers = [self.genesis.header]
+        self._reserved_views: dict[int, int] = {}
+        """The latest view of each epoch that `nullify_until_turn` has given to the validator under test."""
         self.shares: dict[int, list[ValidatorShares]] = {}
         """Those of the peers, by height."""
 
@@ -123,13 +127,12 @@ class Network:
 
     def make_block(self, parent: BlockHeader, *batches: Batch, **changes: Any) -> FinalizedBlock:
         """Return a finalized child, which is `block_interval_ms` younger."""
-        committee = self.ledger.get_committee(parent.epoch)
         time_ms = parent.time_ms + self.block_interval_ms
-        view = next(
-            view
-            for view in range(parent.view + 1, parent.view + 9)
-            if committee.validators[committee.get_leader(view)].id != ME
-        )
+        view = max(parent.view, self._reserved_views.get(parent.epoch, 0)) + 1
+        while self.is_own_view(parent.epoch, view) or (
+            not self.may_lead_next and self.is_own_view(parent.epoch, view + 1)
+        ):
+            view += 1
         closing_ms = self.genesis.time_ms + (parent.epoch + 1) * self.genesis.parameters.epoch_ms
         cut = list(parent.cut)
         for batch in batches:
@@ -146,6 +149,25 @@ class Network:
         )
         header = replace(header, **changes)
         return FinalizedBlock(header, self.finalize(header), batches)
+
+    def is_own_view(self, epoch: int, view: int) -> bool:
+        """Return whether the validator under test leads a view."""
+        committee = self.ledger.get_committee(epoch)
+        return committee.validators[committee.get_leader(view)].id == ME
+
+    def nullify_until_turn(self, parent: BlockHeader) -> list[Certificate]:
+        """Nullify the views above `parent` that precede the next turn of the validator under test."""
+        epoch = parent.epoch
+        turn = max(parent.view, self._reserved_views.get(epoch, 0), 1) + 1
+        while not self.is_own_view(epoch, turn):
+            turn += 1
+        self._reserved_views[epoch] = turn
+        return [self.nullify(epoch, view) for view in range(parent.view + 1, turn)]
+
+    def nullify(self, epoch: int, view: int) -> Certificate:
+        """Return the nullification of a view."""
+        subject = epoch, view, ZERO_DIGEST
+        return Certificate(VoteKind.NULLIFY, *subject, *self.sign_quorum(VoteKind.NULLIFY, *subject))
 
     def extend(self, *items: bytes, lane: int = 0) -> FinalizedBlock:
         """Finalize and execute a block."""

@@ -1,4 +1,4 @@
-"""Cases for the items that validators add by rank: executor certificates, inbox ranges and accusations."""
+"""Cases for the items that a leader adds to its block: executor certificates, inbox ranges and accusations."""
 
 from __future__ import annotations
 
@@ -6,15 +6,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from sequencer_spec.attestation.pool import compute_subject
-from sequencer_spec.consensus.inclusion import Includer, compute_rank
 from sequencer_spec.encoding import encode
 from sequencer_spec.ethereum import EvmTerms
 from sequencer_spec.evidence import Equivocation
 from sequencer_spec.generators.case import to_hex
 from sequencer_spec.generators.execution.scenario import DIFFER, leg, op, put
 from sequencer_spec.generators.inbox import certify, checkpoint, deposit
-from sequencer_spec.generators.obligations import GRACE_MS, containing
+from sequencer_spec.generators.obligations import containing
 from sequencer_spec.generators.replication.members import read_l1
 from sequencer_spec.generators.replication.network import ME
 from sequencer_spec.generators.replication.rollups import ALPHA, OPTIMISTIC, OTHER, OWN, STEP_MS, RollupScenario
@@ -25,218 +23,180 @@ from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.peer_messages import EvidenceMessage
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.attestation import (
-    MAX_LISTED_VERDICTS,
     BundleVerdict,
     HeartbeatAttestation,
     RootAttestation,
     Verdict,
-    VerdictList,
     combine_votes,
 )
-from sequencer_spec.types.bundle import Leg
 from sequencer_spec.types.genesis import RollupKind
 from sequencer_spec.types.inbox import InboxBody, RangeVote, extend_hash
-from sequencer_spec.types.primitives import Digest
 from sequencer_spec.types.staking import Accusation, ConsensusOffence
 
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_count_votes, _combine_lists, _take_turns, _relay_inbox, _accuse):
+    for group in (_count_votes, _combine_lists, _follow_chain, _relay_inbox, _accuse):
         yield from group()
 
 
-def _get_rank(subject: bytes, epoch: int = 0) -> int:
-    return compute_rank(Includer(4, ME, epoch, 0), subject)
-
-
-def add_ranked(s: RollupScenario, rank: int, *legs: Leg, **options: Any) -> Digest:
-    """Add a bundle in the next part of the block for whose list the node has this rank in epoch 0."""
-    run = s.next_index // MAX_LISTED_VERDICTS
-    while _get_rank(compute_subject(VerdictList(OWN, s.state.height + 1, 2 * run, 0, ()))) != rank:
-        run += 1
-    s.pad(run * MAX_LISTED_VERDICTS)
-    return s.add(*legs or [put(OWN)], **options)
-
-
-def _start(rank: int = 0, is_final: bool = True, **options: Any) -> tuple[RollupScenario, BundleVerdict]:
+def _start(is_final: bool = True, **options: Any) -> tuple[RollupScenario, BundleVerdict]:
     """Return a validator at height 1, and the verdict on a bundle whose assumption is or is not final."""
     s = RollupScenario("lane", **options)
     if not is_final:
         s.add(put(OWN))
-    bundle = add_ranked(s, rank)
+    bundle = s.add(put(OWN))
     return s, s.block().predict(bundle)
 
 
 def _count_votes() -> Rows:
     s, yes = _start()
     one, two = s.sign(yes)
-    s.gossip(one, one, *s.sign(replace(yes, verdict=Verdict.NO, reason=DIFFER), 0)).block().expect_lane()
-    s.gossip(two).expect_lane(s.certify(yes)).gossip(*s.sign(yes, 0)).block().expect_lane().block(yes).gossip(
-        yes
-    ).expect_lane()
+    s.gossip(one, one, *s.sign(replace(yes, verdict=Verdict.NO, reason=DIFFER), 0)).block().expect_relayed()
+    s.gossip(two).expect_relayed(s.certify(yes))
     yield "A threshold of equal votes gives one certificate", "A14.14", s
     for name, invalid in (
         ("a forged signature", replace(one, executor=0)),
         ("an unknown seat", replace(one, executor=3)),
         ("a rollup without executors", replace(one, attestation=HeartbeatAttestation(ALPHA, 1))),
     ):
-        s = _start()[0].gossip(one, invalid, two).expect_lane().gossip(two).expect_lane(s.certify(yes))
+        s = _start()[0].gossip(one, invalid, two).expect_relayed().gossip(two).expect_relayed(s.certify(yes))
         s.is_negative = True
         yield f"A vote with {name} ends its message", "A14.20", s
 
     s = RollupScenario("lane")
-    add_ranked(s, 0)
+    s.add(put(OWN))
     yield (
         "Votes that arrive before their bundle count",
         "A14.14",
-        s.gossip(one, one, two).expect_lane().block().expect_lane(s.certify(yes)),
+        s.gossip(one, one, two).expect_relayed().block().expect_relayed(s.certify(yes)),
     )
 
     s, yes = _start(own=OPTIMISTIC)
     s.add(leg(0, op("unbond", 10**8), signer=CAROL), within=0)
-    s.block().gossip(*s.sign(yes, 0, 1)).expect_lane().gossip(*s.sign(yes, 2)).expect_lane(s.certify(yes))
+    s.block().gossip(*s.sign(yes, 0, 1)).expect_relayed().gossip(*s.sign(yes, 2)).expect_relayed(s.certify(yes))
     yield "The vote of an unbonded seat does not count", "A14.18 W5.3", s
 
     s, yes = _start(is_final=False)
     one, two = s.sign(yes)
-    s.gossip(one, *s.sign(replace(yes, assumption=fill(9)), 1), two).block().expect_lane()
+    s.gossip(one, *s.sign(replace(yes, assumption=fill(9)), 1), two).block().expect_relayed()
     revised = replace(s.make_list(yes), revision=2)
-    s.gossip(revised).expect_lane(s.certify(revised))
+    s.gossip(revised).expect_relayed(s.certify(revised))
     yield "A higher revision replaces the list of its seat", "A14.11", s
 
     s, yes = _start(is_final=False)
     one, two = s.sign(yes)
-    s.gossip(*s.sign(replace(yes, assumption=fill(9)), 1), one, two).expect_lane()
+    s.gossip(*s.sign(replace(yes, assumption=fill(9)), 1), one, two).expect_relayed()
     yield "A replayed list does not replace a higher revision", "A14.13", s
 
     s, yes = _start()
     one, two = s.sign(yes)
-    s.gossip(*s.sign(replace(yes, assumption=fill(9)), 1), one, two).expect_lane(s.certify(yes))
+    s.gossip(*s.sign(replace(yes, assumption=fill(9)), 1), one, two).expect_relayed(s.certify(yes))
     yield "A lower revision replaces a list if it has more missing final verdicts", "A14.12", s
 
     s, yes = _start(is_final=False)
     flood = [vote for byte in range(12) for vote in s.sign(replace(yes, assumption=fill(byte)), 0)]
-    s.gossip(*s.sign(yes, 1), *flood, *flood[:2], *s.sign(yes, 2)).expect_lane(s.certify(yes))
+    s.gossip(*s.sign(yes, 1), *flood, *flood[:2], *s.sign(yes, 2)).expect_relayed(s.certify(yes))
     yield "One executor's many revisions displace no other's list", "A14.11", s
 
     s, yes = _start(is_final=False)
     others = [replace(yes, assumption=fill(byte)) for byte in range(8)]
-    s.block(yes).gossip(yes).expect_lane().block(*others).expect_lane(s.certify(yes))
+    s.block(yes).gossip(yes).expect_relayed().block(*others).expect_relayed(s.certify(yes))
     yield "A verdict that the log has evicted is added again", "A14.14 A14.18", s
 
-    s, yes = _start(1)
-    yield "A certificate that the log has is not added", "A14.18", s.gossip(yes).block(yes).block().expect_lane()
+    s, yes = _start()
+    yield "A certificate that the log has is not added", "A14.18", s.gossip(yes).block(yes).block().expect_relayed()
 
 
-def _start_with_two(rank: int, key: str) -> tuple[RollupScenario, BundleVerdict, BundleVerdict]:
+def _start_with_two(key: str) -> tuple[RollupScenario, BundleVerdict, BundleVerdict]:
     """Return a validator and the verdicts on two bundles of one part. The second is final unless `key` is kv/a."""
     s = RollupScenario("lane")
     s.add(put(OWN, "kv/a"))
-    first = add_ranked(s, rank, put(OWN, "kv/a"))
+    first = s.add(put(OWN, "kv/a"))
     second = s.add(put(OWN, key))
     s.block()
     return s, s.predict(first), s.predict(second)
 
 
 def _combine_lists() -> Rows:
-    s, first, second = _start_with_two(0, "kv/a")
+    s, first, second = _start_with_two("kv/a")
     outdated = s.sign(s.make_list(first, replace(second, assumption=fill(9))), 1)
     one, two = s.sign(s.make_list(first, second))
     common = combine_votes([*outdated, two]).item_bytes
-    s.gossip(*outdated, two).expect_lane(common)
-    s.block(common).gossip(one).expect_lane(combine_votes([one, two]).select([second.bundle_id]).item_bytes)
+    s.gossip(*outdated, two).expect_relayed(common)
+    s.block(common).gossip(one).expect_relayed(combine_votes([one, two]).select([second.bundle_id]).item_bytes)
     yield "A certificate has the missing verdicts that different lists have in common", "A14.11 A14.14", s
 
     for key, name in (("kv/a", "earlier"), ("kv/b", "final")):
-        s, first, second = _start_with_two(0, key)
+        s, first, second = _start_with_two(key)
         votes = [*s.sign(first, 0), *s.sign(s.make_list(first, second), 1), *s.sign(second, 2)]
-        s.gossip(*votes).expect_lane(combine_votes(votes[1:] if name == "final" else votes[:2]).item_bytes)
+        s.gossip(*votes).expect_relayed(combine_votes(votes[1:] if name == "final" else votes[:2]).item_bytes)
         yield f"Of two verdicts with different signers, the {name} one is taken", "A14.14", s
 
-    s, first, second = _start_with_two(1, "kv/a")
-    s.gossip(first).block()
-    both = s.make_list(first, second)
-    s.gossip(both).block().expect_lane(s.certify(both))
-    yield "A revision of later verdicts does not postpone a validator's turn", "A14.14", s
-
     for name in ("a bundle of another part", "an unreferenced output"):
-        s, first, second = _start_with_two(0, "kv/a")
+        s, first, second = _start_with_two("kv/a")
         wrong = replace(second, bundle_id=fill(9)) if "part" in name else replace(second, outputs=((0, "a", 1),))
-        s.gossip(s.make_list(first, wrong)).expect_lane()
+        s.gossip(s.make_list(first, wrong)).expect_relayed()
         yield f"A list with {name} is ignored", "A14.10", s
 
 
-def _take_turns() -> Rows:
-    for rank in (1, 3):
-        s, yes = _start(rank)
-        yield (
-            f"Rank {rank} adds a certificate after {2 * rank} heights",
-            "A14.14",
-            s.gossip(yes).idle(2 * rank).expect_lane(s.certify(yes)),
-        )
+def _follow_chain() -> Rows:
+    s, yes = _start()
+    s.gossip(yes).expect_lane().idle(3).expect_lane().expect_relayed(s.certify(yes))
+    yield "A validator adds a certificate when it leads, although earlier leaders have omitted it", "A14.14", s
 
     s = RollupScenario("lane")
-    bundle = add_ranked(s, 3, within=7)
-    yes = s.block().predict(bundle)
-    yield (
-        "The last rank adds a certificate 5 heights before the deadline",
-        "A14.16",
-        s.gossip(yes).idle(2).expect_lane(s.certify(yes)),
-    )
+    bundle = s.add(put(OWN), put(OTHER))
+    s.block()
+    own, other = s.predict(bundle), s.predict(bundle, OTHER)
+    s.gossip(own, other).expect_relayed(s.certify(own), s.certify(other))
+    yield "A leader adds the verdicts of all rollups to one block", "A14.14", s
 
-    s, yes = _start(1, epoch_ms=10_000)
-    batch = s.network.make_batch(s.genesis.header, [s.certify(replace(yes, assumption=fill(9)))], lane=1)
-    s.receive(1, batch).gossip(yes).idle(8).expect_lane(s.certify(yes))
-    yield "A certificate on the same part in another lane delays a validator by 8 heights", "A14.15", s
+    s, yes = _start()
+    s.gossip(yes).expect_relayed(s.certify(yes)).block().expect_relayed()
+    yield "A leader does not repeat a certificate that waits in its own lane", "A14.17", s
 
-    s, yes = _start(2, epoch_ms=3_000)
-    s.receive(1, s.network.make_batch(s.genesis.header, [s.certify(yes)], lane=1)).gossip(yes)
-    s.idle(3).expect_lane(s.certify(yes))
-    yield "Each epoch lowers the rank and forgets the old lanes", "A14.14 A14.15", s
+    s, yes = _start(is_final=False)
+    other = replace(yes, assumption=fill(9))
+    s.gossip(other).expect_relayed(s.certify(other)).gossip(yes).expect_relayed(s.certify(yes))
+    yield "A leader adds a revised verdict although its lane has the earlier one", "A14.14", s
 
-    for rank in (0, 1):
-        s, yes = _start(rank, is_final=False)
-        other = replace(yes, assumption=fill(9))
-        s.gossip(other).idle(2 * rank).expect_lane(s.certify(other)).gossip(yes).expect_lane().idle(1 + rank)
-        yield (
-            f"Rank {rank} adds a second certificate on a part in its next turn",
-            "A14.14 A14.17",
-            s.expect_lane(s.certify(yes)),
-        )
+    s, yes = _start(epoch_ms=3_000)
+    s.gossip(yes).expect_relayed(s.certify(yes)).idle(3).expect_relayed(s.certify(yes))
+    yield "A certificate that an epoch has left unordered is added again", "A14.14", s
 
+    roots = {height: RootAttestation(OWN, height, 1, fill(height), fill(1)) for height in range(1, 6)}
     s = RollupScenario("lane").skip(3)
-    candidates = [RootAttestation(OWN, height, 1, fill(byte), fill(1)) for height in range(1, 6) for byte in range(30)]
-    roots = {candidate.height: candidate for candidate in candidates if _get_rank(candidate.digest) == 1}
-    s.gossip(roots[1], roots[3], roots[2]).idle(2).expect_lane(s.certify(roots[3]))
+    s.gossip(roots[1], roots[3], roots[2]).expect_relayed(s.certify(roots[3]))
     yield "Only the latest roots are added", "A13.9", s
-    s = RollupScenario("lane").skip(3).gossip(roots[4]).idle(3).expect_lane(s.certify(roots[4]))
+    s = RollupScenario("lane").skip(3)
+    s.gossip(roots[4]).expect_relayed().block().expect_relayed(s.certify(roots[4]))
     yield "Roots wait until their height is executed", "A14.18", s
 
     for rollup, name in ((OWN, "its rollup"), (OTHER, "no other rollup")):
-        s, yes = _start(1, epoch_ms=3_000)
+        s, yes = _start(epoch_ms=3_000)
         s.set_key(rollup, "new key")
-        s.block().gossip(*s.sign(replace(yes, verdict=Verdict.NO, reason=DIFFER), 1), yes).idle(2).expect_lane(
+        s.block().gossip(*s.sign(replace(yes, verdict=Verdict.NO, reason=DIFFER), 1), yes).idle(2).expect_relayed(
             *[s.certify(yes)] * (rollup != OWN)
-        ).gossip(*s.sign(yes, 0, 1)).expect_lane()
-        s.gossip(yes).expect_lane(*[s.certify(yes)] * (rollup == OWN))
+        ).gossip(*s.sign(yes, 0, 1)).expect_relayed()
+        s.gossip(yes).expect_relayed(*[s.certify(yes)] * (rollup == OWN))
         yield f"A new key voids the votes of {name}", "A52.3 A14.18", s.block(yes)
 
         s = RollupScenario("lane", epoch_ms=2_000)
         s.set_key(rollup, "new key")
-        s.block().gossip(roots[1], roots[5]).idle(2).gossip(roots[1]).expect_lane(
+        s.block().gossip(roots[1], roots[5]).idle(2).gossip(roots[1]).expect_relayed(
             *[s.certify(roots[1])] * (rollup == OWN)
         )
         yield f"A new key voids the latest roots of {name}", "A52.3 A13.9", s
 
-    s, yes = _start(3)
+    s, yes = _start()
     s.gossip(yes).extend(yes)
-    bundle = add_ranked(s.install_snapshot().expect(height=2), 0)
+    bundle = s.install_snapshot().expect(height=2).add(put(OWN))
     yes = s.block().predict(bundle)
     yield (
         "After a snapshot, a validator adds the certificates of new bundles",
         "A14.14",
-        s.gossip(yes).expect_lane(s.certify(yes)),
+        s.gossip(yes).expect_relayed(s.certify(yes)),
     )
 
     unused = s.make_list(yes)
@@ -244,19 +204,13 @@ def _take_turns() -> Rows:
     s.set_key(OWN, "new key")
     s.gossip(unused, *s.sign(roots[1], 1), HeartbeatAttestation(OTHER, 1)).skip(35).set_key(OTHER, "another key")
     s.skip(35)
-    bundle = add_ranked(s, 2)
+    bundle = s.add(put(OWN))
     yes = s.block().predict(bundle)
     yield (
         "Votes that have been of no use for 64 heights do not hinder later ones",
         "A14.14",
-        s.gossip(yes).expect_lane(s.certify(yes)),
+        s.gossip(yes).expect_relayed(s.certify(yes)),
     )
-
-    s, yes = _start(1)
-    first = s.network.make_batch(s.genesis.header, [b"item"], lane=1)
-    second = s.network.make_batch(s.network.make_block(s.genesis.header, first).header, [s.certify(yes)], lane=1)
-    s.receive(1, second).receive(1, first).gossip(yes).idle(8).expect_lane(s.certify(yes))
-    yield "A certificate in the second batch of another lane delays a validator too", "A14.15", s
 
 
 def _vote_on_range(s: Scenario, entries: Sequence[bytes], *peers: int) -> Scenario:
@@ -278,34 +232,34 @@ def _make_inbox_item(s: Scenario, entries: Sequence[bytes], start: int = 0) -> b
     )
 
 
-def _start_inbox(rank: int) -> tuple[RollupScenario, list[bytes]]:
-    """Return a validator that has executed the first of some entries, a deposit, and has this rank for the next."""
+def _start_inbox() -> tuple[RollupScenario, list[bytes]]:
+    """Return a validator that has executed the first of some entries, which is a deposit."""
     evm = {"vm": "evm", "kind": RollupKind.EMBEDDED, "state": (), "executors": (), "chain_id": 901}
-    deposits = (deposit(OWN, make_transaction().sender, 10**9 + number) for number in range(99))
-    first = next(entry for entry in deposits if _get_rank(extend_hash(ZERO_DIGEST, [entry])) == rank)
+    first = deposit(OWN, make_transaction().sender, 10**9)
     s = RollupScenario("lane", evm, has_l1=True)
     return s.block(_make_inbox_item(s, [first])), [first, *(checkpoint(epoch, 1) for epoch in range(65))]
 
 
 def _relay_inbox() -> Rows:
-    s, entries = _start_inbox(0)
-    _vote_on_range(read_l1(read_l1(s, entries[:4], 3), entries[:4]), entries[:3], 0).expect_lane()
-    _vote_on_range(s, entries[:3], 1).expect_lane(item := _make_inbox_item(s, entries[:3], 1))
-    _vote_on_range(s.block(item), entries[:4], 0, 1)
-    s.idle(4 * _get_rank(extend_hash(ZERO_DIGEST, entries[:3]))).expect_lane(_make_inbox_item(s, entries[:4], 3))
+    s, entries = _start_inbox()
+    _vote_on_range(read_l1(read_l1(s, entries[:4], 3), entries[:4]), entries[:3], 0)
+    _vote_on_range(s.expect_relayed(), entries[:3], 1)
+    item = _make_inbox_item(s, entries[:3], 1)
+    _vote_on_range(s.expect_relayed(item), entries[:4], 0, 1)
+    s.expect_relayed().block(item).expect_relayed(_make_inbox_item(s, entries[:4], 3))
     yield "An item joins the unexecuted ranges up to the last one with a quorum", "B4.1 B4.3", s
 
     for name in ("nothing happens", "the log has it", "an L1 block changes"):
-        s, entries = _start_inbox(1)
+        s, entries = _start_inbox()
         _vote_on_range(read_l1(s, entries[:3]), entries[:2], 0, 1)
         item = _make_inbox_item(s, entries[:2], 1)
         if "L1" in name:
             s.step(l1_changed=True)
             read_l1(s, entries[:3]).step(connect=2, merge=True)
             s.deliver(s.extend(), observe=["range_vote"]).expect().greet(2)
-        s.block(*[item] * ("log" in name)).idle(3).expect_lane(*[item] * ("nothing" in name))
+        s.block(*[item] * ("log" in name)).expect_relayed(*[item] * ("nothing" in name))
         yield (
-            f"Rank 1 {'adds' if 'nothing' in name else 'does not add'} a range after 4 heights if {name}",
+            f"A leader {'adds' if 'nothing' in name else 'does not add'} a range if {name}",
             "B4 B7.2",
             s,
         )
@@ -317,7 +271,7 @@ def _relay_inbox() -> Rows:
         ("32 ranges", 32, 2, True),
         ("65 entries", 1, 2, True),
     ):
-        s, entries = _start_inbox(3)
+        s, entries = _start_inbox()
         read_l1(s, entries[: count + 1])
         if count == 1:
             s.step(
@@ -344,7 +298,7 @@ def _relay_inbox() -> Rows:
             s,
         )
 
-    s, entries = _start_inbox(0)
+    s, entries = _start_inbox()
     read_l1(s, entries[:3])
     s.extend(_make_inbox_item(s, entries[:2], 1))
     s.install_snapshot().step(connect=2, observe=["range_vote"]).expect("range_vote 0 3 * to 2")
@@ -359,15 +313,12 @@ def _accuse() -> Rows:
     for signer in ALL:
         s = RollupScenario("lane", epoch_ms=5_000)
         evidence = s.network.equivocate(signer)
-        account = s.genesis.committee.validators[signer].account
         items = [accuse(s, evidence)] * (signer != ME)
         s.receive(0, EvidenceMessage(s.network.equivocate(ME, 8))).receive(0, EvidenceMessage(evidence), wait=STEP_MS)
-        s.idle(_get_rank(account)).expect_lane(*items).idle(
-            5 - _get_rank(account) + max(1, _get_rank(account, 1))
-        ).expect_lane(*items)
+        s.block().expect_relayed(*items).expect_relayed().idle(5).expect_relayed(*items)
         if items:
-            s.wait(GRACE_MS).require("K3.6", lane=containing(describe_item(items[0])))
-        name = f"Validator {signer} is accused by rank in each epoch" if items else "A validator does not accuse itself"
+            s.require("K3.6", lane=containing(describe_item(items[0])))
+        name = f"A leader accuses validator {signer} once in each epoch" if items else "A leader does not accuse itself"
         yield name, "K3.6", s
 
     s = RollupScenario("lane")
@@ -375,5 +326,5 @@ def _accuse() -> Rows:
     yield (
         "A slashed validator is not accused",
         "K3.6",
-        s.block(accuse(s, evidence)).receive(0, EvidenceMessage(evidence)).idle(3),
+        s.block(accuse(s, evidence)).receive(0, EvidenceMessage(evidence)).expect_relayed(),
     )

@@ -85,6 +85,7 @@ class RollupScenario(Scenario):
             observe,
             **(MEMBER if self._is_member else seat),
         )
+        self.network.may_lead_next = not self._is_member
         self.state = self.network.ledger.state
         self._items = list[bytes]()
         self._sequences = Counter[bytes]()
@@ -171,8 +172,12 @@ class RollupScenario(Scenario):
             )
             return self.receive(self.node.block_sync.last, response, wait=STEP_MS, **options)
         self.step(finalize=[*map(to_wire, prove_by_last(blocks))], wait=STEP_MS, **options)
-        # An item that is due before the lane is confirmed (D3) may wait for the next block.
-        return self.receive(0, EpochChanges((change,))).greet(0, 1, merge=True) if change else self
+        if change is None:
+            return self
+        self.receive(0, EpochChanges((change,)))
+        if n.is_own_view(last.epoch + 1, 1):
+            self.receive(0, n.nullify(last.epoch + 1, 1), merge=True)  # Only `expect_relayed` lets the node lead.
+        return self.greet(0, 1, merge=True)
 
     def prove_head(self) -> HeadProof:
         """Return the proof of the network's newest block."""
@@ -244,6 +249,12 @@ class RollupScenario(Scenario):
             vote for entry in entries for vote in ([entry] if isinstance(entry, ExecutorVote) else self.sign(entry))
         ]
         return self.step(votes=[*map(to_wire, votes)], wait=STEP_MS, **options)
+
+    def expect_relayed(self, *items: bytes) -> Self:
+        """Let the node lead a view, and check the items that it adds to its lane."""
+        nullifications = self.network.nullify_until_turn(self.node.get_parent(self.node.head))
+        self.step(lead=[*map(to_wire, nullifications)], wait=self.genesis.parameters.idle_ms)
+        return self.expect_lane(*items)
 
     def expect_verdicts(self, *yes: Digest, no: Sequence[Digest] = ()) -> Self:
         """Check the new verdicts in the published lists, or all their verdicts if none is new."""

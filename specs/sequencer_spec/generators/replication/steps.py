@@ -15,7 +15,7 @@ from sequencer_spec.evidence import SignedDigest, compute_evidence_id
 from sequencer_spec.generators.case import Json, from_hex, to_hex
 from sequencer_spec.generators.consensus.steps import make_first_hello, read_message
 from sequencer_spec.item_checks import check_item
-from sequencer_spec.replication import epochs, events, inbox, state_sync
+from sequencer_spec.replication import epochs, events, inbox, lane, state_sync
 from sequencer_spec.replication.node import Node, Settings
 from sequencer_spec.snapshots import MAX_INLINE_STATE_BYTES
 from sequencer_spec.types.attestation import (
@@ -57,6 +57,8 @@ DESCRIPTION = """
     - {connect} or {disconnect}: a new connection to this peer replaces the old one, or the connection ends.
     - {finalize}: consensus finalizes these encoded FinalizedBlocks. Their owners push the batches, and a peer sends the
     last block's finalization and then the headers.
+    - {lead}: a peer sends these encoded nullifications, which take the node to the next view that it leads. The step
+    waits for `idle_ms`, so the node proposes. In no other step does it lead while it holds an item to relay (A14).
     - {l1}: the node reads these finalized L1 blocks, each {first_index, previous_hash, entries} (B4).
     - {l1_changed}: the node sees a finalized L1 block change (B7).
     - {submit}: a client submits these items, in each of `repeat` requests if the step has that field. They can
@@ -235,6 +237,8 @@ class Run:
                 node.submitted += (
                     item for item in self._submitted if not isinstance(check_item(item, genesis), Rejection)
                 )
+            case {"lead": _}:
+                lane.add_relayed_items(node)
             case {"l1_changed": _}:
                 inbox.stop_bridge(node)
             case {"votes": votes}:

@@ -31,10 +31,9 @@ from sequencer.replica.attestation.attestation_exchange import AttestationExchan
 from sequencer.replica.attestation.attester import ExecutorIdentity
 from sequencer.replica.attestation.watcher import Watcher, compute_max_upload_fee
 from sequencer.replica.config import ReplicaConfig
-from sequencer.replica.relays.ranked_inclusion import RankedInclusion
 from sequencer.replica.sync.rollup_recovery import RollupRecovery
 from sequencer.vm.steps import StepVM
-from tests.support.core.committee import TOKEN_SCHEME, VERIFY, at
+from tests.support.core.committee import TOKEN_SCHEME, VERIFY
 from tests.support.core.executors import ALPHA, GAMMA
 from tests.support.core.secured import (
     ACCUSER,
@@ -357,14 +356,12 @@ def test_W13_bound_on_the_fees_covers_the_largest_upload() -> None:
 def test_W13_watcher_that_lags_far_behind_still_challenges_but_does_not_flood_its_peers() -> None:
     """Faulty executors can make a watcher lag, by filling the rollup with slow steps."""
     log, true = start(SecuredLog(make_secured_genesis(challenge_ms=15_000)))
-    exchange = AttestationExchange(
-        VERIFY, False, ExecutorIdentity(GAMMA, 2, SEATS[2]), log.executor, RankedInclusion(None, 1, None)
-    )
+    exchange = AttestationExchange(VERIFY, False, ExecutorIdentity(GAMMA, 2, SEATS[2]), log.executor)
     log.attest(falsify(true, "root"))
     published: list[bytes] = []
     for lag in range(250, 50, -1):
         exchange.on_executed(log.add())
-        effects = exchange.poll(lag, at(10**6), is_lag_known=True)
+        effects = exchange.poll(lag, is_lag_known=True)
         published += [item for each in effects if isinstance(each, PublishItems) for item in each.items]
     assert [each.reason for each in log.run(*published)] == [""]
     assert log.list_slashed() == [0, 1]

@@ -74,17 +74,31 @@ def test_L1_batches_stay_within_the_size_limit() -> None:
     assert sizes == [(True, 4), (True, 4)]
 
 
-def test_A14_certificates_bypass_a_full_queue_for_up_to_half_a_batch() -> None:
+def test_A14_relayed_items_bypass_a_full_queue_as_far_as_they_fit_into_one_batch() -> None:
     node = LanesHarness()
     number = 0
     while node.lanes.add_item(number.to_bytes(32, "big"), bytes(60_000), at(0)):
         number += 1
-    certificates = [bytes([first]) * 30_000 for first in range(1, 6)]
-    added = [node.lanes.add_certificate(name_digest(str(item[0])), item, at(0)) for item in certificates]
-    batches = [decode_payload(batch.payload) for batch in get_batches(node.step())]
-    assert added == [True] * 4 + [False]
-    assert batches[0] == (*certificates[:4], bytes(60_000), bytes(60_000))
-    assert sum(map(len, batches)) == number + 4
+    large = [bytes([first]) * 60_000 for first in range(1, 6)]
+    assert node.lanes.add_relayed([*large, b"small"], at(0))
+    batches = [
+        decode_payload(batch.payload) for batch in get_batches(node.step()) + get_batches(node.advance_to(60_000))
+    ]
+    assert batches[0] == (*large[:4], b"small")
+    assert sum(map(len, batches)) == number + 5
+
+
+def test_A14_latest_relayed_items_take_the_next_free_position_of_a_full_window() -> None:
+    node = LanesHarness()
+    while node.lanes.can_close_batch:
+        node.lanes.add_relayed([b"early"], at(0))
+    first = get_batches(node.step())[0]
+    node.lanes.add_item(name_digest("transaction"), b"transaction", at(0))
+    assert not node.lanes.add_relayed([b"outdated"], at(0))
+    assert not node.lanes.add_relayed([b"certificate"], at(0))
+    node.lanes.on_finalized((Tip(1, first.digest), *[Tip(0, bytes(32))] * 3), at(0))
+    batches = get_batches(node.advance_to(60_000))
+    assert decode_payload(batches[-1].payload) == (b"certificate", b"transaction")
 
 
 def test_L1_items_beyond_the_count_limit_go_into_the_next_batch() -> None:

@@ -8,8 +8,7 @@ from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.host.effects import PublishExecutorVotes
 from sequencer.replica.attestation.attestation_exchange import AttestationExchange
 from sequencer.replica.attestation.attester import ExecutorIdentity
-from sequencer.replica.relays.ranked_inclusion import RankedInclusion
-from tests.support.core.committee import VERIFY, at
+from tests.support.core.committee import VERIFY
 from tests.support.core.executors import GAMMA, GENESIS, LogHarness, make_executor_signer, put
 
 MAX_LAG = GENESIS.parameters.max_delivery_lag
@@ -20,8 +19,8 @@ def test_A14_executor_votes_up_to_the_lag_at_which_leaders_stop_ordering(lag: in
     """If it stopped earlier, ordinary load could get a healthy rollup suspended."""
     engine = ExecutionEngine(GENESIS, frozenset({GAMMA}))
     identity = ExecutorIdentity(GAMMA, 0, make_executor_signer(GAMMA, 0))
-    exchange = AttestationExchange(VERIFY, False, identity, engine, RankedInclusion(None, 1, None))
+    exchange = AttestationExchange(VERIFY, False, identity, engine)
     chain = LogHarness(engine)
     exchange.on_executed(chain.order(chain.sign(put(GAMMA, "k"))))
-    effects = exchange.poll(lag, at(10**6), is_lag_known=True)
+    effects = exchange.poll(lag, is_lag_known=True)
     assert sum(len(each.votes) for each in effects if isinstance(each, PublishExecutorVotes)) == votes

@@ -47,6 +47,16 @@ def test_A11_only_the_latest_certified_roots_are_a_candidate(validator: VoteRece
     assert certificate.attestation == make_roots(9)
 
 
+def test_A14_roots_are_left_out_if_the_chain_carries_them_or_a_signer_has_lost_its_bond(
+    chain: LogHarness, validator: VoteReceiver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (certificate,) = validator.receive(*sign_votes(make_roots(9), (0, 1)))
+    assert validator.list_missing(certificate) == []
+    assert validator.list_missing() == [certificate]
+    monkeypatch.setattr(chain.nodes[0], "lacks_bond", lambda rollup, seat: seat == 0)
+    assert validator.list_missing() == []
+
+
 def test_A13_expired_heartbeat_votes_are_pruned_and_ignored(chain: LogHarness, validator: VoteReceiver) -> None:
     validator.receive(sign_vote(HeartbeatAttestation(GAMMA, 10), 0))
     for _ in range(RETENTION_HEIGHTS):

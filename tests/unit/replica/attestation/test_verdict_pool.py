@@ -45,9 +45,9 @@ from tests.support.core.vote_receiver import VoteReceiver
 class Queue(VoteReceiver):
     """A validator, and the true verdicts on two conflicting bundles that `order` puts into block 1."""
 
-    def __init__(self, index: int = 0, validators: int = 1) -> None:
+    def __init__(self) -> None:
         self.engine = ExecutionEngine(GENESIS)
-        super().__init__(self.engine, index=index, validators=validators)
+        super().__init__(self.engine)
         self.chain = LogHarness(self.engine)
         self._bundles = [self.chain.sign(put(GAMMA, "x")) for _ in range(2)]
         self.first = BundleVerdict(GAMMA, self._bundles[0].id, Verdict.YES, "", (), EMPTY_ASSUMPTION)
@@ -140,29 +140,33 @@ def test_A9_verdict_that_replayed_certificates_evict_is_included_again(queue: Qu
 
 
 def test_A14_resent_list_does_not_repeat_a_certificate_that_is_under_way(queue: Queue) -> None:
-    assert queue.receive(*sign([0, 1], queue.first))
-    queue.execute()
-    assert queue.receive(*sign([0, 1, 2], queue.first, revision=1)) == []
+    (carried,) = queue.receive(*sign([0, 1], queue.first))
+    queue.receive(*sign([1, 2], queue.first, revision=1))
+    assert queue.list_missing(carried) == []
+    queue.receive(*sign([1, 2], queue.first, queue.second, revision=2))
+    (certificate,) = queue.list_missing(carried)
+    assert certificate.verdicts == (queue.second,)
 
 
-@pytest.mark.parametrize("index", range(4))
-def test_A14_revisions_of_later_verdicts_do_not_postpone_a_validators_turn(index: int) -> None:
-    queue = Queue(index, validators=4)
-    queue.order()
-    included = []
-    for number in range(6):
-        included += queue.receive(*sign([0, 1], queue.first, queue.guess(number), revision=number))
-        included += queue.execute()
-    assert included
+def test_A14_carried_certificate_that_lacks_a_bond_does_not_suppress_a_valid_one(
+    queue: Queue, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(queue.engine, "lacks_bond", lambda rollup, seat: seat == 0)
+    (valid,) = queue.receive(*sign([1, 2], queue.first))
+    assert queue.list_missing(make_executor_certificate(sign([0, 1], queue.first))) == [valid]
 
 
-@pytest.mark.parametrize("index", range(4))
-def test_A21_every_validator_includes_a_verdict_whose_deadline_is_near(index: int) -> None:
-    queue = Queue(index, validators=4)
-    queue.order()
-    for _ in range(3):
-        queue.execute(step_ms=GENESIS.parameters.idle_ms)
-    assert queue.receive(*sign([0, 1], queue.first))
+def test_A14_rollup_with_many_certificates_does_not_crowd_out_a_later_one_of_another_rollup(queue: Queue) -> None:
+    for number, rollup in enumerate((GAMMA, GAMMA, GAMMA, DELTA)):
+        bundle = queue.chain.sign(put(rollup, f"k{number}"))
+        queue.on_block(queue.chain.order(bundle))
+        yes = BundleVerdict(rollup, bundle.id, Verdict.YES, "", (), EMPTY_ASSUMPTION)
+        signed = make_list(yes, height=queue.engine.height)
+        threshold = GENESIS.item_rules.executor_sets[rollup].threshold
+        queue.receive(*(sign_vote(signed, seat) for seat in range(threshold)))
+    rollups = [certificate.attestation.rollup for certificate in queue.list_missing()]
+    assert len(rollups) == 4
+    assert DELTA in rollups[:2]
 
 
 def test_A14_list_with_a_foreign_bundle_or_an_unreferenced_output_is_not_verified(queue: Queue) -> None:

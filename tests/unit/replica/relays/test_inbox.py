@@ -5,14 +5,24 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+import pytest
+
 from sequencer.protocol.chain.genesis import Genesis, Rollup, RollupKind
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.host import effects as out
 from sequencer.protocol.host import events
 from sequencer.protocol.items.evm_bundle import EvmBundle
-from sequencer.protocol.items.inbox import FORCED_ONLY_HEIGHT, Deposit, Entry, ForcedItem, InboxRange, RangeVote
-from sequencer.protocol.items.item import SignedBundle, check_item
+from sequencer.protocol.items.inbox import (
+    FORCED_ONLY_HEIGHT,
+    Deposit,
+    Entry,
+    ForcedItem,
+    InboxRange,
+    RangeVote,
+    encode_inbox_item,
+)
+from sequencer.protocol.items.item import CertifiedRange, SignedBundle, check_item
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.replica.relays.inbox_relay import MAX_RANGES
 from tests.support.core import evm
@@ -119,6 +129,22 @@ def test_B4_vote_with_an_invalid_signature_bans_its_sender() -> None:
     cluster.finalize(block, (0,))
     effects = cluster.handle(0, events.MessageReceived(1, RangeVote(0, 1, block.inbox_hash, bytes(64))))
     assert [effect.peer for effect in effects if isinstance(effect, out.BanPeer)] == [1]
+
+
+@pytest.mark.parametrize(("signers", "is_added"), [(2, True), (3, False)])
+def test_B4_leader_leaves_out_its_item_only_if_a_quorum_has_signed_the_one_in_its_chain(
+    signers: int, is_added: bool
+) -> None:
+    cluster = BridgeCluster()
+    block = make_block(deposit(5))
+    message = block.compute_signing_bytes(GENESIS.hash, 0)
+    votes = [(make_signer(index).public_key, make_signer(index).sign(message)) for index in range(3)]
+    cluster.finalize(block, (0,))
+    for peer in (1, 2):
+        cluster.handle(0, events.MessageReceived(peer, RangeVote(0, 1, block.inbox_hash, votes[peer][1])))
+    carried = check_item(encode_inbox_item(block, 0, votes[:signers]), GENESIS.item_rules, VERIFY)
+    assert isinstance(carried, CertifiedRange)
+    assert bool(cluster.replicas[0].inbox.list_missing([carried])) is is_added
 
 
 def test_B4_ranges_and_votes_stay_bounded() -> None:

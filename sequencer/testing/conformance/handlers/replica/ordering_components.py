@@ -179,7 +179,6 @@ def _run_batching(given: Json) -> Json:
     now = Instant(0, 0)
     results = []
     batches: list[Batch] = []
-    certificates: list[int] = []
     items: list[int] = []
     lanes = _start_lanes(given, cut, batches)
     for step in given["steps"]:
@@ -193,18 +192,17 @@ def _run_batching(given: Json) -> Json:
         assert lanes.own is not None
         lanes.own.is_paused = step.get("is_unconfirmed", False)
         # Like the mempool, this keeps what the lane refuses and offers it again.
-        for name, sizes, add in (
-            ("certificates", certificates, lanes.add_certificate),
-            ("items", items, lanes.add_item),
-        ):
-            sizes[:] = [size for size in (*sizes, *step.get(name, ())) if not add(ZERO_DIGEST, bytes(size), now)]
+        offered = (*items, *step.get("items", ()))
+        items = [size for size in offered if not lanes.add_item(ZERO_DIGEST, bytes(size), now)]
+        certificates = [bytes(size) for size in step.get("certificates", ())]
+        lanes.add_relayed(certificates, now)
         lanes.on_timer(now)
         new = [effect.batch for effect in lanes.output.effects.drain() if isinstance(effect, PersistBatch)]
         batches += new
         results.append(
             {
                 "batches": [sorted(map(len, decode_payload(batch.payload))) for batch in new],
-                "accepted": len(lanes.output.batched_items.drain()),
+                "accepted": len(lanes.output.batched_items.drain()) + len(certificates),
                 "unfinalized": len(lanes.list_unfinalized(0)),
                 "exceeded": list_exceeded(lanes.get_bounds(now.mono_ms)),
             }

@@ -19,7 +19,7 @@ from sequencer.protocol.chain.commitment import CommitmentCertificate, Commitmen
 from sequencer.protocol.chain.evidence import SignedDigest, compute_evidence_id
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Vote
-from sequencer.protocol.chain.vote import Vote, VoteKind
+from sequencer.protocol.chain.vote import Certificate, Vote, VoteKind
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer, verify_ed25519
 from sequencer.protocol.host import effects as out
@@ -217,6 +217,9 @@ class _Driver(ReplicaDriver):
             inbox_range = InboxRange(block["first_index"], from_hex(block["previous_hash"]), entries)
             self._handle(events.L1EntriesFinalized(inbox_range))
         match step:
+            case {"lead": nullifications}:
+                for text in nullifications:
+                    self._handle(events.MessageReceived(min(self._peers), decode(from_hex(text), Certificate, "lead")))
             case {"l1_changed": _}:
                 self._handle(events.L1FinalityViolated("the case changes a finalized L1 block"))
             case {"submit": items}:
