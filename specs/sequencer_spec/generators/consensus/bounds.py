@@ -29,8 +29,8 @@ def _add_tables(suite: Suite) -> None:
 
     name = "Stored batches behind a gap stay within the bounds, and neither displace a complete one nor hide its fork"
     s = suite.negative(name, "I11.1 L4 L8.1", leads=2, observe="bounds consensus")
-    first = s.batch(owner := s.choose_offender(*s.others))
-    s.boot(batches=[first, *(s.batch(owner, position=position) for position in range(3, 260))])
+    first = s.batch(owner := s.a)
+    s.boot_without_lane(batches=[first, *(s.batch(owner, position=position) for position in range(3, 260))])
     s.push(s.batch(owner, item_count=1)).certify(NULLIFY, 1).wait(500).expect_block(0)
     s.commit_many(1, first).expect_count("delivered", 1)
 
@@ -92,7 +92,6 @@ def _add_shares(suite: Suite) -> None:
     s.commit(lane[0]).push(lane[2]).expect_count("stored", 1).push(lane[3]).expect(stored=None)
 
     s = start("A buffered batch counts towards the share once, and a repeated or conflicting one does not")
-    s.a = s.choose_offender(*s.others)
     lane = _make_lane(s, 2_000, 2_000, MIB - 4_000, MIB, 1_025)
     s.push(lane[1], lane[1], lane[0], lane[0], s.batch(s.a), *lane[2:4]).expect_count("stored", 1).push(lane[4]).expect(
         stored=None

@@ -142,7 +142,7 @@ def _add_batches(suite: Suite) -> None:
         leads=1,
         observe="consensus",
     )
-    prove_fork(s, owner := s.choose_offender(*s.others)).push(batch := s.batch(owner)).announce(s.others, batch)
+    prove_fork(s.boot_without_lane(), s.a).push(batch := s.batch(s.a)).announce(s.others, batch)
     s.expect_after(500, "proposal notarize").expect_block(0)
 
     s = suite.case(

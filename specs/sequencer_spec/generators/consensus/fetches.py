@@ -155,7 +155,7 @@ def _add_responses(suite: Suite) -> None:
     s = suite.negative(
         "The announced one of two batches is logged if the other was written first", "L4.3 L4.4", observe="consensus"
     )
-    owner = s.choose_offender(*s.others)
+    owner = s.a
     lane = s.chain(owner, 2)
     rival = s.chain(owner, 2, item_count=1)
     s.propose(s.block(1, None, rival[1])).wait(150).respond(rival[1]).push(*lane).wait(200).restart().connect(s.b)

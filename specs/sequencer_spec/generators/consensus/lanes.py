@@ -189,7 +189,7 @@ def _add_fetches(suite: Suite) -> None:
     s.announce(s.others, s.batch(s.b)).wait(1000).expect()
 
     s = suite.negative("A lane that has forked is not fetched for a vote", "L6.6")
-    fork = s.chain(owner := s.choose_offender(s.b, s.c, s.a), 2, item_count=1)
+    fork = s.chain(owner := s.b, 2, item_count=1)
     s.push(s.batch(owner), fork[0]).wait(12).propose(s.block(1, None, fork[1])).wait(1000).expect()
 
     s = suite.case("A request is served from the tip down to its lowest position", "I14.1")

@@ -72,7 +72,7 @@ def _add_windows(suite: Suite) -> None:
 
 def _add_announcements(suite: Suite) -> None:
     s = suite.case("A validator announces a complete chain, but neither a gap nor a fork", "L4")
-    owner = s.choose_offender(s.a, s.b, s.c)
+    owner = s.a
     lane = s.chain(owner, 2)
     fork = s.batch(owner, lane[0], item_count=1)
     s.push(lane[1]).wait(GRACE_MS).forbid("L4.2", sent=_announcement(lane[1]))

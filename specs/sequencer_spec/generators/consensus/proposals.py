@@ -83,7 +83,7 @@ def _add_cuts(suite: Suite) -> None:
     s.submit(0).certify(NULLIFY, 1, 2, 3).expect_block(0, *s.own_batches)
 
     s = suite.negative("A forked lane is not advanced", "L8.1", leads=2)
-    owner = s.choose_offender(s.a, s.b, s.c)
+    owner = s.boot_without_lane().a
     peers = [peer for peer in s.others if peer != owner]
     s.push(batch := s.batch(owner), s.batch(owner, item_count=1), other := s.batch(peers[0])).announce(peers, batch)
     s.certify(NULLIFY, 1).expect_block(0, other)

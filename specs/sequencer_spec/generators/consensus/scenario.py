@@ -19,7 +19,7 @@ from sequencer_spec.generators.case import Case, Json, to_hex
 from sequencer_spec.generators.consensus.steps import Run, make_first_hello, name_certificate, write_message
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.obligations import ObligationRecorder
-from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
+from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.signatures import SignatureKind
 from sequencer_spec.types.batch import Batch, BatchHeader, compute_payload_hash
 from sequencer_spec.types.block import BlockHeader, FinalizedBlock, Proposal, Tip
@@ -98,15 +98,15 @@ class Scenario(ObligationRecorder):
         self.result = self.run.start
         return self
 
-    def choose_offender(self, *peers: int) -> int:
-        """Return the first peer that the validator would not accuse at once (K3), which the model does not do."""
-        validators = self.genesis.committee.validators
+    def boot_without_lane(self, batches: Iterable[Batch] = ()) -> Scenario:
+        """Start with peers that send no HELLO, so that the validator may not create a batch (D3).
 
-        def find_first_accuser(peer: int) -> int:
-            account = validators[peer].account
-            return min(range(len(validators)), key=lambda index: hash_tagged(Tag.RANK, account, index.to_bytes(8)))
-
-        return next(peer for peer in peers if find_first_accuser(peer) != self.me)
+        A leader that holds evidence would otherwise add an accusation to its block (K3), which the model does not do.
+        """
+        self.boot(batches=batches, offline=self.others)
+        for peer in self.others:
+            self.connect(peer)
+        return self
 
     # Objects
 
