@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import replace
 from itertools import count
 
@@ -173,14 +172,20 @@ def test_A9_executor_that_signs_two_verdicts_under_one_assumption_is_reported(mo
 @pytest.mark.release
 @pytest.mark.usefixtures("frequent_roots")
 def test_A14_certificate_that_waits_behind_transactions_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    def queue_as_transactions(lanes: Lanes, items: Iterable[bytes], now: Instant) -> bool:
-        for item in items:
-            lanes.add_item(bytes(32), item, now)
-        return False
+    add_item = Lanes.add_item
+    add_relayed = Lanes.add_relayed
+    transactions: list[bytes] = []
 
-    monkeypatch.setattr(Lanes, "add_relayed", queue_as_transactions)
-    # Only some schedules put a certificate and a transaction into one batch.
-    violation = next(violation for seed in range(2, 10) for violation in run_seed(seed, CALM).violations)
+    def record_transaction(lanes: Lanes, item_id: bytes, item: bytes, now: Instant) -> bool:
+        transactions.append(item)
+        return add_item(lanes, item_id, item, now)
+
+    def add_behind_transaction(lanes: Lanes, items: list[bytes], now: Instant) -> bool:
+        return add_relayed(lanes, [*transactions[-1:], *items] if items else [], now)
+
+    monkeypatch.setattr(Lanes, "add_item", record_transaction)
+    monkeypatch.setattr(Lanes, "add_relayed", add_behind_transaction)
+    violation = run_seed(HONEST_SEED, CALM).violations[0]
     assert "behind a transaction" in violation.detail
 
 
