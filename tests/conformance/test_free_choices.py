@@ -58,7 +58,7 @@ def test_node_with_all_variants_passes_the_binding_steps(monkeypatch: pytest.Mon
     [
         ("timer_steps", "ordering.consensus.timeouts.MAX_GROWTH_VIEWS", 1),
         ("vote_steps", "ordering.consensus.inclusion.SUSPENSION_ROUNDS", 0),
-        ("sync_steps", "replica.sync.peer_rotation.PeerRotation.choose", lambda *_, **__: None),
+        ("sync_steps", "replica.sync.block_sync.BlockSync._follow", lambda *_, **__: None),
         ("member_steps", "replica.certification.share_exchange.MAX_RESENT_MESSAGES", 4),
         ("relay_steps", "replica.relays.leader_relay.LeaderRelay.add_to_lane", lambda *_: False),
         ("executor_steps", "replica.attestation.attester.REPUBLISH_HEIGHTS", 5),

@@ -18,7 +18,7 @@ from sequencer.protocol.host.events import Event, MessageReceived
 from sequencer.protocol.primitives import Instant
 from sequencer.replica.pacing import Pacer
 from sequencer.replica.replica import Replica
-from sequencer.replica.sync.peer_rotation import PeerRotation
+from sequencer.replica.sync.source_selection import SourceSelector
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 
@@ -85,7 +85,7 @@ def relay_certificates(patch: pytest.MonkeyPatch) -> None:
 
 
 VARIANTS = {
-    "starts with the third peer": Variant("sync_steps", change_initial(PeerRotation, "_last_peer", lambda _: 1)),
+    "starts with the third peer": Variant("sync_steps", change_initial(SourceSelector, "_last_source", lambda _: 1)),
     "requests eight tree nodes": Variant(
         "sync_steps", set_constants("replica.sync", {"tree_download.MAX_STATE_NODES": 8})
     ),
@@ -94,7 +94,8 @@ VARIANTS = {
         set_constants(
             "replica.sync",
             {
-                "peer_rotation.MIN_REQUEST_INTERVAL_MS": 120,
+                "block_sync.MIN_REQUEST_INTERVAL_MS": 120,
+                "source_selection.COMPARISON_INTERVAL_MS": 1_500,
                 "epoch_sync.POLL_INTERVAL_MS": 250,
                 "epoch_sync.RESPONSE_TIMEOUT_MS": 900,
                 "block_sync.MIN_BEHIND_HEIGHTS": 12,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TypeAlias
@@ -25,7 +26,8 @@ async def download_blocks(
 ) -> None:
     """Add the blocks up to a certified one to the store. No source is trusted.
 
-    The newest block comes first, so each one is checked against a hash before it takes any space.
+    The newest block comes first, so each one is checked against a hash before it takes any space. Each source gets
+    one request, and further ones go to the source whose latest page came fastest.
 
     Raises:
         LocalError: No source has the blocks, or they do not continue the stored ones.
@@ -33,16 +35,22 @@ async def download_blocks(
     last = number
     first = store.last_number + 1
     problems = []
-    for name, source in random.sample(list(sources.items()), len(sources)):
+    seconds_per_block = dict.fromkeys(random.sample(list(sources), len(sources)), -math.inf)
+    while number >= first and seconds_per_block:
+        name = min(seconds_per_block, key=seconds_per_block.__getitem__)
+        started = trio.current_time()
         try:
-            while number >= first:
-                with trio.fail_after(PAGE_TIMEOUT_SECONDS):
-                    page = (await source(first, number))[: min(MAX_PAGE_BLOCKS, number + 1 - first)]
-                blocks, block_hash = await trio.to_thread.run_sync(_verify, adapter, page, number, block_hash)
-                await trio.to_thread.run_sync(store.stage, blocks)
-                number -= len(blocks)
+            with trio.fail_after(PAGE_TIMEOUT_SECONDS):
+                page = (await sources[name](first, number))[: min(MAX_PAGE_BLOCKS, number + 1 - first)]
+            seconds = trio.current_time() - started
+            blocks, block_hash = await trio.to_thread.run_sync(_verify, adapter, page, number, block_hash)
         except (ClientError, DecodeError, trio.TooSlowError) as error:
             problems.append(f"; {name}: {str(error)[:100] or 'timed out'}")
+            del seconds_per_block[name]
+            continue
+        seconds_per_block[name] = seconds / len(blocks)
+        await trio.to_thread.run_sync(store.stage, blocks)
+        number -= len(blocks)
     if number >= first:
         remedy = "list the RPC URL of an executor that has it in executor.peers"
         raise LocalError(f"this executor lacks the certified block {number}; {remedy}{''.join(problems)}")

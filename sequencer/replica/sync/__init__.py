@@ -2,7 +2,7 @@
 
 * `block_sync` downloads and verifies finalized blocks.
 * `backward_sync` handles a range whose only finalization is too far ahead for one response.
-* `peer_rotation` selects the validator that a full node follows.
+* `source_selection` finds the peer that supplies blocks first.
 * `state_sync` selects a snapshot when blocks are pruned or too many, and `snapshot_download` fetches it.
 * `tree_download` fetches the large states that a snapshot omits, and `rollup_recovery` an executor's own rollup.
 * `epoch_sync` downloads the proofs of epoch changes, and `chain_head` verifies how far the chain has got.

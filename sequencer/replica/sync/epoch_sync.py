@@ -13,7 +13,7 @@ from __future__ import annotations
 from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import GetEpochChanges
 from sequencer.protocol.primitives import Epoch, Instant, ValidatorId
-from sequencer.replica.sync.peer_rotation import choose_next_peer
+from sequencer.replica.sync.source_selection import choose_next_peer
 
 RESPONSE_TIMEOUT_MS = 500
 POLL_INTERVAL_MS = 100

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import pairwise
+from math import ceil
 
 from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.encoding import require
@@ -18,8 +19,10 @@ from sequencer_spec.types.vote import VoteKind
 MAX_BLOCKS = 32
 REQUEST_INTERVAL_MS = 10
 TIMEOUT_MS = 2_000
-PEER_TERM_MS = 10_000
-"""A follower switches to the next peer after this time."""
+COMPARISON_INTERVAL_MS = 1_000
+MAX_COMPARED_PEERS = 3
+LONG_RESPONSE_MS = 4_000
+"""After a response whose blocks span this much time, the next request is not compared."""
 DATA_WAIT_MS = 1_000
 """Once a block has lacked data for this long, the node asks all peers for it."""
 DATA_RETRY_MS = 250
@@ -28,26 +31,33 @@ MAX_HEADERS = 512
 
 
 def request_blocks(node: Node) -> None:
-    """Request the next finalized blocks from one peer, if block sync is due and no request is open (R2)."""
-    sync = node.block_sync
-    if not may_request_blocks(node):
-        return
+    """Request the next finalized blocks if block sync is due, and regularly ask other peers for them too (R2)."""
+    if may_request_blocks(node):
+        request_from_source(node)
+        compare_sources(node)
 
+
+def request_from_source(node: Node) -> None:
+    """Request the next finalized blocks from one peer, unless a request is open (R2)."""
+    sync = node.block_sync
     if sync.deadline_ms is not None:
         if not node.has_passed(sync.deadline_ms):
             return
         # The node tries another peer, but still accepts the late response once.
         sync.deadline_ms = None
-        sync.switch_ms = 0
+        sync.has_source = False
         sync.late.add(sync.last)
         sync.unsupplied[sync.last] = sync.start
 
     is_blocked = has_waited_for_data(node)
     peers = list_sources(node, is_blocked)
+    if not peers and not node.is_following:
+        sync.has_source = False
+        sync.comparison_ms = None
     if not peers or not node.has_passed(sync.next_ms):
         return
 
-    choose_peer(node, peers)
+    choose_peer(node, peers, is_blocked)
     send_request(node)
 
     if is_blocked:
@@ -56,6 +66,24 @@ def request_blocks(node: Node) -> None:
         sync.next_ms = node.now_ms + REQUEST_INTERVAL_MS
     else:
         sync.next_ms = node.now_ms
+
+
+def compare_sources(node: Node) -> None:
+    """Once per second, send the open request to a third of the other peers that may have the block (R2)."""
+    sync = node.block_sync
+    if sync.deadline_ms is None or sync.comparison_ms is None or not sync.may_compare:
+        return
+    if not node.has_passed(sync.comparison_ms):
+        return
+
+    sync.comparison_ms = node.now_ms + COMPARISON_INTERVAL_MS
+    node.deadlines.add(sync.comparison_ms)
+    peers = set(node.peers) if node.is_following else list_peers_ahead(node)
+    others = peers - node.pruned - {sync.last}
+    for _ in range(min(ceil(len(others) / 3), MAX_COMPARED_PEERS)):
+        sync.comparison.advance(others)
+        sync.late.add(sync.comparison.last)
+        node.send(sync.comparison.last, SyncRequest(sync.start, MAX_BLOCKS))
 
 
 def may_request_blocks(node: Node) -> bool:
@@ -88,22 +116,29 @@ def list_sources(node: Node, is_blocked: bool) -> set[int]:
     has_backlog = len(node.waiting) >= BEHIND_HEIGHTS and node.decryption is None
     has_requested_next = node.block_sync.start == node.head.height + 1
     if is_behind or (has_backlog and not has_requested_next):
-        return {peer for peer, height in node.heights.items() if height > node.head.height}
+        return list_peers_ahead(node)
     return set()
 
 
-def choose_peer(node: Node, peers: set[int]) -> None:
-    """Turn to the next peer for block sync, and skip those that have pruned the block while others remain (R2).
+def list_peers_ahead(node: Node) -> set[int]:
+    """Return the peers that are known to have a block above the node's head (R2)."""
+    return {peer for peer, height in node.heights.items() if height > node.head.height}
 
-    A follower stays with a peer that serves it until that peer's term ends.
+
+def choose_peer(node: Node, peers: set[int], is_blocked: bool) -> None:
+    """Keep the source, or else turn to the next peer. Skip those that have pruned the block while others remain (R2).
+
+    A node that lacks shares asks every peer in turn, and so does a member that lacks any data.
     """
     sync = node.block_sync
-    if node.is_following and node.decryption is None and node.now_ms < sync.switch_ms:
-        return
+    if sync.comparison_ms is None:
+        sync.comparison_ms = node.now_ms + COMPARISON_INTERVAL_MS
 
-    unpruned = peers - node.pruned
-    sync.advance(unpruned or peers)
-    sync.switch_ms = node.now_ms + PEER_TERM_MS
+    candidates = (peers - node.pruned) or peers
+    asks_all = node.decryption is not None or (is_blocked and not node.is_following)
+    if asks_all or not sync.has_source or sync.last not in candidates:
+        sync.advance(candidates)
+        sync.has_source = True
 
 
 def send_request(node: Node) -> None:
@@ -113,6 +148,8 @@ def send_request(node: Node) -> None:
     lowest_proven = min(sync.proven, default=0)
     sync.start = max(node.head.height, lowest_proven - MAX_HEADERS) + 1
 
+    sync.may_compare = not sync.was_response_long
+    sync.was_response_long = False
     sync.deadline_ms = node.now_ms + TIMEOUT_MS
     node.deadlines.add(sync.deadline_ms)
     node.send(sync.last, SyncRequest(sync.start, MAX_BLOCKS))
@@ -147,7 +184,26 @@ def verify_response(node: Node, peer: int, response: SyncResponse) -> list[Final
         verify_finality(node, blocks[-1], response.epoch_change)
 
     verify_blocks(node, blocks, parent)
+    if blocks:
+        follow_first_supplier(node, peer, blocks, parent)
     return blocks
+
+
+def follow_first_supplier(node: Node, peer: int, blocks: list[FinalizedBlock], parent: BlockHeader) -> None:
+    """Make a peer the source if it is the first to supply a block together with its batches (R2)."""
+    sync = node.block_sync
+    last = blocks[-1].header
+    has_batches = last.cut == parent.cut or any(block.batches for block in blocks)
+    if not has_batches or last.height <= sync.supplied:
+        return
+
+    sync.supplied = last.height
+    sync.was_response_long = last.time_ms - blocks[0].header.time_ms >= LONG_RESPONSE_MS
+    if sync.deadline_ms is not None and peer != sync.last:
+        sync.deadline_ms = None
+        sync.late.add(sync.last)
+    sync.last = peer
+    sync.has_source = True
 
 
 def close_request(node: Node, peer: int, response: SyncResponse, has_new_blocks: bool) -> bool:
@@ -168,7 +224,7 @@ def pass_over(node: Node, peer: int, height: int) -> None:
     """Stop counting a peer as ahead when it has not served the block after `height`, and try another one (R2)."""
     node.heights[peer] = min(node.heights.get(peer, 0), height)
     if peer == node.block_sync.last:
-        node.block_sync.switch_ms = 0
+        node.block_sync.has_source = False
 
 
 def verify_blocks(node: Node, blocks: list[FinalizedBlock], parent: BlockHeader) -> None:
@@ -205,7 +261,7 @@ def walk_backwards(node: Node, blocks: list[FinalizedBlock], change: EpochChange
     if not proven or height_below < min(proven):
         proven[height_below] = run[0].header.parent_digest
     else:  # The response has brought no progress, so the node tries another peer.
-        node.block_sync.switch_ms = 0
+        node.block_sync.has_source = False
     return []
 
 

@@ -70,8 +70,16 @@ class Rotation:
 class BlockSync(Rotation):
     """The requests for blocks (R2)."""
 
-    switch_ms: int = 0
-    """When the node leaves its current peer."""
+    has_source: bool = False
+    """Whether `last` has not failed, so that it also gets the next request."""
+    comparison_ms: int | None = None
+    """When the open request next goes to other peers as well."""
+    comparison: Rotation = field(default_factory=Rotation)
+    may_compare: bool = True
+    """Whether the open request may be compared."""
+    was_response_long: bool = False
+    supplied: Height = 0
+    """The highest block that a response has brought together with its batches."""
     next_ms: int = 0
     start: Height = 0
     """The first height of the latest request."""
@@ -370,4 +378,4 @@ class Node:
 
         if self.block_sync.last == peer:
             self.block_sync.deadline_ms = None
-            self.block_sync.switch_ms = 0
+            self.block_sync.has_source = False

@@ -10,14 +10,11 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from urllib.request import Request, urlopen
 
 import pytest
 
-from sequencer import sdk
-from sequencer.testing import Checker, Devnet, ViolationError, wait_until
-from sequencer.testing.behaviours import Behaviour, Event, FollowerRequest, SyncRequest
+from sequencer.testing import Checker, Devnet, ViolationError
 from tests.support.tools import needs_engine
 
 pytestmark = pytest.mark.release
@@ -84,48 +81,6 @@ def test_slow_executors_delay_bundles_but_let_none_time_out(rate: float) -> None
         for executor in devnet.executors:
             devnet.cpu_cost(executor, milliseconds=40)
         let_faults_last(checker, seconds=40)
-
-
-class SlowSupplier(Behaviour):
-    """Votes correctly, but answers each request for blocks with one block, just before the follower would give up."""
-
-    def on_event(self, event: Event) -> bool:
-        if not isinstance(event, FollowerRequest) or not isinstance(event.message, SyncRequest):
-            return True
-        # The server would otherwise delay an idle executor further, beyond its timeout of two seconds.
-        request = replace(event.message, count=1, idle_rollup=0)
-        self.serve(replace(event, message=request), delay_us=1_900_000)
-        return False
-
-
-def wait_until_following(devnet: Devnet, validator: str) -> None:
-    """Wait for a validator's turn. The executor takes its blocks from each validator in order, for ten seconds."""
-    wait_until(lambda: devnet.call("gamma-0", "seq_status")["following"] == validator, 60, f"the turn of {validator}")
-
-
-def send_conflicting_bundles(devnet: Devnet, checker: Checker, count: int) -> None:
-    """Send one bundle per second on a shared key. A bundle that makes others wait has the short deadline."""
-    with devnet.client() as client:
-        genesis = client.fetch_genesis()
-        alice = sdk.Account(client.get_dev_accounts()[0].seed)
-        for sequence in range(count):
-            builder = sdk.BundleBuilder(genesis)
-            for rollup in ("alpha", "gamma"):
-                builder.add_leg(rollup, alice, [sdk.operation("add", "kv/pool", 1)])
-            bundle = builder.build(alice, sequence=sequence, valid_from=0, valid_until=sdk.choose_valid_until())
-            client.send(sdk.sign_bundle(bundle, [alice]))
-            let_faults_last(checker, seconds=0.9)
-
-
-@OPEN_DEFECT
-def test_validator_that_supplies_blocks_slowly_does_not_suspend_an_honest_rollup() -> None:
-    byzantine = {"val3": f"{__name__}:SlowSupplier"}
-    devnet = Devnet(rollups="alpha,gamma:executors=1", byzantine=byzantine, time="virtual", seed=1)
-    with name_defect("aborted with"), devnet:
-        wait_until_following(devnet, "val2")
-        with Checker(devnet, rate=2) as checker:
-            wait_until_following(devnet, "val3")
-            send_conflicting_bundles(devnet, checker, count=10)
 
 
 @needs_engine

@@ -7,6 +7,7 @@ import os
 import signal
 from collections.abc import Iterator
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -183,6 +184,26 @@ async def test_A58_new_executor_downloads_only_the_certified_blocks(executor: Ex
         newcomer.sources["honest"] = executor.read_page
         assert (await newcomer.get_head(fetch)).hash == head.hash
     assert client.ledger.get_balance("bob") == ledger.INITIAL_BALANCE + 3
+
+
+async def test_A58_source_that_supplies_one_block_at_a_time_loses_its_place_to_a_faster_one(
+    executor: Executor, tmp_path: Path, mock_clock: MockClock
+) -> None:
+    requests: list[str] = []
+
+    async def supply(name: str, seconds: float, first: int, last: int) -> list[bytes]:
+        requests.append(name)
+        mock_clock.jump(seconds)
+        page = await executor.read_page(first, last)
+        return list(page[:1])
+
+    for amount in range(1, 6):
+        head = await executor.commit(amount)
+    with closing(Executor(tmp_path / "other", LocalClient())) as newcomer:
+        newcomer.sources["slow"] = partial(supply, "slow", 50)
+        newcomer.sources["fast"] = partial(supply, "fast", 1)
+        assert (await newcomer.get_head(api.FetchBlocks(head.number, head.hash))).hash == head.hash
+    assert sorted(requests) == ["fast"] * 4 + ["slow"]
 
 
 async def test_A58_idle_client_that_changes_its_hash_is_reported(executor: Executor, client: LocalClient) -> None:

@@ -47,9 +47,9 @@ def _catch_up() -> Rows:
         .hello(2, finalized_height=8)
         .expect("sync_request 1 to 1")
     )
-    s.hello(0).hello(2).step(disconnect=0).expect_after(2_000, "sync_request 1 to 2").respond(2, *prove_by_last(blocks))
+    s.hello(0).hello(2).step(disconnect=0).expect_after(1_000, "sync_request 1 to 2").respond(2, *prove_by_last(blocks))
     yield (
-        "Once a peer is 8 blocks ahead, a validator asks those that are ahead in turn",
+        "Once a peer is 8 blocks ahead, a validator asks one that is ahead, and a second one after 1 s",
         "R2",
         s.expect(height=10).step(connect=0).hello(0).wait(3_000).expect(),
     )
@@ -75,7 +75,7 @@ def _catch_up() -> Rows:
         "R2",
         s.expect_after(1_000, "sync_request 1 to 1"),
     )
-    s = start_follower(n).respond(0, *strip_batches(blocks[:2])).expect_after(1_000, "sync_request 1 to 0")
+    s = start_follower(n).respond(0, *strip_batches(blocks[:2])).expect_after(1_000, "sync_request 1 to 0 1")
     s.respond(0).expect_after(250, "sync_request 1 to 1").receive(0, Batches(0, blocks[0].batches))
     yield "Headers without batches are final, and are requested again after 1 s", "R2.3", s.expect(height=2)
 
@@ -95,10 +95,6 @@ def _catch_up() -> Rows:
         f"{FOLLOW}.2",
         s.wait(100).step(connect=2).expect("sync_request 1 to 2"),
     )
-    s = start_follower(n)
-    for block, wait_ms in zip(blocks, [*[1_999] * 4, 1_904, 100], strict=False):
-        s.wait(wait_ms).respond(0, block)
-    yield "A validator that has been in use for exactly 10 s is left", f"{FOLLOW}.2", s.expect("sync_request 7 to 1")
 
     foreign = replace(blocks[0], finalization=n.finalize(blocks[0].header, (0, 1)))
     yield (
@@ -240,7 +236,7 @@ def _collect_shares() -> Rows:
         start_follower(n, "")
         .respond(0, blocks[0], bare[1])
         .step(wait=1_000, observe=["sync_request"])
-        .expect("sync_request 2 to 1")
+        .expect("sync_request 2 to 0 1")
     )
     yield (
         "A full node asks the next peer for the shares of a closing block",

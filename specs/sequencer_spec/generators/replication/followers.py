@@ -46,7 +46,7 @@ def list_rows() -> Rows:
     """Yield the cases."""
     for group in (
         _verify_blocks,
-        _rotate,
+        _choose_sources,
         _verify_snapshots,
         _fetch_large_states,
         _cross_epochs,
@@ -152,18 +152,27 @@ def _verify_blocks() -> Rows:
     yield "A block with a deposit is executed without the L1", "B4.11", s
 
 
-def _rotate() -> Rows:
+def _choose_sources() -> Rows:
     n = Network()
-    s = start_follower(n).expect_after(2_000, "sync_request 1 to 1").respond(1).expect_after(10, "sync_request 1 to 2")
-    s.wait(10).step(disconnect=2).expect("sync_request 1 to 3").wait(2_000).expect("sync_request 1 to 0")
+    s = start_follower(n).expect_after(1_000, "sync_request 1 to 1").expect_after(1_000, "sync_request 1 to 1 2")
+    s.respond(1).expect_after(10, "sync_request 1 to 2")
+    s.wait(10).step(disconnect=2).expect("sync_request 1 to 3")
     yield "Silence, an empty response and a disconnection each switch to the next validator", f"{FOLLOW}.2", s
 
-    s = start_follower(n)
-    for block in n.grow(5):
-        s.wait(1_999).respond(0, block).expect(f"sync_request {block.header.height + 1} to 0")
-    s.wait(100).respond(0, n.extend()).expect("sync_request 7 to 1")
-    yield "A validator that has been in use for 10 s is left", f"{FOLLOW}.2", s
+    first, second, third = n.grow(3)
+    s = start_follower(n).expect_after(1_000, "sync_request 1 to 1").respond(1, first).expect("sync_request 2 to 1")
+    s.wait(10).respond(0, first).expect().respond(1, second).expect("sync_request 3 to 1")
+    yield "A validator that supplies a block before the source becomes the source", f"{FOLLOW}.2", s
 
+    s = start_follower(n).expect_after(1_000, "sync_request 1 to 1").respond(0, first).expect("sync_request 2 to 0")
+    s.wait(10).respond(1, first).expect().respond(0, second).expect("sync_request 3 to 0")
+    yield "A source that supplies a block first remains the source", f"{FOLLOW}.2", s
+
+    s = start_follower(n).expect_after(1_000, "sync_request 1 to 1").respond(0, first).expect("sync_request 2 to 0")
+    s.wait(10).respond(1, first, second, third).expect("sync_request 4 to 1")
+    yield "A source that answers at once, but supplies fewer blocks than another, is left", f"{FOLLOW}.2", s
+
+    n.grow(3)
     data = encode(n.ledger.take_snapshot())
     s = start_follower(n, "sync_request get_snapshot get_snapshot_chunk").wait(1_000)
     s.respond(0, oldest=5).expect("sync_request 1 to 1").respond(1, oldest=5).expect("get_snapshot to 0 1 2 3")

@@ -160,7 +160,7 @@ def _sync_shares() -> Rows:
     invalid = (n.shares[1][0], n.shares[2][1])
 
     s = start_member(n, "sync_request").finalize(first).expect_after(1_000, "sync_request 1 to 0")
-    s.expect_after(2_000, "sync_request 1 to 1").respond(1, replace(first, shares=valid)).expect(height=1)
+    s.expect_after(1_000, "sync_request 1 to 1").respond(1, replace(first, shares=valid)).expect(height=1)
     yield "A block that has lacked shares for 1 s is requested from each peer in turn", "H10.2", s
 
     s = start_member(n).finalize(first).wait(1_000).respond(0, first_shares=messages.BlockShares(1, valid))

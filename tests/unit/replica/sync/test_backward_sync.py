@@ -16,7 +16,6 @@ from sequencer.protocol.host.stored_data import StoredBlocks
 from sequencer.protocol.signing import encode_signers
 from sequencer.replica.sync import backward_sync
 from sequencer.replica.sync.block_sync import BlockSync
-from sequencer.replica.sync.peer_rotation import PeerRotation
 from sequencer.replica.sync.servers import make_blocks_response
 from tests.support.core.committee import INVALID_SIGNATURE, VERIFY, SigningCommittee, at
 from tests.support.core.replicas import FakeDisk
@@ -64,18 +63,18 @@ def run_sync(
     return delivered
 
 
-def make_sync(rotation: PeerRotation | None = None) -> BlockSync:
+def make_sync(is_continuous: bool = False) -> BlockSync:
     """Return a block sync with validators 1 and 2 as peers."""
-    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, rotation)
+    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, is_continuous=is_continuous)
     for peer in (1, 2):
         sync.on_connected(peer)
         sync.on_peer_height(peer, RUN_BLOCKS)
     return sync
 
 
-@pytest.mark.parametrize("rotation", [None, PeerRotation()])
-def test_R2_long_range_is_synced_in_about_two_requests_per_range(rotation: PeerRotation | None) -> None:
-    assert run_sync(make_sync(rotation), 2 * RUN_BLOCKS // MAX_SYNC_BLOCKS + 3) == RUN
+@pytest.mark.parametrize("is_continuous", [False, True])
+def test_R2_long_range_is_synced_in_about_two_requests_per_range(is_continuous: bool) -> None:
+    assert run_sync(make_sync(is_continuous), 2 * RUN_BLOCKS // MAX_SYNC_BLOCKS + 3) == RUN
 
 
 def test_A13_end_of_a_long_range_is_known_before_its_first_block() -> None:
@@ -139,9 +138,9 @@ def test_R2_full_node_switches_peers_when_a_response_makes_no_progress() -> None
     first = serve(SyncRequest(1, MAX_SYNC_BLOCKS))
     peers = []
     for rounds in (1, 2):
-        rotation = PeerRotation()
-        run_sync(make_sync(rotation), rounds, lambda response: first)
-        peers.append(rotation.peer)
+        sync = make_sync(is_continuous=True)
+        run_sync(sync, rounds, lambda response: first)
+        peers.append(sync.followed_peer)
     assert peers == [1, None]
 
 

@@ -1,4 +1,4 @@
-"""Block sync verifies responses, rotates among peers and detects when state sync is needed."""
+"""Block sync verifies responses, switches among peers and detects when state sync is needed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ from sequencer.protocol.host.effects import Send
 from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
 from sequencer.protocol.primitives import Tip
 from sequencer.replica.sync.block_sync import MIN_BEHIND_HEIGHTS, MIN_BLOCKED_MS, RESPONSE_TIMEOUT_MS, BlockSync
-from sequencer.replica.sync.peer_rotation import PeerRotation
 from sequencer.replica.sync.state_sync import SnapshotNeed
 from tests.support.core.committee import INVALID_SIGNATURE, VERIFY, SigningCommittee, at, set_tip, tip
 
@@ -217,7 +216,8 @@ def test_R2_late_redundant_response_does_not_penalize_its_sender() -> None:
     reply = SyncResponse(tuple(BLOCKS), None)
     sync.verify_response(2, reply, GROUP.root)
     assert sync.verify_response(1, reply, BLOCKS[-1].header) == ()
-    assert poll(sync, delivered=3, now_ms=RESPONSE_TIMEOUT_MS) == 1
+    assert poll(sync, delivered=3, now_ms=RESPONSE_TIMEOUT_MS) == 2
+    assert poll(sync, delivered=3, now_ms=2 * RESPONSE_TIMEOUT_MS) == 1
 
 
 def test_R2_already_delivered_blocks_are_skipped() -> None:
@@ -317,6 +317,7 @@ def test_timer_always_advances_after_a_poll(heights: tuple[int, ...], blocked: i
     now_ms = 0
     for _ in range(40):
         poll(sync, now_ms=now_ms, blocked=blocked if blocked is not None and blocked <= now_ms else None)
+        sync.poll_comparison(0, at(now_ms))
         timer = sync.get_timer(blocked)
         if timer is None:
             break
@@ -369,7 +370,9 @@ def test_R2_pruning_reports_expire_when_the_pruned_blocks_are_delivered() -> Non
 @pytest.mark.parametrize("is_continuous", [False, True])
 def test_R2_peers_that_have_pruned_the_next_block_are_skipped_while_another_may_have_it(is_continuous: bool) -> None:
     sync = make_sync(60, 60, 60)
-    sync.set_continuous(is_continuous, (1, 2, 3))
+    sync.is_continuous = is_continuous
+    for peer in (1, 2, 3):
+        sync.on_connected(peer)
     report_pruned(sync, 1, 2)
     for peer in (1, 2):
         sync.on_peer_height(peer, 60)
@@ -385,7 +388,9 @@ def test_R2_node_turns_to_state_sync_when_its_only_unpruned_peer_is_behind_or_si
     is_follower: bool, is_silent: bool
 ) -> None:
     sync = make_sync() if is_follower else make_sync(20, 20)
-    sync.set_continuous(is_follower, (1, 2))
+    sync.is_continuous = is_follower
+    for peer in (1, 2):
+        sync.on_connected(peer)
     report_pruned(sync, 1)
     assert poll(sync, now_ms=RESPONSE_TIMEOUT_MS) == 2
     assert get_need(sync) is SnapshotNeed.NONE
@@ -405,7 +410,7 @@ def test_R2_empty_response_from_unpruned_peer_does_not_start_state_sync() -> Non
 
 
 def test_R2_full_node_requests_snapshot_offers_once_before_blocks() -> None:
-    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, PeerRotation())
+    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, is_continuous=True)
     assert sync.get_snapshot_need(0, 100, knows_heights=False) is SnapshotNeed.FAR_BEHIND
     assert sync.get_snapshot_need(0, 100, knows_heights=True) is SnapshotNeed.NONE
 

@@ -1,0 +1,206 @@
+"""A node takes its blocks from the peer that supplies them first, and switches when that one fails."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from sequencer.protocol.chain.block import FinalizedBlock
+from sequencer.protocol.chain.vote import VoteKind
+from sequencer.protocol.host.effects import Send
+from sequencer.protocol.host.peer_messages import MAX_SYNC_BLOCKS, SyncRequest, SyncResponse
+from sequencer.replica.sync.block_sync import (
+    LONG_RESPONSE_MS,
+    MIN_BLOCKED_MS,
+    MIN_REQUEST_INTERVAL_MS,
+    RESPONSE_TIMEOUT_MS,
+    BlockSync,
+)
+from sequencer.replica.sync.source_selection import COMPARISON_INTERVAL_MS, MAX_COMPARED_PEERS
+from tests.support.core.committee import VERIFY, SigningCommittee, at
+from tests.unit.replica.sync.test_block_sync import BLOCKS, make_sync
+
+GROUP = SigningCommittee()
+
+
+def make_follower(*peers: int) -> BlockSync:
+    """Return the block sync of a full node that is connected to `peers`."""
+    sync = BlockSync(GROUP.network_id, GROUP.committee, VERIFY, is_continuous=True)
+    for peer in peers:
+        sync.on_connected(peer)
+    return sync
+
+
+def poll(sync: BlockSync, now_ms: int, delivered: int = 0, finalized: int = 0, blocked: int | None = None) -> int:
+    """Poll and return the peer to which a request is sent, or -1 if there is none."""
+    send = sync.poll(delivered, blocked, at(now_ms), finalized)
+    return -1 if send is None else send.peer
+
+
+def compare(sync: BlockSync, now_ms: int, delivered: int = 0) -> list[int]:
+    """Return the peers that get a copy of the open request."""
+    return [send.peer for send in sync.poll_comparison(delivered, at(now_ms))]
+
+
+def respond(sync: BlockSync, peer: int, blocks: list[FinalizedBlock], newest: int = 0) -> None:
+    sync.verify_response(peer, SyncResponse(tuple(blocks), None, newest=newest), GROUP.root)
+
+
+def start_comparison(is_member: bool = False) -> BlockSync:
+    """Return a block sync that has asked its source, validator 1, and then validator 2 for the first block."""
+    sync = make_sync(100, 100, 100) if is_member else make_follower(1, 2, 3)
+    assert poll(sync, 0) == 1
+    assert sync.get_timer(None) == COMPARISON_INTERVAL_MS
+    assert compare(sync, COMPARISON_INTERVAL_MS - 1) == []
+    assert compare(sync, COMPARISON_INTERVAL_MS) == [2]
+    return sync
+
+
+def test_R2_full_node_requests_blocks_as_soon_as_a_peer_connects() -> None:
+    assert make_follower().poll(5, None, at(0), 5) is None
+    assert make_follower(2).poll(5, None, at(0), 5) == Send(2, SyncRequest(6, MAX_SYNC_BLOCKS))
+
+
+def test_R2_responsive_validator_is_polled_at_the_rate_limit() -> None:
+    sync = make_follower(0, 1, 2, 3)
+    requested = []
+    for now_ms in range(0, 10 * MIN_REQUEST_INTERVAL_MS, 10):
+        requested.append(poll(sync, now_ms))
+        sync.verify_response(0, SyncResponse(tuple(BLOCKS), None), GROUP.root)
+    assert [peer for peer in requested if peer >= 0] == [0] * 10
+
+
+def test_R2_empty_response_switches_validators() -> None:
+    sync = make_follower(0, 1, 2, 3)
+    assert poll(sync, 0) == 0
+    sync.verify_response(0, SyncResponse((), None), GROUP.root)
+    assert poll(sync, MIN_REQUEST_INTERVAL_MS) == 1
+
+
+def test_I14_follower_slows_down_while_no_validator_has_blocks() -> None:
+    sync = make_follower(0, 1, 2, 3)
+    requests = 0
+    for now_ms in range(0, 10_000, 10):
+        if (peer := poll(sync, now_ms)) >= 0:
+            requests += 1
+            sync.verify_response(peer, SyncResponse((), None), GROUP.root)
+    assert 50 <= requests <= 55
+
+
+def test_R2_timeout_switches_validators() -> None:
+    sync = make_follower(0, 1, 2)
+    assert [poll(sync, n * RESPONSE_TIMEOUT_MS) for n in range(5)] == [0, 1, 2, 0, 1]
+
+
+def test_R2_disconnection_switches_validators() -> None:
+    sync = make_follower(0, 1)
+    assert poll(sync, 0) == 0
+    sync.on_disconnected(0)
+    assert poll(sync, MIN_REQUEST_INTERVAL_MS) == 1
+
+
+@pytest.mark.parametrize("is_member", [False, True])
+@pytest.mark.parametrize(("first", "second"), [(1, 2), (2, 1)])
+def test_R2_peer_that_supplies_a_block_first_gets_the_next_request(is_member: bool, first: int, second: int) -> None:
+    sync = start_comparison(is_member)
+    respond(sync, first, BLOCKS[:1])
+    respond(sync, second, BLOCKS[:1])  # The block has not been executed yet.
+    assert poll(sync, COMPARISON_INTERVAL_MS + 1, delivered=1) == first
+
+
+@pytest.mark.parametrize("is_member", [False, True])
+def test_R2_source_that_answers_first_but_with_fewer_blocks_is_replaced(is_member: bool) -> None:
+    sync = start_comparison(is_member)
+    respond(sync, 1, BLOCKS[:1])
+    assert poll(sync, COMPARISON_INTERVAL_MS + 1, delivered=1) == 1
+    respond(sync, 2, BLOCKS)
+    assert poll(sync, COMPARISON_INTERVAL_MS + 20, delivered=3) == 2
+
+
+@pytest.mark.parametrize(("first", "second"), [(1, 2), (2, 1)])
+def test_R2_peer_that_answers_first_but_omits_the_batches_loses_the_comparison(first: int, second: int) -> None:
+    sync = start_comparison()
+    respond(sync, first, [replace(block, batches=()) for block in BLOCKS])
+    respond(sync, second, BLOCKS)
+    assert sync.followed_peer == second
+
+
+def test_R2_peer_that_wins_a_comparison_and_then_withholds_cannot_postpone_the_next() -> None:
+    sync = start_comparison()
+    respond(sync, 2, BLOCKS[:1], newest=1_000_000)
+    assert poll(sync, 2 * COMPARISON_INTERVAL_MS - 1, delivered=1) == 2
+    assert compare(sync, 2 * COMPARISON_INTERVAL_MS, delivered=1) == [3]
+
+
+@pytest.mark.parametrize(("peers", "per_comparison"), [(1, 0), (4, 1), (7, 2), (31, MAX_COMPARED_PEERS)])
+def test_R2_comparisons_take_all_other_peers_in_turn(peers: int, per_comparison: int) -> None:
+    sync = make_follower(*range(peers))
+    assert poll(sync, 0) == 0
+    rounds = [compare(sync, number * COMPARISON_INTERVAL_MS) for number in range(1, 11)]
+    assert {len(compared) for compared in rounds} == {per_comparison}
+    assert {peer for compared in rounds for peer in compared} == set(range(1, peers))
+
+
+def test_R2_request_after_a_long_response_is_not_compared_but_the_one_after_its_timeout_is() -> None:
+    first = GROUP.child(GROUP.root)
+    last = replace(GROUP.child(first), time_ms=first.time_ms + LONG_RESPONSE_MS)
+    finalization = GROUP.certify(VoteKind.FINALIZE, last.view, last.digest)
+    sync = make_follower(1, 2, 3)
+    assert poll(sync, 0) == 1
+    respond(sync, 1, [FinalizedBlock(first, None, ()), FinalizedBlock(last, finalization, ())])
+    assert poll(sync, COMPARISON_INTERVAL_MS, delivered=2) == 1
+    assert compare(sync, COMPARISON_INTERVAL_MS, delivered=2) == []
+    timeout_ms = COMPARISON_INTERVAL_MS + RESPONSE_TIMEOUT_MS
+    assert poll(sync, timeout_ms, delivered=2) == 2
+    assert compare(sync, timeout_ms, delivered=2) == [1]
+
+
+def test_fast_source_cannot_make_a_full_node_believe_that_it_is_behind_after_a_comparison() -> None:
+    sync = start_comparison()
+    respond(sync, 1, BLOCKS, newest=1_000)
+    assert sync.is_behind(3)
+    respond(sync, 2, BLOCKS, newest=3)
+    assert not sync.is_behind(3)
+
+
+def test_R2_full_node_pauses_requests_while_blocks_await_delivery() -> None:
+    sync = make_follower(0)
+    assert poll(sync, 0, delivered=3, finalized=9, blocked=0) == -1
+    assert sync.get_timer(0) == MIN_BLOCKED_MS
+    assert poll(sync, MIN_BLOCKED_MS, delivered=3, finalized=9, blocked=0) == 0
+
+
+def test_full_node_timer_always_advances_after_a_poll() -> None:
+    for peers in ((), (0,), (0, 1)):
+        for blocked in (None, 0):
+            sync = make_follower(*peers)
+            now_ms = 0
+            for _ in range(20):
+                poll(sync, now_ms, finalized=0 if blocked is None else 4, blocked=blocked)
+                compare(sync, now_ms)
+                timer = sync.get_timer(blocked)
+                if timer is None:
+                    break
+                assert timer > now_ms
+                now_ms = timer
+
+
+def test_I14_follower_switches_after_an_invalid_message_of_its_peer_but_not_of_another() -> None:
+    sync = make_follower(0, 1)
+    assert poll(sync, 0) == 0
+    sync.on_faulty(1)
+    assert sync.followed_peer == 0
+    respond(sync, 0, BLOCKS)
+    sync.on_faulty(0)
+    assert poll(sync, MIN_REQUEST_INTERVAL_MS, delivered=3) == 1
+
+
+def test_R2_executor_that_stops_being_idle_repeats_its_request_once() -> None:
+    sync = make_follower(2)
+    sync.idle_rollup = 7
+    assert sync.poll(5, None, at(0), 5) == Send(2, SyncRequest(6, MAX_SYNC_BLOCKS, idle_rollup=7))
+    assert sync.poll(5, None, at(20), 5) is None
+    sync.idle_rollup = 0
+    assert sync.poll(5, None, at(40), 5) == Send(2, SyncRequest(6, MAX_SYNC_BLOCKS))
+    assert sync.poll(5, None, at(60), 5) is None
