@@ -170,6 +170,12 @@ def measure_routes(session: Session) -> str:
     return format_table(list(routes.measure_routes(setup, session.problems)))
 
 
+def measure_distances(session: Session) -> str:
+    """Bundles on two external rollups, if one of four validators is 300 ms away from all other nodes."""
+    setup = routes.Setup(delay_ms=(0,), distant_ms=300, rates=(25,), seconds=routes.Setup.seconds * session.time_scale)
+    return format_table(list(routes.measure_routes(setup, session.problems)))
+
+
 def measure_failures(session: Session) -> str:
     """Modelled swaps against hot pools, by delay and the share that fails."""
     base = many_rollups.Setup(load="hot-pools", rate=100, warm_up_seconds=6, validators=4, has_infinite_cpu=True)
@@ -286,6 +292,7 @@ def measure_bytecode(session: Session) -> str:
 
 SECTIONS: dict[str, Callable[[Session], str]] = {
     "routes": measure_routes,
+    "distances": measure_distances,
     "failures": measure_failures,
     "executors": measure_executors,
     "clients": measure_clients,

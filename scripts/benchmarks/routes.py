@@ -2,12 +2,14 @@
 
     python -m scripts.benchmarks.routes
     python -m scripts.benchmarks.routes --vm geth --routes validator gateway --delay-ms 0
+    python -m scripts.benchmarks.routes --delay-ms 0 --distant-ms 300
 
 On the route `validator`, the user pays for a wrapper and sends it to a validator. On `gossip`, she sends it to an
 executor, which passes it on. On `gateway`, she sends that executor only the Ethereum transactions. A gateway refuses
 the bundles that fail in its simulation, so those do not count as final.
 
-The delay applies to all peer-to-peer links, but not to RPC. The exit status is 1 if an outcome is missing or wrong.
+The delay applies to all peer-to-peer links, but not to RPC. Goodput counts the bundles that verdicts have decided, per
+second from the first decision to the last. The exit status is 1 if an outcome is missing or wrong, or is a timeout.
 """
 
 from __future__ import annotations
@@ -62,6 +64,8 @@ class Setup:
     vm: str = "evm"
     routes: Sequence[str] = ROUTES
     delay_ms: Sequence[float] = (0, 50, 200)
+    distant_ms: float = 0
+    """A further delay on everything that the last validator sends. That validator gets no bundles from the client."""
     rates: Sequence[float] = (25, 100)
     """The default gas budget has its lowest price for up to 125 of these bundles per second."""
     seconds: float = 6
@@ -70,8 +74,11 @@ class Setup:
     gas_per_second: int | None = None
 
 
-def _run_delayed_node(delay_ms: float, home: Path) -> int:
+def _run_delayed_node(setup: Setup, delay_ms: float, path: Path) -> int:
     """Run a node in a forked child, with a devnet's delay on everything that it sends to its peers."""
+    home = read_home(path, None)
+    if home.config.name == f"val{setup.validators - 1}":
+        delay_ms += setup.distant_ms
     interface = Interface(NodeFaults(delay_seconds=delay_ms / 1_000))
 
     def make_network(config: NetworkConfig) -> Network:
@@ -82,7 +89,7 @@ def _run_delayed_node(delay_ms: float, home: Path) -> int:
 
     preload()
     gc.freeze()  # `sequencer node` also excludes its modules from collections.
-    return run_process(read_home(home, None), announce, is_stdin_watched=True, hooks=NodeHooks(make_network))
+    return run_process(home, announce, is_stdin_watched=True, hooks=NodeHooks(make_network))
 
 
 @dataclass(slots=True)
@@ -201,11 +208,12 @@ def _measure_route(setup: Setup, delay_ms: float, route: str) -> Sequence[LoadRe
         workload=make_bundle_workload(setup.vm, failures, setup.gas_per_second),
         accounts=sum(phase.count for phase in phases),
         validators=setup.validators,
-        run_node=partial(_run_delayed_node, delay_ms),
+        run_node=partial(_run_delayed_node, setup, delay_ms),
     ) as network:
         if route == "gateway":
             return trio.run(_GatewayLoad(network, failures).run, phases)[1:]
-        entry = network if route == "validator" else replace(network, nodes=[network.executors[0]])
+        near_validators = network.nodes[:-1] if setup.distant_ms else network.nodes
+        entry = replace(network, nodes=near_validators if route == "validator" else network.executors[:1])
         return [entry.run(phase).load for phase in phases][1:]
 
 
@@ -216,11 +224,14 @@ def measure_routes(setup: Setup, problems: list[str]) -> Iterator[Row]:
         for load in _measure_route(setup, delay_ms, route):
             if not load.is_clean:
                 problems.append(f"{route} at {delay_ms:g} ms had {load.unknown} unknown outcomes and {load.mismatches}")
+            if load.timeouts:
+                problems.append(f"{route} at {delay_ms:g} ms had {load.timeouts} timeouts")
             yield {
                 "Delay in ms": delay_ms,
                 "Route": route,
                 "Offered/s": load.rate,
-                "Final/s": load.steady_per_s,
+                "Goodput/s": load.goodput_per_s,
+                "Timeouts": load.timeouts,
                 "p50 in ms": load.get_latency_ms(50),
                 "p90 in ms": load.get_latency_ms(90),
                 "Sent": load.sent,
@@ -236,14 +247,18 @@ def main() -> int:
     parser.add_argument("--vm", choices=("evm", "geth"), default=Setup.vm)
     parser.add_argument("--routes", choices=ROUTES, nargs="+", default=Setup.routes)
     parser.add_argument("--delay-ms", type=float, nargs="+", default=Setup.delay_ms, help="one way, between nodes")
+    parser.add_argument("--distant-ms", type=float, default=0, help="a further delay for the last validator")
     parser.add_argument("--rates", type=float, nargs="+", default=Setup.rates, help="bundles per second, ascending")
     parser.add_argument("--seconds", type=float, default=Setup.seconds, help="the duration of each rate")
     parser.add_argument("--failing", type=float, default=Setup.failing, help="the share that fails, on either rollup")
     parser.add_argument("--validators", type=int, default=Setup.validators)
     parser.add_argument("--gas-per-second", type=int, help="each rollup's gas budget, in place of the default")
+    setup = Setup(**vars(parser.parse_args()))
+    if setup.distant_ms and setup.validators < 2:
+        parser.error("--distant-ms: needs at least two validators")
     problems: list[str] = []
     try:
-        print(format_table(list(measure_routes(Setup(**vars(parser.parse_args())), problems))))
+        print(format_table(list(measure_routes(setup, problems))))
     except LocalError as error:
         parser.error(str(error))
     for problem in problems:

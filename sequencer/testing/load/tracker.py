@@ -17,6 +17,8 @@ from sequencer.sdk.finality import FinalBlock
 from sequencer.testing.load.traffic import LoadTx
 
 MAX_MISMATCHES = 10
+MISSED_DEADLINES = ("TIMEOUT", "SUSPENDED")
+"""The reasons for which a bundle aborts if executors are late."""
 _DECIDED = (Status.COMMIT, Status.ABORT)
 
 
@@ -30,6 +32,8 @@ class LoadReport:
     sent: int = 0
     final: int = 0
     """Transactions with a verified outcome, whether commit or abort."""
+    timeouts: int = 0
+    """The part of `final` that aborted because executors were late."""
     samples: int = 0
     """The number of measured latencies. It is below `final` if data entries share transactions."""
     final_in_time: int = 0
@@ -71,6 +75,13 @@ class LoadReport:
         if self.first_final_at is None or self.first_final_at == self.last_final_at:
             return None
         return round((self.final - self.first_final) / (self.last_final_at - self.first_final_at), 1)
+
+    @property
+    def goodput_per_s(self) -> float | None:
+        """The part of `steady_per_s` that was decided on its merits, and not by a deadline."""
+        if (steady_per_s := self.steady_per_s) is None:
+            return None
+        return round(steady_per_s * (self.final - self.timeouts) / self.final, 1)
 
     @property
     def duplicates_pct(self) -> float:
@@ -175,6 +186,8 @@ class TxTracker:
                 continue
             record.status = status
             report.final += record.weight
+            if transaction.reason.startswith(MISSED_DEADLINES):
+                report.timeouts += record.weight
             report.samples += 1
             report.last_final_at = now
             if report.first_final_at in (None, now):

@@ -53,6 +53,14 @@ def test_outcome_in_a_later_block_is_not_a_duplicate(run: Harness) -> None:
     assert (run.report.final, run.report.duplicates_pct) == (1, 0)
 
 
+def test_timeouts_count_as_final_but_not_towards_the_goodput(run: Harness) -> None:
+    for second, reason in enumerate(("NO:left", "NO:right", "TIMEOUT", "SUSPENDED:left")):
+        transaction = FinalTransaction(run.send(expected=Status.ABORT).id, None, Status.ABORT, reason)
+        run.tracker.on_block(FinalBlock(5, 0, bytes(32), 5, (transaction,)), second)
+    assert (run.report.final, run.report.timeouts) == (4, 2)
+    assert (run.report.steady_per_s, run.report.goodput_per_s) == (1, 0.5)
+
+
 def test_second_execution_fails_the_run(run: Harness) -> None:
     tx = run.send()
     run.finalize(tx)
