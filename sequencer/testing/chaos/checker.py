@@ -56,6 +56,7 @@ from sequencer.protocol.errors import SequencerError
 from sequencer.protocol.ethereum.block import MIN_BASE_FEE, Header
 from sequencer.protocol.items.inbox import ETHER, INBOX_COUNT_KEY
 from sequencer.protocol.items.outcome import Status
+from sequencer.sdk.builder import DEFAULT_DECIDE_WITHIN
 from sequencer.sdk.client import Client
 from sequencer.testing.chaos.application import Application
 from sequencer.testing.chaos.backing import BackingAudit
@@ -97,8 +98,6 @@ MAX_THREADS = 512
 VERIFIED_RECEIPTS = 16
 RECEIPT_SECONDS = 10.0
 SEAL_SECONDS = 2.0
-MAX_VERDICT_SECONDS = 32.0
-"""The default deadline of a bundle, until which the executors of an untrusted rollup can withhold their verdict."""
 
 
 class ViolationError(AssertionError):
@@ -353,7 +352,9 @@ class Checker:
             return [submission for submission in self.workload.pending if submission.sent_at < sent_before]
 
         self.workload.hurry()
-        extra_seconds = MAX_VERDICT_SECONDS if self._untrusted else 0
+        # The executors of an untrusted rollup can withhold their verdict until the deadline.
+        deadline_ms = DEFAULT_DECIDE_WITHIN * self.workload.genesis.parameters.idle_ms
+        extra_seconds = deadline_ms / 1_000 if self._untrusted else 0
         if self.wait(lambda: not list_undecided(), extra_seconds) or self.violations:
             return
         for submission in list_undecided():

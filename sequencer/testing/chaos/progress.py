@@ -2,6 +2,9 @@
 
 The monitor works in *rounds*. A round ends once the network has done everything that `assumptions` derives from the
 active faults, and the next one then begins. A change of the faults discards the round.
+
+A round may take the checker's `recovery_seconds`. In virtual time it gets only `MAX_STALL_SECONDS`, unless a node is
+short of CPU time or has just returned, because nothing else excuses a long stall there.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from sequencer.testing.chaos.workload import ChaosBundle, ChaosWorkload
 from sequencer.testing.devnet.api import Devnet
 from sequencer.testing.devnet.fault_types import Fault, describe_fault
 from sequencer.testing.invariants import Invariant
+from sequencer.testing.load.tracker import MISSED_DEADLINES
 from sequencer.testing.rpc import CallError, call_batch
 
 POLL_SECONDS = 0.5
@@ -30,9 +34,9 @@ MAX_PROBE_SECONDS = 15.0
 """A node may need this long to pass a call from a silent executor to another one."""
 MAX_REFUSALS = 3
 """An endpoint that has served a round's faults fails if it then refuses this many reads in a row."""
+MAX_STALL_SECONDS = 15.0
+"""This suffices for a bundle whose first validators are faulty, and whose blocks each wait for a faulty leader."""
 MAX_FAULTS_NAMED = 4
-MISSED_DEADLINES = ("TIMEOUT", "SUSPENDED")
-"""The reasons for which a bundle aborts if executors are late."""
 
 
 @dataclass(slots=True)
@@ -79,6 +83,7 @@ class Situation(NamedTuple):
     promises: Promises
     interruptions: Mapping[str, int]
     """How often each node has been stopped. This reveals a restart between two polls."""
+    has_slow_cpu: bool
     is_upgrading: bool
     has_load: bool
 
@@ -90,6 +95,10 @@ class Round:
     started_at: float
     first_submission: int
     heights: Mapping[str, int]
+    is_recovery: bool
+    """Whether a node has returned since the last complete round, so that it may have to catch up."""
+    awaited: list[ChaosBundle] | None = None
+    """The bundles that were undecided when the round had shown everything else. They must be decided too."""
     is_complete: bool = False
 
 
@@ -146,7 +155,7 @@ class ProgressMonitor:
         self._endpoints: list[Endpoint] = []
         self._situation: Situation | None = None
         self._changed_at = 0.0
-        self._round = self._start_round()
+        self._round = self._start_round(is_recovery=False)
         self._timely_periods = [TimelyPeriod(start=-math.inf)]
         self._is_checked: dict[str, bool] = {}
         """Whether a round was completed under each fault that has been active while commits were owed."""
@@ -254,6 +263,7 @@ class ProgressMonitor:
             faults=(*map(describe_fault, listing["faults"]), *(f"misbehaviour of {node}" for node in byzantine)),
             promises=promises,
             interruptions={node["name"]: node["interruptions"] for node in listing["nodes"]},
+            has_slow_cpu=any(fault["kind"] == "cpu_cost" for fault in listing["faults"]),
             is_upgrading=self._devnet.is_upgrading,
             has_load=self.has_load,
         )
@@ -265,8 +275,8 @@ class ProgressMonitor:
             period.end = min(period.end, self._changed_at - POLL_SECONDS)
         for node in self._list_unnoticed_restarts(situation):
             self._is_checked.setdefault(f"the restart of {node}", False)
+        self._round = self._start_round(is_recovery=self._must_recover(situation))
         self._situation = situation
-        self._round = self._start_round()
         promises = situation.promises
         self._workload.stopped_rollups = promises.stopped_rollups
         self._workload.unconnected_nodes = self._heights.keys() - promises.connected if promises.has_quorum else set()
@@ -275,6 +285,14 @@ class ProgressMonitor:
         if self._owes_commits(promises):
             for fault in situation.faults:
                 self._is_checked.setdefault(fault, False)
+
+    def _must_recover(self, situation: Situation) -> bool:
+        """Return whether the network may have a backlog from before a change of the faults."""
+        if (previous := self._situation) is None:
+            return False
+        has_returned = not situation.promises.connected <= previous.promises.connected
+        was_busy = previous.has_slow_cpu or previous.is_upgrading or not previous.has_load
+        return self._round.is_recovery or has_returned or was_busy or bool(self._list_unnoticed_restarts(situation))
 
     def _owes_commits(self, promises: Promises) -> bool:
         return promises.has_quorum and not self._workload.rollups <= promises.stopped_rollups
@@ -297,8 +315,13 @@ class ProgressMonitor:
                 return True
         return False
 
-    def _start_round(self) -> Round:
-        return Round(time.monotonic(), len(self._workload.submissions), dict(self._heights))
+    def _start_round(self, *, is_recovery: bool) -> Round:
+        return Round(
+            started_at=time.monotonic(),
+            first_submission=len(self._workload.submissions),
+            heights=dict(self._heights),
+            is_recovery=is_recovery,
+        )
 
     def _check_refusals(self, endpoints: Sequence[Endpoint], situation: Situation) -> None:
         for endpoint in endpoints:
@@ -308,15 +331,39 @@ class ProgressMonitor:
 
     def _check_round(self, situation: Situation) -> None:
         problems = list(self._list_problems(situation))
-        max_seconds = self._get_max_seconds()
+        if not problems:
+            problems = [
+                f"bundle {submission.marker.bundle_id}, which {submission.accepted_by} accepted, was not decided"
+                for submission in self._list_awaited_bundles(situation.promises)
+            ]
+        max_seconds = self._get_round_seconds(situation)
         if not problems:
             self._complete_round(situation)
         elif situation.faults and time.monotonic() > self._round.started_at + max_seconds:
             self._report(situation, f"{problems[0]} within {max_seconds:g} s")
 
+    def _get_round_seconds(self, situation: Situation) -> float:
+        """Return the time that the current round may take. A busy machine can starve a real process."""
+        may_stall = self._devnet.seed is None or self._round.is_recovery or situation.has_slow_cpu
+        if may_stall or situation.is_upgrading:
+            return self._get_max_seconds()
+        return min(self._get_max_seconds(), MAX_STALL_SECONDS)
+
+    def _list_awaited_bundles(self, promises: Promises) -> list[ChaosBundle]:
+        """Return the undecided bundles of the round's first part, so that a fault cannot harm only some users."""
+        if self._round.awaited is None:
+            self._round.awaited = [
+                submission
+                for submission in self._workload.submissions[self._round.first_submission :]
+                if submission.accepted_by in promises.connected
+                and promises.stopped_rollups.isdisjoint(submission.marker.rollups)
+                and not submission.has_gap
+            ]
+        return [submission for submission in self._round.awaited if submission.decision is None]
+
     def _complete_round(self, situation: Situation) -> None:
         self._round.is_complete = True
-        self._round = self._start_round()
+        self._round = self._start_round(is_recovery=False)
         if self._owes_commits(situation.promises):
             self._is_checked.update(dict.fromkeys(situation.faults, True))
             self._isolated_rollups |= situation.promises.stopped_rollups

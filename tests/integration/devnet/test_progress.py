@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import pytest
 import trio
 
@@ -48,6 +50,31 @@ def test_chaos_fails_on_a_network_that_halts_during_a_power_cut() -> None:
     result = run_chaos(seed=57, minutes=1 / 6, network=network, on_progress=print)
     assert result.error is None
     assert "during" in result.violations[0].detail
+
+
+def test_network_that_stalls_for_20_seconds_after_a_crash_fails_in_virtual_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with Devnet(rollups="alpha", time="virtual", seed=1) as devnet:
+
+        def crash_and_stall() -> None:
+            devnet.kill("val0")
+            stall_broadcasts(monkeypatch, seconds=20)
+
+        with pytest.raises(ViolationError, match=r"within 15 s, during kill val0"), Checker(devnet, rate=2):
+            crash_and_stall()
+
+
+def stall_broadcasts(monkeypatch: pytest.MonkeyPatch, seconds: float) -> None:
+    """Give all nodes a bug that drops their broadcasts for a while."""
+    end = time.monotonic() + seconds
+    broadcast = Libp2pNetwork.broadcast
+
+    def broadcast_later(network: Libp2pNetwork, stream: StreamName, payload: bytes) -> None:
+        if time.monotonic() > end:
+            broadcast(network, stream, payload)
+
+    monkeypatch.setattr(Libp2pNetwork, "broadcast", broadcast_later)
 
 
 def test_partition_at_the_end_of_a_script_is_checked_before_it_is_healed(capsys: pytest.CaptureFixture[str]) -> None:
