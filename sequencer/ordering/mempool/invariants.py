@@ -27,7 +27,6 @@ from sequencer.ordering.mempool.entry import EntryStage, MempoolEntry
 from sequencer.ordering.mempool.gas_pacing import estimate_likely_gas
 from sequencer.ordering.mempool.mempool import Mempool
 from sequencer.ordering.mempool.queues import follows_gap, has_predecessors
-from sequencer.ordering.mempool.slot_pacing import get_window_key
 from sequencer.ordering.mempool.window import PayerTotals
 from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.items.evm_bundle import EvmBundle
@@ -116,11 +115,15 @@ def _compare_backlog(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[
     max_gas = _add_up((demand.budget, demand.certain + demand.possible) for demand in demands)
     yield "max_gas", _add_up((budget, queue.max_gas) for budget, queue in budgets), max_gas
     yield "the encrypted backlog", mempool.decryption_pacer.backlog, sum(entry.signed.is_encrypted for entry in backlog)
-    slots = Counter(rollup for entry in backlog if entry.slot_pacer for rollup in entry.bundle.rollups)
-    yield "the backlog of slots", mempool.slot_pacer.backlog, slots
-    under_way = Counter(get_window_key(entry.bundle) for entry in backlog if entry.slot_pacer)
-    under_way.update(ordered.key for ordered in mempool.slot_pacer.undecided.values())
-    yield "the bundles under way", mempool.slot_pacer.under_way, under_way
+    pacer = mempool.slot_pacer
+    bundles = [entry.bundle for entry in backlog if entry.slot_pacer]
+    yield "the backlog of slots", pacer.backlog, Counter(rollup for bundle in bundles for rollup in bundle.rollups)
+    yield "the set of bundles with a load", pacer.load_offsets.keys(), {bundle.id for bundle in bundles}
+    under_way = Counter(bundle.rollups for bundle in bundles)
+    under_way.update(ordered.rollups for ordered in pacer.undecided.values())
+    yield "the bundles under way", dict(pacer.under_way), dict(under_way)
+    undecided = Counter(rollup for ordered in pacer.undecided.values() for rollup in ordered.loads)
+    yield "the undecided bundles by rollup", pacer.undecided_by_rollup, undecided
 
 
 def _compare_sizes(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[_Comparison]:

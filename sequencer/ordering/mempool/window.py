@@ -1,9 +1,8 @@
 """An adaptive limit on the work that a node has admitted and the network has not yet completed (O6).
 
-The limit works like the congestion window of delay-based TCP. The round trip runs from a transaction's arrival until
-this node has executed it and holds a commitment certificate, which shows that a quorum has kept up too. The window
-grows while that latency is close to the network's base latency, and shrinks when transactions queue, whichever resource
-they queue for. Sizes are in units of weight, which covers count and bytes.
+An `AdaptiveLimit` sizes the window. The latency runs from a transaction's arrival until this node has executed it and
+holds a commitment certificate, which shows that a quorum has kept up too. The window therefore shrinks when
+transactions queue, whichever resource they queue for. Sizes are in units of weight, which covers count and bytes.
 
 For example, a base latency of 200 ms gives a target of 700 ms. If transactions take 1,400 ms under a limit of 400, the
 ideal limit is 200. The window moves halfway there and adds the square root of 400, so its new limit is 320.
@@ -16,9 +15,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Sequence
-from math import isqrt
 from typing import NamedTuple, TypeAlias
 
+from sequencer.ordering.mempool.adaptive_limit import AdaptiveLimit, LimitSettings
 from sequencer.protocol.items.item import peek_is_upload
 from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Address, Height
@@ -27,12 +26,13 @@ BYTES_PER_WEIGHT = 4_096
 """Carrying this many bytes costs a validator about as much as one small transaction."""
 MIN_LIMIT = 32
 INITIAL_LIMIT = 256
-MAX_LIMIT = 8_192
 UPLOAD_RESERVE = 1_024
 """The further weight that only uploads can use, so that cheap transactions cannot shut out a challenge. Keeping it full
 raises the price of uploads, which stops the challenge windows (W11)."""
 TARGET_QUEUE_MS = 400
 """The queueing delay that the window aims for under overload. A shorter queue makes blocks small and inefficient."""
+BASE_FACTOR = 1.5
+"""The base latency is a best case. A typical transaction also waits for the next proposal."""
 MIN_RETRY_MS = 20
 MAX_RETRY_MS = 500
 Charge: TypeAlias = tuple[Address, int]
@@ -72,16 +72,17 @@ class AdmissionWindow:
     """The backlog from one source of transactions, and its current limit."""
 
     def __init__(self, limit: int = INITIAL_LIMIT) -> None:
-        self.limit = limit
+        settings = LimitSettings(
+            initial=limit, minimum=MIN_LIMIT, base_factor=BASE_FACTOR, queue_ms=TARGET_QUEUE_MS, is_damped=True
+        )
+        self.limit = AdaptiveLimit(settings)
         self.checking = 0
         """The weight of the items whose stateless checks are in progress."""
         self.backlog = 0
         """The weight of the unexecuted transactions, other than those parked behind a sequence gap."""
         self._uncertified: deque[BlockShare] = deque()
         self._usage = PayerTotals()
-        self._initial_limit = self._highest_limit = limit
-        self._base_ms: int | None = None
-        """The estimated time from admission to finality without load."""
+        self._highest_limit = limit
         self._latency_ms = 0
         self._round_started_ms = 0
         self._round_peak = 0
@@ -109,10 +110,11 @@ class AdmissionWindow:
         """Return whether another item of this payer fits. Its encoding shows whether it is an upload."""
         used = self._usage.total
         by_payer = self._usage.by_payer
-        if used < self.limit:
+        limit = self.limit.value
+        if used < limit:
             return True
-        overdrawn_limit = self.limit * 3 // 2
-        if used < overdrawn_limit and by_payer.get(payer, 0) < self.limit // len(by_payer):
+        overdrawn_limit = limit * 3 // 2
+        if used < overdrawn_limit and by_payer.get(payer, 0) < limit // len(by_payer):
             return True
         return used < overdrawn_limit + UPLOAD_RESERVE and self.checking < overdrawn_limit and peek_is_upload(item)
 
@@ -157,20 +159,13 @@ class AdmissionWindow:
         ordering_ms = finalized_ms - newest_ms
         if ordering_ms < 0:
             return  # Another node had the transaction ordered before this one admitted it.
-        self._base_ms = ordering_ms if self._base_ms is None else min(self._base_ms, ordering_ms)
-        if newest_ms < self._round_started_ms:
+        ends_round = newest_ms >= self._round_started_ms
+        self.limit.update_base(ordering_ms, may_rise=ends_round)
+        if not ends_round:
             return
-        if self.limit < MIN_LIMIT * 3 // 2:
-            # So small a backlog cannot explain the delay, so the network itself has become slower.
-            self._base_ms = (self._base_ms + ordering_ms) // 2
         self._latency_ms = max(1, now_ms - sum(entered_ms) // len(entered_ms))
-        # The base is a best case. A typical transaction also waits for the next proposal.
-        target_ms = self._base_ms * 3 // 2 + TARGET_QUEUE_MS
-        ideal = self.limit * target_ms // self._latency_ms
-        # Low latency says nothing about a window that was not used.
-        ceiling = max(self.limit, self._initial_limit, 2 * min(self._round_peak, self.limit))
-        # The square root favours small windows, so that nodes that share a bottleneck converge to similar limits.
-        self.limit = max(MIN_LIMIT, min((self.limit + ideal) // 2 + isqrt(self.limit), ceiling, MAX_LIMIT))
-        self._highest_limit = max(self._highest_limit, self.limit)
+        limit = self.limit.value
+        self.limit.adapt(load=limit, latency_ms=self._latency_ms, used=min(self._round_peak, limit))
+        self._highest_limit = max(self._highest_limit, self.limit.value)
         self._round_started_ms = now_ms
         self._round_peak = 0

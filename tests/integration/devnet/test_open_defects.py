@@ -74,15 +74,6 @@ def let_faults_last(checker: Checker, seconds: float) -> None:
     checker.wait(lambda: time.monotonic() > end)
 
 
-@pytest.mark.parametrize("rate", [2, pytest.param(30, marks=OPEN_DEFECT)])
-def test_slow_executors_delay_bundles_but_let_none_time_out(rate: float) -> None:
-    devnet = Devnet(validators=1, rollups="left:executors=1,right:executors=1", time="virtual", seed=1)
-    with name_defect("aborted with"), devnet, Checker(devnet, rate=rate) as checker:
-        for executor in devnet.executors:
-            devnet.cpu_cost(executor, milliseconds=40)
-        let_faults_last(checker, seconds=40)
-
-
 @needs_engine
 @pytest.mark.parametrize("fault", ["kill", pytest.param("pause", marks=OPEN_DEFECT)])
 def test_wallets_of_a_rollup_without_an_executor_do_not_close_the_rpc_of_other_rollups(fault: str) -> None:

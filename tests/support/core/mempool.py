@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Concatenate, ParamSpec
 
@@ -62,17 +62,32 @@ class FakeAccounts:
     time_ms: int = 0
     free_slots: int = 4_096
     has_scarce_slots: bool = False
-    undecided: set[Digest] = field(default_factory=set)
+    undecided: dict[Digest, Bundle] = field(default_factory=dict)
+    """In the order of the log."""
+    latest: list[Bundle] = field(default_factory=list)
+    """The bundles of the latest block."""
+    awaited: dict[Digest, frozenset[int]] = field(default_factory=dict)
+    """The rollups for which undecided bundles wait, if those are not their own."""
     has_clients: bool = False
+    blocking_ms: int = 5_000
+
+    def has_executors(self, rollup: int) -> bool:
+        return True
 
     def has_execution_client(self, rollup: int) -> bool:
         return self.has_clients
 
     def count_undecided(self, rollup: int) -> int:
-        return len(self.undecided)
+        return sum(rollup in bundle.rollups for bundle in self.undecided.values())
 
-    def get_pending(self, item_id: Digest) -> Digest | None:
-        return item_id if item_id in self.undecided else None
+    def list_latest_undecided(self, rollup: int) -> list[Digest]:
+        return [bundle.id for bundle in self.latest if bundle.id in self.undecided and rollup in bundle.rollups]
+
+    def find_awaited_rollups(self, item_ids: Iterable[Digest]) -> dict[Digest, frozenset[int]]:
+        return {item_id: self.awaited.get(item_id, frozenset(self.undecided[item_id].rollups)) for item_id in item_ids}
+
+    def get_pending(self, item_id: Digest) -> Bundle | None:
+        return self.undecided.get(item_id)
 
     def count_free_slots(self, bundle: Bundle, rollup: int) -> int:
         return self.free_slots
@@ -202,6 +217,7 @@ class MempoolHarness:
         """
         self.accounts.height += 1
         self.accounts.time_ms = 1_000 * (self.accounts.height + 1)
+        self.accounts.latest = [signed.bundle for signed in consumed]
         consumers = {}
         for signed in consumed:
             key = (signed.bundle.payer, signed.bundle.nonce_key)

@@ -254,3 +254,16 @@ def test_O12_free_slots_equal_the_number_of_such_bundles_that_a_block_admits(leg
     free = min(chain.engine.count_free_slots(first, rollup) for rollup in first.rollups)
     results = chain.run(*others).results
     assert [result.reason for result in results[: free + 1]] == [""] * free + ["PENDING_FULL"]
+
+
+def test_O12_bundle_awaits_the_rollups_that_owe_a_verdict_on_the_first_bundle_before_it() -> None:
+    chain = ExternalHarness()
+    holder = chain.bundle(write_leg(GAMMA, "k"), write_leg(DELTA, "m"))
+    behind = chain.bundle(write_leg(GAMMA, "k"), write_leg(EPSILON, "n"))
+    last = chain.bundle(write_leg(EPSILON, "n"))
+    unrelated = chain.bundle(write_leg(EPSILON, "other"))
+    chain.run(holder, behind)
+    chain.run(last, unrelated)
+    assert chain.engine.list_latest_undecided(EPSILON) == [last.id, unrelated.id]
+    awaited = chain.engine.find_awaited_rollups([last.id, behind.id, unrelated.id])
+    assert awaited == {last.id: {DELTA}, behind.id: {DELTA}, unrelated.id: {EPSILON}}

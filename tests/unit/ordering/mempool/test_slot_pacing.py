@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
-from sequencer.ordering.mempool.slot_pacing import BURST_ITEMS, CLIENT_BURST_ITEMS, MAX_HELD_BUNDLES, MAX_SLOT_MISSES
+from sequencer.ordering.mempool.slot_pacing import (
+    INITIAL_CLIENT_WINDOW,
+    INITIAL_WINDOW,
+    MAX_HELD_BUNDLES,
+    MAX_HELD_WHEN_LATE,
+    MAX_SLOT_MISSES,
+)
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason
+from tests.support.core.committee import PARAMETERS
 from tests.support.core.mempool import MempoolHarness, make_bundle
 
 
@@ -28,9 +35,41 @@ def test_O12_bundles_enter_the_lane_in_order_as_slots_become_free() -> None:
 def test_O12_burst_for_an_execution_client_is_accepted_whole_but_ordered_in_parts() -> None:
     node = MempoolHarness()
     node.accounts.has_clients = True
-    results = node.submit(*make_bundles(BURST_ITEMS))
-    assert all(result.rejection is None for result in results)
-    assert len(node.in_lane) == CLIENT_BURST_ITEMS
+    results = node.submit(*make_bundles(MAX_HELD_BUNDLES))
+    results += [result for response in node.batch(*make_bundles(2)) for result in response.submissions]
+    assert [result.rejection for result in results] == [None] * MAX_HELD_BUNDLES
+    assert len(node.in_lane) == INITIAL_CLIENT_WINDOW // 4
+
+
+def test_O12_full_node_gossips_a_bundle_and_its_successors_only_once_its_window_has_room() -> None:
+    node = MempoolHarness(index=None, has_lane=False)
+    *first, last = make_bundles(INITIAL_WINDOW + 1)
+    successor = make_bundle(sequence=1, payer=last.bundle.payer)
+    node.submit(*first, last, successor)
+    node.advance_to(0)
+    assert set(node.published()) == {bundle.item_bytes for bundle in first}
+    node.advance_to(10 * PARAMETERS.gossip_delay_ms)
+    assert set(node.published()) == {bundle.item_bytes for bundle in first}
+    node.execute(*first)
+    node.advance_to(node.now_ms)
+    assert set(node.published()) == {last.item_bytes, successor.item_bytes}
+    node.advance_to(node.now_ms + PARAMETERS.gossip_delay_ms)
+    assert last.item_bytes in node.published()
+
+
+def test_O12_node_holds_fewer_bundles_after_a_late_decision() -> None:
+    node = MempoolHarness()
+    quick, late, *waiting, refused = make_bundles(2 * MAX_HELD_WHEN_LATE)
+    node.submit(quick, late, *waiting)
+    node.accounts.undecided = {quick.id: quick.bundle, late.id: late.bundle}
+    node.execute(quick, late)
+    del node.accounts.undecided[quick.id]
+    node.execute()
+    node.advance_to(node.accounts.blocking_ms)
+    del node.accounts.undecided[late.id]
+    node.execute()
+    node.submit(refused)
+    assert not node.mempool.contains(refused.id)
 
 
 def test_O12_validators_divide_scarce_slots() -> None:

@@ -1,0 +1,182 @@
+"""If executors get more bundles than they can decide, nodes delay or refuse the excess, and none times out (O12)."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import pytest
+
+from sequencer.api.encoding import to_hex
+from sequencer.execution.engine.engine import ExecutionEngine
+from sequencer.protocol.ethereum.transaction import Transaction
+from sequencer.protocol.items.bundle import AccessMode, Equals
+from sequencer.protocol.items.item import SignedBundle
+from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
+from sequencer.sdk.evm import bind_and_sign
+from sequencer.testing import Checker, Devnet
+from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender
+from sequencer.testing.rpc import call_batch
+from tests.support.tools import needs_engine
+
+EXTERNAL = "left:executors=1,right:executors=1"
+MIXED = "left,right:executors=1"
+NONCE_KEYS = 8
+MAX_SECONDS = 60
+POLL_SECONDS = 0.5
+FAILING = {3: "left", 6: "right", 9: "left"}
+"""Of every ten bundles, these fail on the given rollup."""
+
+
+@dataclass(frozen=True)
+class Case:
+    """Bundles that all write the same key on two rollups, and arrive faster than the executors can decide them."""
+
+    count: int
+    run_ms: float
+    """What an executor needs for each run of a leg and for each event."""
+    rollups: str = EXTERNAL
+    validators: int = 4
+    is_gossiped: bool = False
+    delay_ms: float = 0
+    per_poll: int = 50
+    """How many new bundles are offered every `POLL_SECONDS`."""
+
+
+def sign_bundles(devnet: Devnet, count: int) -> list[SignedBundle]:
+    with devnet.client() as client:
+        genesis = client.fetch_genesis()
+        account = Account(client.get_dev_accounts()[0].seed)
+    bundles = []
+    for number in range(count):
+        builder = BundleBuilder(genesis)
+        for rollup in ("left", "right"):
+            builder.add_leg(
+                rollup,
+                account,
+                operations=[operation("add", "kv/pool", 1)],
+                conditions=[Equals("kv/pool", 10**9)] if FAILING.get(number % 10) == rollup else [],
+                access=(("kv/pool", AccessMode.WRITE),),
+            )
+        sequence, nonce_key = divmod(number, NONCE_KEYS)
+        bundle = builder.build(account, sequence=sequence, valid_from=0, nonce_key=nonce_key)
+        bundles.append(sign_bundle(bundle, [account]))
+    return bundles
+
+
+def send_all(devnet: Devnet, bundles: Sequence[SignedBundle], entries: Sequence[str], per_poll: int) -> None:
+    """Spread the bundles over the `entries`, and offer the refused ones again, as a client would."""
+    unsent = list(bundles)
+    end = time.monotonic() + MAX_SECONDS
+    while unsent:
+        assert time.monotonic() < end
+        refused = []
+        for index, node in enumerate(entries):
+            due = [signed for signed in unsent[:per_poll] if signed.bundle.nonce_key % len(entries) == index]
+            if due:
+                refused += send(devnet, due, node)
+        unsent = refused + unsent[per_poll:]
+        time.sleep(POLL_SECONDS)
+
+
+def send(devnet: Devnet, bundles: Sequence[SignedBundle], node: str) -> list[SignedBundle]:
+    """Submit bundles once, and return those that the node has refused."""
+    transactions = [{"item": to_hex(bundle.item_bytes)} for bundle in bundles]
+    results = devnet.call(node, "seq_sendTransactions", MAX_SECONDS, transactions=transactions)["results"]
+    refused = []
+    for bundle, result in zip(bundles, results, strict=True):
+        if result["status"] == "rejected":
+            assert "QUEUE_FULL" in str(result), result
+            refused.append(bundle)
+    return refused
+
+
+def count_outcomes(devnet: Devnet, ids: Sequence[str]) -> Counter[str]:
+    """Wait for the outcome of each bundle, and count the commits and the aborts by the first word of their reason."""
+    outcomes: Counter[str] = Counter()
+    end = time.monotonic() + MAX_SECONDS
+    for bundle_id in ids:
+        while True:
+            receipt = devnet.call("val0", "seq_getTransactionReceipt", id=bundle_id)
+            if receipt["status"] in ("committed", "aborted"):
+                break
+            assert time.monotonic() < end, receipt
+            time.sleep(POLL_SECONDS)
+        outcomes[(receipt.get("reason") or "COMMIT").partition(":")[0]] += 1
+    return outcomes
+
+
+def check_overload(case: Case) -> None:
+    with Devnet(case.validators, case.rollups, full_nodes=int(case.is_gossiped), time="virtual", seed=1) as devnet:
+        bundles = sign_bundles(devnet, case.count)
+        for node in devnet.nodes:
+            devnet.delay(node, case.delay_ms)
+        for executor in devnet.executors:
+            devnet.cpu_cost(executor, case.run_ms)
+        send_all(devnet, bundles, devnet.full_nodes or devnet.validators, case.per_poll)
+        outcomes = count_outcomes(devnet, [to_hex(bundle.id) for bundle in bundles])
+    assert outcomes == {"COMMIT": case.count * 7 // 10, "NO": case.count * 3 // 10}
+
+
+def test_O12_burst_for_a_slow_executor_is_decided_without_a_timeout() -> None:
+    check_overload(Case(count=100, run_ms=25, rollups=MIXED, validators=1, per_poll=100))
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(
+    "case",
+    [
+        pytest.param(Case(count=250, run_ms=15), id="validators"),
+        pytest.param(Case(count=250, run_ms=15, is_gossiped=True), id="gossip"),
+        pytest.param(Case(count=250, run_ms=15, per_poll=250), id="one burst"),
+        pytest.param(Case(count=250, run_ms=15, delay_ms=200), id="distant validators"),
+        pytest.param(Case(count=250, run_ms=15, delay_ms=200, is_gossiped=True), id="distant gossip"),
+    ],
+)
+def test_O12_overload_times_out_no_bundle(case: Case) -> None:
+    check_overload(case)
+
+
+@pytest.mark.release
+def test_O12_initial_window_of_execution_clients_suits_a_very_slow_executor(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Virtual time cannot run a client, so a built-in VM is paced like one. Only the mempool asks this question."""
+    monkeypatch.setattr(ExecutionEngine, "has_execution_client", lambda *_: True)
+    check_overload(Case(count=100, run_ms=60, rollups=MIXED, delay_ms=20, per_poll=100))
+
+
+@pytest.mark.release
+@needs_engine
+def test_O12_overload_through_a_gateway_times_out_no_bundle() -> None:
+    count = 100
+    rollups = "left:evm:executors=3,right:evm"
+    with Devnet(1, rollups, accounts=count, time="virtual", seed=1) as devnet:
+        with devnet.client() as client:
+            genesis = client.fetch_genesis()
+        drafts = [Transaction(chain_id=rollup.chain_id, gas=100_000, to=bytes(20)) for rollup in genesis.rollups]
+        bundles = []
+        for account in devnet.ready["ethereum"]["accounts"]:
+            sender = EthereumSender(bytes.fromhex(account["private_key"].removeprefix("0x")))
+            legs = [sender.complete(draft) for draft in drafts]
+            signed = bind_and_sign(genesis.network_id, legs, [sender.key, sender.key], NO_EXPIRY)
+            transactions = [to_hex(transaction.raw) for transaction in signed.transactions]
+            bundles.append({"bundle": {"txs": transactions, "validUntil": hex(NO_EXPIRY)}})
+        for executor in ("left-1", "left-2"):  # The gateway itself stays fast, or its simulations would pace the load.
+            devnet.cpu_cost(executor, milliseconds=40)
+        gateway = f"{devnet.get_url('left-0')}/evm/left"
+        replies = call_batch(gateway, "seq_sendRawBundle", bundles, MAX_SECONDS)
+        assert [reply for reply in replies if "error" in reply] == []
+        hashes = [{"hash": reply["result"]["bundleHash"]} for reply in replies]
+        found = call_batch(gateway, "seq_getRawBundle", hashes, MAX_SECONDS)
+        assert count_outcomes(devnet, [reply["result"]["wrapperId"] for reply in found]) == {"COMMIT": count}
+
+
+@pytest.mark.release
+def test_O12_slow_executors_delay_the_traffic_of_the_checker_but_let_none_time_out() -> None:
+    devnet = Devnet(validators=1, rollups=EXTERNAL, time="virtual", seed=1)
+    with devnet, Checker(devnet, rate=30) as checker:
+        for executor in devnet.executors:
+            devnet.cpu_cost(executor, milliseconds=40)
+        end = time.monotonic() + 40
+        checker.wait(lambda: time.monotonic() > end)
