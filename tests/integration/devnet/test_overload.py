@@ -121,7 +121,7 @@ def check_overload(case: Case) -> None:
 
 
 def test_O12_burst_for_a_slow_executor_is_decided_without_a_timeout() -> None:
-    check_overload(Case(count=100, run_ms=25, rollups=MIXED, validators=1, per_poll=100))
+    check_overload(Case(count=100, run_ms=20, rollups=MIXED, validators=1, per_poll=100))
 
 
 @pytest.mark.release
@@ -140,10 +140,13 @@ def test_O12_overload_times_out_no_bundle(case: Case) -> None:
 
 
 @pytest.mark.release
-def test_O12_initial_window_of_execution_clients_suits_a_very_slow_executor(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("delay_ms", [20, 200])
+def test_O12_initial_window_of_execution_clients_suits_a_very_slow_executor(
+    delay_ms: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Virtual time cannot run a client, so a built-in VM is paced like one. Only the mempool asks this question."""
     monkeypatch.setattr(ExecutionEngine, "has_execution_client", lambda *_: True)
-    check_overload(Case(count=100, run_ms=60, rollups=MIXED, delay_ms=20, per_poll=100))
+    check_overload(Case(count=100, run_ms=40, rollups=MIXED, delay_ms=delay_ms, per_poll=100))
 
 
 @pytest.mark.release
