@@ -16,7 +16,7 @@ from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.sdk.evm import bind_and_sign
-from sequencer.testing import Checker, Devnet
+from sequencer.testing import Checker, Devnet, wait_until
 from sequencer.testing.devnet.traffic.signer import NO_EXPIRY, EthereumSender
 from sequencer.testing.rpc import call_batch
 from tests.support.tools import needs_engine
@@ -43,6 +43,12 @@ class Case:
     delay_ms: float = 0
     per_poll: int = 50
     """How many new bundles are offered every `POLL_SECONDS`."""
+
+
+def wait_for_next_poll() -> None:
+    """Let some virtual time pass, because each request costs CPU time."""
+    end = time.monotonic() + POLL_SECONDS
+    wait_until(lambda: time.monotonic() >= end, MAX_SECONDS, "the next poll")
 
 
 def sign_bundles(devnet: Devnet, count: int) -> list[SignedBundle]:
@@ -78,7 +84,7 @@ def send_all(devnet: Devnet, bundles: Sequence[SignedBundle], entries: Sequence[
             if due:
                 refused += send(devnet, due, node)
         unsent = refused + unsent[per_poll:]
-        time.sleep(POLL_SECONDS)
+        wait_for_next_poll()
 
 
 def send(devnet: Devnet, bundles: Sequence[SignedBundle], node: str) -> list[SignedBundle]:
@@ -103,7 +109,7 @@ def count_outcomes(devnet: Devnet, ids: Sequence[str]) -> Counter[str]:
             if receipt["status"] in ("committed", "aborted"):
                 break
             assert time.monotonic() < end, receipt
-            time.sleep(POLL_SECONDS)
+            wait_for_next_poll()
         outcomes[(receipt.get("reason") or "COMMIT").partition(":")[0]] += 1
     return outcomes
 
