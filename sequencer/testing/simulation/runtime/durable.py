@@ -6,6 +6,7 @@ store fails to recover is still in it, so the checkers notice both.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -46,6 +47,9 @@ _DECODERS: dict[int, Callable[[bytes], object]] = {
     FrameKind.EPOCH_CHANGE: lambda body: decode(body, EpochChange, "epoch_change"),
     FrameKind.SNAPSHOT_METADATA: lambda body: decode(body, SnapshotMetadata, "snapshot"),
 }
+_KIND_OFFSET = 4
+"""The position of a frame's kind, which follows its length."""
+_BATCH_OR_BLOCK = re.compile(b"[%s]" % re.escape(bytes((FrameKind.BATCH, FrameKind.BLOCK))))
 
 
 @lru_cache(64)
@@ -55,20 +59,18 @@ def _decode(kind: int, body: bytes) -> object:
 
 
 def _search_frames(data: bytes, start: int) -> Iterator[Frame]:
-    """Yield the intact frames that begin at any offset from `start` on."""
-    for offset in range(start, len(data.rstrip(b"\0"))):
-        frame = encoding.read_frame(data, offset)
+    """Yield the intact frames of batches and blocks that begin at any offset from `start` on."""
+    for match in _BATCH_OR_BLOCK.finditer(data, start + _KIND_OFFSET):
+        frame = encoding.read_frame(data, match.start() - _KIND_OFFSET)
         if frame is not None:
             yield frame
 
 
 def _is_readable(frame: Frame, reader: BlockReader) -> bool:
-    """Return whether the frame holds a batch or a block that the store returns."""
+    """Return whether the store returns the batch or the block that a frame holds."""
     if frame.kind == FrameKind.BATCH:
         return reader.get_batch(encoding.decode_batch(frame.body).digest) is not None
-    if frame.kind == FrameKind.BLOCK:
-        return reader.get_block(encoding.decode_stored_block(frame.body).header.height) is not None
-    return False
+    return reader.get_block(encoding.decode_stored_block(frame.body).header.height) is not None
 
 
 class DurableWrite(NamedTuple):
