@@ -24,7 +24,7 @@ MAX_HANDSHAKES: Final = 64
 """The limit on concurrent inbound handshakes. A further one evicts the oldest of the address that has the most."""
 MAX_REFUSED_CONNECTIONS: Final = 32
 """The limit on refused peers that are still connected to learn the reason. A further one evicts the oldest."""
-MAX_GOSSIP_BYTES: Final = (64 << 10) + 64
+MAX_GOSSIP_BYTES: Final = (64 << 10) + 32
 """The largest payload of a gossip message, which fits a transaction of 64 KiB and its framing."""
 GOSSIP_ORIGIN_BYTES_PER_SECOND: Final = 512 << 10
 """The rate limit per origin and topic."""

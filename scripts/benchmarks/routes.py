@@ -213,7 +213,7 @@ def _measure_route(setup: Setup, delay_ms: float, route: str) -> Sequence[LoadRe
         if route == "gateway":
             return trio.run(_GatewayLoad(network, failures).run, phases)[1:]
         near_validators = network.nodes[:-1] if setup.distant_ms else network.nodes
-        entry = replace(network, nodes=near_validators if route == "validator" else network.executors[:1])
+        entry = replace(network, nodes=near_validators if route == "validator" else [network.executors[0]])
         return [entry.run(phase).load for phase in phases][1:]
 
 

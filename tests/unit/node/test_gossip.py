@@ -164,15 +164,26 @@ async def test_header_lists_the_reached_validators_and_leaves_room_for_the_large
     autojump_clock: trio.testing.MockClock, directory: bytes
 ) -> None:
     validators = tuple(Validator("", bytes(32), 1, open=f"peer{index}") for index in range(MAX_COMMITTEE_SIZE))
-    committee = Committee(5, validators, bytes(32))
+    committee = Committee(133, validators, bytes(32))
     sink = Sink()
-    sink.recipients = frozenset({"peer0", "peer2", "peer127", "seed"})
+    sink.recipients = frozenset({"seed", *(f"peer{index}" for index in range(1, 127))})
     gossip = GossipBatcher(sink, "items", Mock(return_value=Mock(directory_digest=directory)), lambda: committee)
     gossip.publish([bytes(MAX_ITEM_BYTES)])
     await drain(gossip)
     [data] = sink.published
-    assert bytes.fromhex("0000000000000005" + "80" + "00" * 14 + "05") in data[:48]
-    assert decode_gossip_message(data, directory) == ((bytes(MAX_ITEM_BYTES),), Recipients(5, 2**127 + 0b101))
+    assert data[3:7] == bytes.fromhex("85007fff")
+    assert decode_gossip_message(data, directory) == ((bytes(MAX_ITEM_BYTES),), Recipients(5, (0, 127)))
+
+
+def test_origin_that_lacks_four_validators_lists_no_recipients() -> None:
+    committee = Committee(0, tuple(Validator("", bytes(32), 1, open=name) for name in "abcde"), bytes(32))
+    assert Recipients.select(committee, {"a", "b"}) == Recipients(0, (2, 3, 4))
+    assert Recipients.select(committee, {"a"}) is None
+
+
+def test_timestamp_of_version_0_4_0_is_not_mistaken_for_recipients() -> None:
+    nanoseconds = 2_000_000_000 * 10**9
+    assert decode_gossip_message(encode((nanoseconds.to_bytes(8, "big"), b"vote"))).recipients is None
 
 
 def test_A50_message_of_another_directory_is_not_checked() -> None:

@@ -35,9 +35,9 @@ def test_recipients_of_another_epoch_are_disregarded() -> None:
     assert CopyFilter().select("items", make_message(b"item", reached=1), ACCEPT, next_committee) == Validation(ACCEPT)
 
 
-def test_bits_beyond_the_committee_are_disregarded() -> None:
-    message = GossipMessage((b"item",), Recipients(COMMITTEE.epoch, 0b1111_0010))
-    assert CopyFilter().select("items", message, ACCEPT, COMMITTEE).omitted == {PEER_IDS[1]}
+def test_indices_beyond_the_committee_are_disregarded() -> None:
+    message = GossipMessage((b"item",), Recipients(COMMITTEE.epoch, (0, 2, 200)))
+    assert CopyFilter().select("items", message, ACCEPT, COMMITTEE).omitted == {PEER_IDS[1], PEER_IDS[3]}
 
 
 def test_executors_get_all_verdicts_but_no_transaction_that_a_quorum_has() -> None:

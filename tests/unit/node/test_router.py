@@ -66,7 +66,7 @@ DELIVERY_SECONDS = 0.1
 MESSAGE = GetBlockHeaders(bytes(32), 3)
 NETWORK = generate_network(DevnetConfig(2, "alpha", 7))
 VALIDATORS = NETWORK.genesis.committee.validators
-HEADER_WITH_RECIPIENTS = bytes(8) + Recipients(NETWORK.genesis.committee.epoch, 0b11).to_bytes()
+HEADER_WITH_RECIPIENTS = Recipients(NETWORK.genesis.committee.epoch, (2, 3)).to_bytes() + bytes(4)
 
 
 @pytest.fixture(scope="module")
