@@ -127,7 +127,7 @@ def check_overload(case: Case) -> None:
 
 
 def test_O12_burst_for_a_slow_executor_is_decided_without_a_timeout() -> None:
-    check_overload(Case(count=100, run_ms=20, rollups=MIXED, validators=1, per_poll=100))
+    check_overload(Case(count=150, run_ms=20, rollups=MIXED, validators=1, per_poll=150))
 
 
 @pytest.mark.release
