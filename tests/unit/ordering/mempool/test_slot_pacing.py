@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from sequencer.ordering.mempool.queues import EXECUTORS_OVERLOADED
+from sequencer.ordering.mempool.screening import ItemScreen
 from sequencer.ordering.mempool.slot_pacing import (
     INITIAL_CLIENT_WINDOW,
     INITIAL_WINDOW,
@@ -9,6 +11,7 @@ from sequencer.ordering.mempool.slot_pacing import (
     MAX_HELD_WHEN_LATE,
     MAX_SLOT_MISSES,
 )
+from sequencer.ordering.mempool.window import AdmissionWindow
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason
 from tests.support.core.committee import PARAMETERS
@@ -70,6 +73,22 @@ def test_O12_node_holds_fewer_bundles_after_a_late_decision() -> None:
     node.execute()
     node.submit(refused)
     assert not node.mempool.contains(refused.id)
+
+
+def test_O12_overloaded_node_refuses_a_new_bundle_before_decoding_it_but_passes_all_others() -> None:
+    node = MempoolHarness(index=None, has_lane=False)
+    *held, refused = make_bundles(INITIAL_WINDOW + MAX_HELD_BUNDLES + 1)
+    replacement = make_bundle(payer=held[-1].bundle.payer, decide_within=11)
+    embedded = make_bundle(payer=refused.bundle.payer, sequence=1)
+    screen = ItemScreen(refused.bundle.network_id, node.mempool.by_bytes, node.mempool.check_header)
+    items = [bundle.item_bytes for bundle in (refused, held[0], replacement, embedded)]
+    node.submit(*held[:-1])
+    assert screen.reserve(items, AdmissionWindow(), node.mempool.check_overload).items == items
+    node.submit(held[-1])
+    screened = screen.reserve(items, AdmissionWindow(), node.mempool.check_overload)
+    assert screened.items == items[1:]
+    assert (screened.rejected[0].item_id, screened.rejected[0].rejection) == (refused.id, EXECUTORS_OVERLOADED)
+    assert screened.rejected[0].retry_after_ms > 0
 
 
 def test_O12_validators_divide_scarce_slots() -> None:
