@@ -119,8 +119,8 @@ def _compare_backlog(mempool: Mempool, entries: list[MempoolEntry]) -> Iterator[
     bundles = [entry.bundle for entry in backlog if entry.slot_pacer]
     yield "the backlog of slots", pacer.backlog, Counter(rollup for bundle in bundles for rollup in bundle.rollups)
     yield "the set of bundles with a load", pacer.load_offsets.keys(), {bundle.id for bundle in bundles}
-    under_way = Counter(bundle.rollups for bundle in bundles)
-    under_way.update(ordered.rollups for ordered in pacer.undecided.values())
+    under_way = Counter((entry.bundle.rollups, entry.is_deferred) for entry in backlog if entry.slot_pacer)
+    under_way.update((ordered.rollups, ordered.is_deferred) for ordered in pacer.undecided.values())
     yield "the bundles under way", dict(pacer.under_way), dict(under_way)
     undecided = Counter(rollup for ordered in pacer.undecided.values() for rollup in ordered.loads)
     yield "the undecided bundles by rollup", pacer.undecided_by_rollup, undecided

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from sequencer.ordering.mempool.queues import EXECUTORS_OVERLOADED
+from sequencer.ordering.mempool.ranking import compute_nonce_key_rank
 from sequencer.ordering.mempool.screening import ItemScreen
 from sequencer.ordering.mempool.slot_pacing import (
     INITIAL_CLIENT_WINDOW,
@@ -20,6 +21,13 @@ from tests.support.core.mempool import MempoolHarness, make_bundle
 
 def make_bundles(count: int) -> list[SignedBundle]:
     return [make_bundle(payer=number.to_bytes(32), decide_within=10) for number in range(count)]
+
+
+def make_bundles_of_rank(rank: int, count: int) -> list[SignedBundle]:
+    """Return bundles for which validator 0 has this rank."""
+    payers = (number.to_bytes(32) for number in range(1_000, 2_000))
+    ranked = [payer for payer in payers if compute_nonce_key_rank((payer, 0), 0, 4, frozenset()) == rank]
+    return [make_bundle(payer=payer, decide_within=10) for payer in ranked[:count]]
 
 
 def test_O12_bundles_enter_the_lane_in_order_as_slots_become_free() -> None:
@@ -58,6 +66,42 @@ def test_O12_full_node_gossips_a_bundle_and_its_successors_only_once_its_window_
     assert set(node.published()) == {last.item_bytes, successor.item_bytes}
     node.advance_to(node.now_ms + PARAMETERS.gossip_delay_ms)
     assert last.item_bytes in node.published()
+
+
+def test_O12_gossiped_bundles_that_no_validator_has_do_not_stop_a_full_node_from_gossiping_its_own() -> None:
+    node = MempoolHarness(index=None, has_lane=False)
+    *from_stranger, own = make_bundles(2 * INITIAL_WINDOW)
+    node.gossip(*from_stranger)
+    node.submit(own)
+    node.advance_to(0)
+    assert node.published() == [own.item_bytes]
+
+
+def test_O12_bundles_that_wait_for_other_validators_do_not_shut_out_those_that_this_one_must_order() -> None:
+    node = MempoolHarness()
+    node.gossip(*make_bundles_of_rank(3, 2 * INITIAL_WINDOW))
+    gossiped = make_bundles_of_rank(0, 3)
+    submitted = make_bundles(3)
+    node.gossip(*gossiped)
+    node.submit(*submitted)
+    first = [*gossiped, submitted[0]]
+    assert node.in_lane == [bundle.id for bundle in first]
+    node.execute(*first)
+    assert node.in_lane == [bundle.id for bundle in (*gossiped, *submitted)]
+
+
+def test_O12_bundle_that_has_waited_for_the_turns_of_other_validators_does_not_shrink_the_window() -> None:
+    node = MempoolHarness()
+    for rank in (0, 3):
+        (bundle,) = make_bundles_of_rank(rank, 1)
+        node.gossip(bundle)
+        node.advance_to(node.now_ms + rank * PARAMETERS.rank_delay_ms)
+        assert bundle.id in node.in_lane
+        node.accounts.undecided = {bundle.id: bundle.bundle}
+        node.execute(bundle)
+        node.accounts.undecided = {}
+        node.execute()
+    assert node.mempool.slot_pacer.smallest_window == INITIAL_WINDOW
 
 
 def test_O12_node_holds_fewer_bundles_after_a_late_decision() -> None:

@@ -135,7 +135,7 @@ def test_O12_validator_that_fills_the_window_does_not_shut_out_another() -> None
     network.run(capacity=10, blocks=50)
     network.pacers.append(SlotPacer(4, network.state))
     network.run(capacity=10)
-    first, second = (pacer.under_way[LEFT, RIGHT] for pacer in network.pacers)
+    first, second = (pacer.under_way[(LEFT, RIGHT), False] for pacer in network.pacers)
     assert second > first / 10
 
 
