@@ -139,6 +139,18 @@ def test_O12_validator_that_fills_the_window_does_not_shut_out_another() -> None
     assert second > first / 10
 
 
+def test_O12_each_further_set_of_rollups_exceeds_the_window_of_a_common_rollup_by_one_bundle() -> None:
+    network = Network()
+    (pacer,) = network.pacers
+    network.fill()
+    before = pacer.backlog[LEFT]
+    partners = range(10, 17)
+    for partner in partners:
+        while network.submit(make_bundle_on(LEFT, partner), pacer):
+            pass
+    assert pacer.backlog[LEFT] == before + len(partners)
+
+
 def test_O12_window_shrinks_when_the_executors_slow_down() -> None:
     network = Network()
     network.run(capacity=6, blocks=50)
