@@ -7,6 +7,7 @@ import re
 
 from sequencer.api.errors import ErrorCode
 from sequencer.protocol.items.outcome import Reason
+from sequencer.protocol.items.wrapper import INVALID_WRAPPER
 from sequencer.vm.registry import BUILTIN_VMS
 from tests.support.repository import ROOT, get_sources
 from tests.unit.specs.markdown import Section, get_section, read_document, read_tables, split_sections, strip_code
@@ -55,6 +56,7 @@ def test_failure_codes_of_ethereum_transactions_match_the_code() -> None:
         "protocol/ethereum/admission.py",
     )
     raised = {code for name in names for code in re.findall(r'"([A-Z_]{4,})"', (ROOT / "sequencer" / name).read_text())}
+    raised.add(INVALID_WRAPPER)  # The VM imports this code, because a gateway's index needs it too.
     documented = read_codes(get_section(read_document("specs/evm.md"), "A32 · Commit and abort"))
     documented |= read_codes(get_section(read_document("specs/wrappers.md"), "A47 · External EVM rollups"))
     assert documented | {"BUSY", "EXPIRED", "OVERSIZE"} == raised  # The last two are reasons for a rejection.
