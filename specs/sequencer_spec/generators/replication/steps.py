@@ -278,7 +278,8 @@ class Run:
         needed = self.node.state_sync.needed_state
         for peer, message in node.sent:
             if isinstance(message, messages.SyncRequest):
-                self._asked[messages.SyncResponse] = {peer}
+                # A follower's copies for a comparison do not replace the request to its source.
+                self._asked[messages.SyncResponse] = {node.block_sync.last if node.is_following else peer}
             elif isinstance(message, messages.GetEpochChanges):
                 self._asked.setdefault(messages.EpochChanges, set()).add(peer)
             if (fields := _describe(message))[0] in observed:

@@ -207,7 +207,9 @@ class _Driver(ReplicaDriver):
     def _record_sent(self, peer: int, message: messages.PeerMessage) -> None:
         self._sent.append((peer, message))
         if isinstance(message, messages.SyncRequest):
-            self._asked[messages.SyncResponse] = {peer}
+            # A follower's copies for a comparison do not replace the request to its source.
+            source = self._replica.get_statistics().following
+            self._asked[messages.SyncResponse] = {peer if source is None else source}
         elif isinstance(message, messages.GetEpochChanges):
             self._asked[messages.EpochChanges].add(peer)
 
