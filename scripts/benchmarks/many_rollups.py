@@ -226,6 +226,8 @@ class _Run:
         self._idle_executors: IdleExecutors | None = None
         self._undecided: dict[Digest, tuple[float, LoadTx]] = {}
         """Each transaction with the time of its submission."""
+        self._requests: list[Sequence[bytes]] = []
+        """The items of each request, by its number."""
         self._uncertified: deque[ExecutedBlock] = deque()
         self._counts: Counter[str] = Counter()
         self._errors: Counter[str] = Counter()
@@ -259,14 +261,31 @@ class _Run:
             sent_at = int(arrival * REQUESTS_PER_SECOND) / REQUESTS_PER_SECOND
             self._undecided[transaction.id] = (sent_at, transaction)
             requests[sent_at, transaction.payer[0] % setup.validators].append(transaction.item_bytes)
-        for number, ((sent_at, validator), items) in enumerate(requests.items()):
-            event = events.ItemsSubmitted(number, tuple(items))
-            self._network.call_at(sent_at, partial(self._network.nodes[validator].post, event, 2 * MESSAGE_CPU_SECONDS))
+        for (sent_at, validator), items in requests.items():
+            self._submit_at(sent_at, self._network.nodes[validator], items)
+
+    def _submit_at(self, sent_at: float, node: Node, items: Sequence[bytes]) -> None:
+        event = events.ItemsSubmitted(len(self._requests), tuple(items))
+        self._requests.append(items)
+        self._network.call_at(sent_at, partial(node.post, event, 2 * MESSAGE_CPU_SECONDS))
+
+    def _on_response(self, node: Node, request: int, results: Sequence[effects.SubmissionResult]) -> None:
+        """Count the rejected transactions, but send those again that a busy node has refused, as the SDK does."""
+        refused = []
+        retry_ms = 0
+        for item, result in zip(self._requests[request], results, strict=True):
+            if result.retry_after_ms:
+                refused.append(item)
+                retry_ms = result.retry_after_ms
+            elif result.rejection is not None:
+                self._errors[result.rejection.reason.value] += 1
+        if refused:
+            self._submit_at(self._network.now + retry_ms / 1_000, node, refused)
 
     def _observe(self, node: Node, effect: effects.Effect) -> None:
         match effect:
-            case effects.RespondToSubmission(_, results):
-                self._errors.update(result.rejection.reason.value for result in results if result.rejection)
+            case effects.RespondToSubmission(request, results):
+                self._on_response(node, request, results)
             case effects.PersistBlock(block) if node.index == 0 and self._idle_executors is not None:
                 self._idle_executors.on_block(block)
             case effects.StoreExecution(executed) if node.index == 0:
