@@ -47,9 +47,14 @@ class AdaptiveLimit:
         return self._base_ms is not None
 
     @property
+    def base_ms(self) -> int:
+        """The base latency, or 0 before it has been measured."""
+        return self._base_ms or 0
+
+    @property
     def target_ms(self) -> int:
         """The latency at which the limit neither grows nor shrinks."""
-        return int((self._base_ms or 0) * self._settings.base_factor) + self._settings.queue_ms
+        return int(self.base_ms * self._settings.base_factor) + self._settings.queue_ms
 
     def update_base(self, sample_ms: int, *, may_rise: bool) -> None:
         """Lower the base latency to a shorter sample. With `may_rise`, a longer one counts if the limit is tiny."""
@@ -59,15 +64,17 @@ class AdaptiveLimit:
             # So small a load cannot explain the delay, so the network itself has become slower.
             self._base_ms = (self._base_ms + sample_ms) // 2
 
-    def adapt(self, *, load: int, latency_ms: int, used: int) -> None:
+    def adapt(self, *, load: int, latency_ms: int, used: int, fixed_ms: int = 0) -> None:
         """Move the limit to the load that would have met the target, given the latency of `load`.
 
         A short latency says nothing about a much larger load, so the limit rises to at most twice what was `used`, or
-        to its initial value.
+        to its initial value. `fixed_ms` is a part of the latency that would not grow with the load.
         """
         settings = self._settings
         target_ms = self.target_ms
-        exact = load * target_ms / max(1, latency_ms)
+        if latency_ms > target_ms:
+            fixed_ms = 0  # Nothing is known about the cause of an overload, so all of the latency counts.
+        exact = load * (target_ms - fixed_ms) / max(1, latency_ms - fixed_ms)
         # Both forms let a tiny limit grow, which rounding down would prevent.
         ideal = (load + int(exact)) // 2 + isqrt(load) if settings.is_damped else ceil(exact)
         if latency_ms <= target_ms:
