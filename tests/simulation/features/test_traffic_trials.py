@@ -111,7 +111,11 @@ def sum_fees_of_failures(trial: TrafficTrial) -> int:
 
 @pytest.mark.release
 @pytest.mark.parametrize("executors", [1, 3])
-def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_behind_it(executors: int) -> None:
+def test_A25_chain_of_dependent_failures_costs_its_sender_and_not_the_bundles_behind_it(
+    executors: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A correct validator would order the chain in parts, but the attacker's own validator need not (O12).
+    monkeypatch.setattr("sequencer.ordering.mempool.slot_pacing.INITIAL_WINDOW", 1_024)
     chain = run_failures_before_honest_bundles(executors, is_chain=True)
     decisions = [chain.decisions[bundle.id] for bundle in chain.bundles]
     positions = [(decision.ordered_height, decision.ordered_index) for decision in decisions]
