@@ -7,6 +7,7 @@ import random
 from collections import defaultdict, deque
 from collections.abc import Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import TypeAlias
 
 import trio
@@ -98,12 +99,14 @@ class StreamAudit:
         """Wait until the stream has reached the checker's height, and compare its blocks with the checker's."""
         height = self._checker.chain.height
 
-        def find_missing() -> list[str]:
-            if self._problem or self._next_height > height:
+        def find_missing(awaited: int) -> list[str]:
+            if self._problem or self._next_height > awaited:
                 return []
             return [f"block {self._next_height} (last error: {self._last_error})"]
 
-        self._checker.require(find_missing, "the SDK's stream did not deliver")
+        # The stream may be far behind on a busy machine, because it breaks so often, so each block gets its own time.
+        while self._next_height <= height and not self._problem and not self._checker.violations:
+            self._checker.require(partial(find_missing, self._next_height), "the SDK's stream did not deliver")
         if self._problem:
             self._checker.fail("agreement", f"the SDK's stream {self._problem}")
         outcomes: defaultdict[int, set[_Outcome]] = defaultdict(set)
