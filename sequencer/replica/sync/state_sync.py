@@ -173,6 +173,8 @@ class StateSync:
         self.output = StateSyncOutput()
         self.has_requested = False
         """Whether offers have been requested since startup."""
+        self.replay_height: Height = 0
+        """The height that this executor must execute before its own state can complete a snapshot (A49)."""
         self.counters = StateSyncCounters()
 
     def is_busy(self, need: SnapshotNeed) -> bool:
@@ -317,6 +319,11 @@ class StateSync:
     def on_unneeded(self, now: Instant) -> None:
         """End the round because the replica no longer needs the snapshot."""
         self._end_round(now.mono_ms + self._pause_ms)
+
+    def on_replay_needed(self, height: Height, now: Instant) -> None:
+        """End the round because this executor's rollup has changed in the blocks up to `height`, which peers have."""
+        self.replay_height = height
+        self._fail(None, now)
 
     def on_incomplete(self, problem: str, now: Instant) -> None:
         """Fail the round because this executor could not get its rollup's state (A49)."""

@@ -136,6 +136,8 @@ class Backoff:
     slow_until_ms: dict[int, int] = field(default_factory=dict)
     excluded_until_ms: dict[int, int] = field(default_factory=dict)
     offences: Counter[int] = field(default_factory=Counter)
+    replay_height: Height = 0
+    """The height that an executor must execute before its own state can complete a snapshot (A49)."""
 
 
 @dataclass

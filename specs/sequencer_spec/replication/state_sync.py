@@ -83,9 +83,13 @@ def is_pruned(node: Node) -> bool:
         return True
 
     # A watcher tries all its peers. How long it waits for a slow one is its own choice, which no case tests (W13).
+    return node.is_weak_quorum(pruned) and not is_watcher(node)
+
+
+def is_watcher(node: Node) -> bool:
+    """Return whether the node executes an optimistic rollup (W13)."""
     optimistic = [rollup.id for rollup in node.genesis.rollups if rollup.security is Security.OPTIMISTIC]
-    is_watcher = node.attester is not None and node.attester.seat.rollup in optimistic
-    return node.is_weak_quorum(pruned) and not is_watcher
+    return node.attester is not None and node.attester.seat.rollup in optimistic
 
 
 def is_needed(node: Node) -> bool:
@@ -94,10 +98,13 @@ def is_needed(node: Node) -> bool:
         return False
     if is_pruned(node):
         return True
-    if node.attester is not None:  # An executor takes a snapshot only if blocks are pruned (A49).
-        return False
 
     far_height = node.head.height + node.genesis.parameters.retain_heights
+    if node.attester is not None:  # An executor needs proof that it is far behind (A49).
+        proven_heights = [node.proven_height, *(change.commitment.height for change in node.changes)]
+        has_replayed = node.head.height >= node.backoff.replay_height
+        return max(proven_heights) >= far_height and has_replayed and not is_watcher(node)
+
     far_ahead = [peer for peer, height in node.heights.items() if height >= far_height]
     is_new_follower = node.index is None and node.backoff.rounds == 0
     return node.is_weak_quorum(far_ahead) or is_new_follower
@@ -343,7 +350,8 @@ def find_baseline_request(node: Node, snapshot: Snapshot) -> GetStateNodes | Non
 def check_download(node: Node, manifest: SnapshotManifest, download: Download) -> None:
     """Request what the snapshot lacks, or ban all of its providers if it does not match the roots (R2).
 
-    A complete snapshot is installed, unless an executor still needs the state of its rollup (A49).
+    A complete snapshot is installed, unless an executor still needs the state of its rollup. That executor returns to
+    block sync unless its next block is pruned (A49).
     """
     sync = node.state_sync
     try:
@@ -360,6 +368,9 @@ def check_download(node: Node, manifest: SnapshotManifest, download: Download) -
         sync.needed_state = find_needed_state(node, snapshot)
         if sync.needed_state is None:
             install(node)
+        elif not is_pruned(node):
+            node.backoff.replay_height, _ = sync.needed_state
+            end_round(node)
     elif isinstance(download.request, GetStateNodes) and download.request.namespace == request.namespace:
         download.request = request
     else:

@@ -64,7 +64,7 @@ def _list_head_proof_cases() -> Rows:
 
 def list_rows() -> Rows:
     """Yield the cases."""
-    for group in (_predict, _believe, _divide_lists, _revise, _pass_values, _publish, _sign_roots, _recover):
+    for group in (_predict, _believe, _divide_lists, _revise, _pass_values, _publish, _sign_roots, _recover, _skip):
         yield from group()
 
 
@@ -498,3 +498,31 @@ def _recover() -> Rows:
     block = s.extend()
     s.install_snapshot().respond(0, block).expect(height=1).send_state().block().expect(height=2)
     yield "An executor that overtakes a snapshot during the download of its rollup resumes block sync", "A49 R2", s
+
+
+def _skip() -> Rows:
+    for name, own, missed in (
+        ("An executor that is less than retain_heights behind", {}, 3),
+        ("A watcher that is far behind", OPTIMISTIC, 4),
+    ):
+        s = RollupScenario("get_snapshot", own, retain_heights=3)
+        blocks = [s.extend() for _ in range(missed)]
+        s.deliver(blocks[0], head=s.prove_head()).expect().deliver(*blocks[1:]).expect(height=missed)
+        yield f"{name} requests no snapshot", "A49", s
+
+    s = RollupScenario("get_snapshot", retain_heights=3)
+    blocks = [s.extend() for _ in range(4)]
+    s.reveal_history().deliver(blocks[0], head=s.prove_head()).expect("get_snapshot to 0 1 2 3")
+    s.send_snapshot().expect(height=4)
+    yield "An executor that is far behind takes a snapshot if its rollup has not changed", "A49", s
+
+    s = RollupScenario("get_snapshot", retain_heights=3)
+    blocks = [s.extend() for _ in range(2)]
+    s.add(leg(ALPHA, op("send", OWN, "usd", BOB, 1)), within=0)
+    blocks += [s.extend() for _ in range(4)]
+    s.reveal_history().deliver(blocks[0], head=s.prove_head()).expect("get_snapshot to 0 1 2 3")
+    s.send_snapshot().expect(height=1)
+    s.wait(1_000).deliver(blocks[1]).expect(height=2)
+    s.deliver(blocks[2]).expect("get_snapshot to 0 1 2 3", height=3)
+    s.send_snapshot().expect(height=6)
+    yield "An executor that is far behind replays its rollup's last change before it takes a snapshot", "A49", s

@@ -207,12 +207,17 @@ class RollupScenario(Scenario):
 
     def install_snapshot(self) -> Self:
         """Make the node download the snapshot of the network's newest block, because its next one is pruned."""
-        offer, chunk = self.network.take_snapshot()
+        height = self.network.blocks[-1].header.height
         self.reveal_history().wait(1_000)
         if self._is_member:
             self.hello((0, 1), finalized_height=99)
         while not is_pruned(self.node):
-            self.receive(self.node.block_sync.last, SyncResponse((), None, chunk.height + 1, 99), wait=STEP_MS)
+            self.receive(self.node.block_sync.last, SyncResponse((), None, height + 1, 99), wait=STEP_MS)
+        return self.send_snapshot()
+
+    def send_snapshot(self) -> Self:
+        """Let all peers offer the snapshot of the network's newest block, and let one of them send it."""
+        offer, chunk = self.network.take_snapshot()
         return self.receive(sorted(self.node.peers), offer).receive(0, chunk, wait=STEP_MS)
 
     def send_state(self, rollup: int = OWN) -> Self:
