@@ -56,6 +56,12 @@ def test_model_decides_every_bundle_beside_idle_executors(tmp_path: Path) -> Non
 
 @needs_engine
 @pytest.mark.release
+def test_foreign_traffic_costs_an_executor_no_more_than_a_validator() -> None:
+    run_benchmark("foreign_traffic")
+
+
+@needs_engine
+@pytest.mark.release
 def test_hostile_program_is_measured_in_several_slices() -> None:
     row = read_row(run_benchmark("hostile_bytecode", "--gas=1200000", "jumps").stdout)
     assert row["Program"] == "jumps"
