@@ -72,6 +72,13 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} reports that the executors of {{ $labels.rollup }} do not respond."
+      - alert: SequencerNeededBlocksFilling
+        expr: sequencer_needed_blocks_ratio >= 0.5
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.rollup }} can be lost once {{ $labels.instance }} prunes the blocks that it needs; start its executors or raise storage.retain_bytes."
       - alert: SequencerStateFilling
         expr: max by (job, namespace) (sequencer_state_bytes / (sequencer_state_quota_bytes > 0)) >= 0.8
         for: 5m

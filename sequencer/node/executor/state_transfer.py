@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
 from functools import lru_cache
 
 import trio
@@ -43,7 +44,7 @@ GRACE_SECONDS = 30.0
 """A download that is this much slower than the minimum rate is abandoned, so that no executor can stall a recovery."""
 MAX_RESPONSE_BYTES = 4 << 20
 _FAILURES = (UnreachableError, ResponseError, DecodeError, PeerError, InvalidWitnessError)
-_PROBLEM = "cannot sync: peers have pruned the next block, and the rollup has changed since this executor stopped"
+_LAST_REMEDY = "only a node that has those blocks can help, such as an archive node that you add to p2p.peers"
 
 
 class StateServer:
@@ -119,10 +120,24 @@ class StateServer:
         return StateOffer.sign(self._genesis_hash, rollup, height, state.root, signer), state
 
 
+@dataclass(slots=True)
+class _Responses:
+    """What the other executors have answered during one recovery."""
+
+    problems: dict[str, str] = field(default_factory=dict)
+    """The latest offer or error of each URL."""
+    newest_height: Height = 0
+    """The greatest height of any offer."""
+
+
 class StateFetcher:
     """Downloads the rollup's state from the executors in `executor.peers`."""
 
-    def __init__(self, config: ExecutorSettings, storage: StateStore, log: FilteringBoundLogger) -> None:
+    def __init__(
+        self, config: ExecutorSettings, storage: StateStore, get_height: Callable[[], Height], log: FilteringBoundLogger
+    ) -> None:
+        """Create the fetcher. `get_height` returns the height that this executor has executed."""
+        self._get_height = get_height
         self._config = config
         self._storage = storage
         self._log = log
@@ -131,23 +146,38 @@ class StateFetcher:
         """Return a state that meets the requirement, or else a sentence with the problem and its remedy."""
         config = self._config
         if not config.peers:
-            return RollupStateFetched(
-                f"{_PROBLEM}; list the RPC URLs of its other executors in executor.peers in config.toml"
+            return self._fail(
+                requirement,
+                "if another executor has executed them, list its RPC URL in executor.peers in config.toml; "
+                f"otherwise {_LAST_REMEDY}",
             )
-        problems: dict[str, str] = {}
+        responses = _Responses()
         async with AsyncExitStack() as stack:
             endpoints = [await stack.enter_async_context(Endpoint(url, MAX_RESPONSE_BYTES)) for url in config.peers]
             for attempt in range(ATTEMPTS):
                 await trio.sleep(RETRY_SECONDS if attempt else 0)
-                if (state := await self._try(endpoints, requirement, config.trust_peers, problems)) is not None:
+                if (state := await self._try(endpoints, requirement, responses)) is not None:
                     return state
-        details = "; ".join(f"{url}: {problem}" for url, problem in problems.items())
-        remedy = f"executor.peers must list {requirement.executors.threshold} working executors"
-        return RollupStateFetched(f"{_PROBLEM}; {remedy}, or one with executor.trust_peers = true ({details})")
+        if responses.newest_height < requirement.first_height:
+            remedy = f"no executor in executor.peers offers a state that recent, and without one {_LAST_REMEDY}"
+        else:
+            remedy = (
+                f"executor.peers must list {requirement.executors.threshold} working executors, "
+                "or one with executor.trust_peers = true"
+            )
+        details = "; ".join(f"{url}: {problem}" for url, problem in responses.problems.items())
+        return self._fail(requirement, f"{remedy} ({details})")
+
+    def _fail(self, requirement: StateRequirement, remedy: str) -> RollupStateFetched:
+        return RollupStateFetched(
+            f"cannot sync: this executor's rollup needs the blocks {self._get_height() + 1} to "
+            f"{requirement.first_height}, and peers have pruned at least the first; {remedy}"
+        )
 
     async def _try(
-        self, endpoints: Sequence[Endpoint], requirement: StateRequirement, is_trusting: bool, problems: dict[str, str]
+        self, endpoints: Sequence[Endpoint], requirement: StateRequirement, responses: _Responses
     ) -> RollupStateFetched | None:
+        problems = responses.problems
         heads: list[bytes] = []
         offers: list[tuple[Endpoint, StateOffer]] = []
 
@@ -157,6 +187,7 @@ class StateFetcher:
             except _FAILURES as error:
                 problems[endpoint.url] = str(error).removeprefix(f"{endpoint.url}: ")[:200]
                 return
+            responses.newest_height = max(responses.newest_height, reply.height)
             if reply.head is not None:
                 heads.append(reply.head)
             offers.append((endpoint, StateOffer(reply.height, reply.root, reply.executor, reply.signature)))
@@ -165,7 +196,7 @@ class StateFetcher:
         async with trio.open_nursery() as nursery:
             for endpoint in endpoints:
                 nursery.start_soon(ask, endpoint)
-        selected = requirement.select((offer for _, offer in offers), verify_ed25519, is_trusting)
+        selected = requirement.select((offer for _, offer in offers), verify_ed25519, self._config.trust_peers)
         for endpoint, offer in random.sample(offers, len(offers)):
             if offer in selected:
                 missing = MissingNodes(self._storage, (requirement.rollup, offer.root))

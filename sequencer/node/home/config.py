@@ -119,7 +119,9 @@ class StorageConfig:
     retain_seconds: Annotated[int, Meta(ge=0, le=10**9)] = 7_200
     """Blocks that are younger than this are kept beyond those two counts. `--retain` sets it to 0."""
     retain_bytes: Annotated[int, Meta(ge=MIN_RETAIN_BYTES, le=2**63 - 1)] = DEFAULT_RETAIN_BYTES
-    """The size of the stored blocks above which the oldest are pruned, whatever their number and age."""
+    """The size of the stored blocks above which the oldest are pruned, whatever their number and age. No other limit
+    prunes the blocks that the executors of a rollup still need.
+    """
     state_cache_bytes: Annotated[int, Meta(ge=0, le=2**63 - 1)] = DEFAULT_CACHE_BYTES
     """The memory for recently used parts of the states that are kept on disk."""
 

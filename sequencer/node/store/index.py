@@ -338,6 +338,16 @@ class BlockIndex:
             ).fetchone()
         return int(height) + 1
 
+    def get_size_from(self, height: Height) -> int:
+        """Return the bytes of the first file that reaches a height and of all later files."""
+        with wrap_sqlite_errors("read"):
+            (size,) = self._db.execute(
+                "SELECT COALESCE(SUM(size), 0) FROM files "
+                "WHERE number >= (SELECT MIN(number) FROM files WHERE top_height >= ?)",
+                (height,),
+            ).fetchone()
+        return int(size)
+
     def get_live_frames(self, file: int) -> list[FrameLocation]:
         """Return the locations of an expired file's batches and certificates that are still indexed, in order."""
         found: list[FrameLocation] = []

@@ -540,10 +540,11 @@ class NodeStore:
                 header=header,
             )
 
-    def maintain(self, min_retention_ms: int = 0) -> None:
+    def maintain(self, min_retention_ms: int = 0, needed_height: Height | None = None) -> None:
         """Index recent writes and prune old data (L7). Call this periodically from a thread other than the writer's.
 
-        `min_retention_ms` replaces `retain_seconds` if it is longer.
+        `min_retention_ms` replaces `retain_seconds` if it is longer. Only `retain_bytes` prunes the blocks from
+        `needed_height` on, which executors still need (A49).
         """
         self.states.check()
         options = self._options
@@ -557,6 +558,8 @@ class NodeStore:
         oldest, top = self.reader.get_block_heights()
         recent_floor = top - options.retain_heights + 1
         height_floor = max(min(content_floor, recent_floor), recent_floor - options.retain_empty_heights)
+        if needed_height is not None:
+            height_floor = min(height_floor, needed_height)
         retention_ms = max(1_000 * options.retain_seconds, min_retention_ms)
         if retention_ms and height_floor > max(oldest, size_floor):
             height_floor = self._limit_by_age(min(height_floor, oldest + PRUNED_HEIGHTS_PER_CALL), top, retention_ms)
@@ -569,6 +572,13 @@ class NodeStore:
         proven = self.reader.get_finalized_heights(1)
         if self._blocks.prune(query_floor, min(query_floor, self._snapshots.get_block_floor(certified), *proven)):
             self.reader.close_removed_files()
+
+    def measure_retained_share(self, height: Height) -> float:
+        """Return the share of `retain_bytes` that the blocks from a height on fill, or 0 if the store never prunes."""
+        if self._options.is_archive:
+            return 0.0
+        with self._blocks.lock_index() as index:
+            return index.get_size_from(height) / self._options.retain_bytes
 
     def _limit_by_age(self, floor: Height, top: Height, retention_ms: int) -> Height:
         """Return `floor` if all blocks below it are older than `retention_ms`, and 0 otherwise."""

@@ -100,12 +100,11 @@ async def test_node_that_becomes_an_archive_serves_every_old_state_and_trace_acr
     assert caught.value.field == "storage.archive"
 
 
-async def test_R2_executor_and_new_archive_that_need_pruned_blocks_catch_up_from_an_archive(
+async def test_R2_new_archive_that_needs_pruned_blocks_catches_up_from_an_archive(
     world: World, tmp_path: Path, http: httpx.AsyncClient
 ) -> None:
-    rollups = "alpha,gamma:key_value:executors=1"
-    homes = Homes(tmp_path, world, ("val0",), retain_heights=10**6, rollups=rollups, epoch_ms=1_000)
-    validator, archive, late, executor = (EthNode(homes, http, name) for name in ("val0", "old", "late", "gamma-0"))
+    homes = Homes(tmp_path, world, ("val0",), retain_heights=10**6, epoch_ms=1_000)
+    validator, archive, late = (EthNode(homes, http, name) for name in ("val0", "old", "late"))
     await homes.start("val0")
     (address,) = find_free_addresses(1)
     await homes.start_full_node("old", {"storage.archive": True, "p2p.listen": address})
@@ -118,14 +117,12 @@ async def test_R2_executor_and_new_archive_that_need_pruned_blocks_catch_up_from
     with closing(sqlite3.connect(homes.get_home("val0") / "index.sqlite")) as index:  # Results are pruned earlier.
         await wait_for_status(validator, lambda _: index.execute("SELECT MIN(height) FROM blocks").fetchall() > [(1,)])
 
-    await homes.start("gamma-0")
     await homes.start_full_node("late", {"storage.archive": True})
     await wait_for_status(late, lambda status: status["sync_state"] == ARCHIVE_TOO_FAR_BEHIND)
 
     seed = get_peer_address(homes.loaded[archive.name])
-    for node in (executor, late):
-        await restart(homes, node.name, "p2p.peers", str([*homes.loaded[node.name].config.p2p.peers, seed]))
-        await wait_for_status(node, lambda status: status["height"] >= height)
+    await restart(homes, late.name, "p2p.peers", str([*homes.loaded[late.name].config.p2p.peers, seed]))
+    await wait_for_status(late, lambda status: status["height"] >= height)
     status = await late.call("seq_status", path="/")
     assert (status["oldest_height"], status["archive_first_height"], status["epoch"] > 0) == (1, 0, True)
 

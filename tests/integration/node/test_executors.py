@@ -181,23 +181,6 @@ async def restart_with_peers(homes: Homes, name: str, *peers: str) -> None:
     await homes.start(name)
 
 
-async def test_A49_only_executor_returns_with_its_own_state_after_its_blocks_were_pruned(
-    world: World, tmp_path: Path
-) -> None:
-    homes = Homes(tmp_path, world, ("val0",), retain_heights=20, rollups="alpha,gamma:key_value:executors=1")
-    await homes.start("val0", "gamma-0")
-    assert (await send(homes, "kv/before")).status is Status.COMMIT
-    await wait_for_height(homes, await get_height(homes, "val0"), "gamma-0")
-    await homes.kill("gamma-0")
-    await wait_until_pruned(homes, await get_height(homes, "val0"))
-
-    await homes.start("gamma-0")
-
-    await wait_for_height(homes, await get_height(homes, "val0"), "gamma-0")
-    assert await read(homes, "gamma-0", "gamma", "kv/before") == "1"
-    assert (await send(homes, "kv/after")).status is Status.COMMIT
-
-
 @pytest.mark.parametrize("is_empty", [False, True], ids=["old_home", "empty_home"])
 async def test_A49_executor_that_missed_commits_downloads_the_state_and_signs_again(
     world: World, tmp_path: Path, is_empty: bool
@@ -215,7 +198,7 @@ async def test_A49_executor_that_missed_commits_downloads_the_state_and_signs_ag
     await wait_until_pruned(homes, await get_height(homes, "val0"))
 
     await homes.start(late)
-    await wait_for_problem(homes, late, "list the RPC URLs of its other executors in executor.peers")
+    await wait_for_problem(homes, late, "list its RPC URL in executor.peers")
     await restart_with_peers(homes, late, "val0", *others)
 
     await wait_for_height(homes, await get_height(homes, "val0"), late)
@@ -244,13 +227,15 @@ async def test_A49_latest_block_of_an_external_evm_rollup_survives_state_sync_an
         await EvmClient(client).transact(Call("gamma", bytes(20), value=1, key=derive_key(0)), seconds=60)
     expected = await read_latest(second)
     assert len(expected[0]["transactions"]) == 1
-    await homes.kill(second)
     await wait_until_pruned(homes, await get_height(homes, "val0"))
-
-    await homes.start(second, late)
-    assert await read_latest(second) == expected  # It has kept its own state.
+    await homes.start(late)
     await restart_with_peers(homes, late, first, second)
     assert await read_latest(late) == expected
+
+    await homes.kill(second)
+    await wait_until_pruned(homes, await get_height(homes, "val0"))
+    await homes.start(second)
+    assert await read_latest(second) == expected  # It has kept its own state.
     await restart_with_peers(homes, late)
     assert await read_latest(late) == expected
 

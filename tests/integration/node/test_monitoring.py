@@ -72,7 +72,7 @@ def test_full_node_is_ready_during_a_halt_until_it_is_cut_off(devnet: Devnet) ->
     wait_for_readiness(devnet, "full0", 503, "no_peers")
 
 
-@virtual_devnet(validators=1)
+@virtual_devnet(validators=1, rollups="alpha,gamma:transfer:executors=1")
 def test_dashboard_and_alerts_use_only_exported_series(devnet: Devnet) -> None:
     devnet.wait_for_height(["val0"], 3)
     with connect(devnet.get_url("val0")) as http:
