@@ -49,7 +49,6 @@ from sequencer.protocol.chain.directory import (
 from sequencer.protocol.chain.evidence import Equivocation, decode_evidence
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import Registration
-from sequencer.protocol.codec import decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
 from sequencer.protocol.items.accusation import Offence, make_consensus_offence
@@ -253,7 +252,7 @@ class Client(RpcCaller):
         if not isinstance(rollup, int):
             raise LocalError(f"no rollup has registered under the name {name!r}")
         data = (await self.get_state_proof("state", rollup=SYSTEM_NAME, key=make_listing_key(rollup))).value
-        return rollup, decode(data if isinstance(data, bytes) else b"", Listing, "listing")
+        return rollup, Listing.from_bytes(data if isinstance(data, bytes) else b"")
 
     async def get_directory(self) -> DirectoryResponse:
         """Return all rollups and seats, including changes that have yet to take effect, unverified."""

@@ -190,6 +190,7 @@ def describe_genesis(genesis: Genesis) -> dict[str, object]:
         },
         "state_quotas": {rollup.name: rollup.state_quota for rollup in rollups if not rollup.is_external},
         "call_groups": {rollup.name: rollup.call_group for rollup in rollups if rollup.call_group},
+        "fee_recipients": {rollup.name: to_hex(rollup.fee_recipient) for rollup in rollups if rollup.fee_recipient},
         "parameters": {name: value for name, value in asdict(genesis.parameters).items() if value != defaults[name]},
         "contract": genesis.l1 and to_hex(genesis.l1.contract),
         "recovery_addresses": sorted(

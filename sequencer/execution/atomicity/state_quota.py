@@ -20,7 +20,6 @@ from sequencer.protocol.chain.directory import ExecutorKey, SeatKeys, make_seat_
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import decode
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.state import make_account_key
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
 from sequencer.protocol.items.assets import SYSTEM_SIZE_KEY, WITHDRAWN_PREFIX, make_fee_balance_key, make_size_key
@@ -50,7 +49,6 @@ For each payee of this amount, an attacker loses the ether or pays for a claim o
 SMALL_WITHDRAWAL_DIVISOR = 16
 """Smaller withdrawals cost almost nothing, so they are exits only until a quota is exceeded by this part of it."""
 _WITHDRAWAL_SLOT_PREFIX = f"s/{WITHDRAWALS_ADDRESS.hex()}/"
-_COINBASE_KEY = make_account_key(COINBASE)
 _get_total: Callable[[Growth], int] = attrgetter("total")
 
 Quotas: TypeAlias = Mapping[RollupId, int]
@@ -70,15 +68,15 @@ class Growth(NamedTuple):
 NO_GROWTH = Growth()
 
 
-def measure_growth(journal: Journal, savepoint: int, is_evm: bool = False) -> Growth:
-    """Return what the writes since the savepoint have added to a namespace."""
+def measure_growth(journal: Journal, savepoint: int, coinbase: bytes | None = None) -> Growth:
+    """Return what the writes since the savepoint have added to a namespace. Only an EVM has a `coinbase`."""
     total = journal.get_growth_since(savepoint)
     if total <= 0:
         return Growth(total) if total else NO_GROWTH
     writes = journal.get_writes_since(savepoint)
-    prefix = _WITHDRAWAL_SLOT_PREFIX if is_evm else WITHDRAWN_PREFIX
+    prefix = _WITHDRAWAL_SLOT_PREFIX if coinbase else WITHDRAWN_PREFIX
     # Any transaction with a tip can be the one that creates the coinbase, even a withdrawal.
-    exits = {_COINBASE_KEY} if is_evm and _COINBASE_KEY in writes else set()
+    exits = writes.keys() & {make_account_key(coinbase)} if coinbase else set()
     small = set[str]()
     for key, value in writes.items():
         if key.startswith(prefix):

@@ -36,7 +36,7 @@ from sequencer.protocol.chain.directory import (
 )
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.staking import KeyRole
-from sequencer.protocol.codec import U32_MAX, decode, encode
+from sequencer.protocol.codec import U32_MAX, encode
 from sequencer.protocol.items.assets import BURNED_KEY, make_fee_balance_key, sum_assets
 from sequencer.protocol.items.bundle import REGISTER, SET_EXECUTOR, TRANSFER_SEAT
 from sequencer.protocol.items.payments import AMOUNT_LIMIT
@@ -169,7 +169,7 @@ def read_listing(read: ReadState, rollup: RollupId) -> Listing | None:
     data = read(make_listing_key(rollup))
     if not isinstance(data, bytes):
         return None
-    return decode(data, Listing, "listing")
+    return Listing.from_bytes(data)
 
 
 def _read_registered(read: ReadState, rollup: RollupId) -> DirectoryEntry | None:

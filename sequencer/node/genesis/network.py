@@ -162,6 +162,7 @@ def _make_rollups(
             plugin=describe_plugin(config.vm),
             state_quota=quota,
             call_group=config.call_group,
+            fee_recipient=config.fee_recipient,
             gas_per_second=config.gas_per_second,
             security=config.security,
         )

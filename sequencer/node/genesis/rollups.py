@@ -5,6 +5,7 @@ Every command imports this module for its help, so it must import nothing slow.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from itertools import count
@@ -68,7 +69,9 @@ _OPTIONS = {
         "the gas rate of an external Ethereum, client or secured rollup",
     ),
 }
-SYNTAX = f"NAME[:VM][:security={'|'.join(Security)}]" + "".join(f"[:{name}=N]" for name in _OPTIONS)
+SYNTAX = f"NAME[:VM][:security={'|'.join(Security)}][:fee_recipient=ADDRESS]" + "".join(
+    f"[:{name}=N]" for name in _OPTIONS
+)
 HELP = "The rollups to run, such as a:evm,b:geth:executors=3. See below."
 
 
@@ -78,6 +81,7 @@ def describe_entry() -> list[tuple[str, str]]:
         ("VM", f"{', '.join(VM_NAMES)} or an installed plug-in"),
         *((f"{name}=N", option.meaning) for name, option in _OPTIONS.items()),
         ("security=KIND", f"what keeps executors honest: {'|'.join(Security)}"),
+        ("fee_recipient=ADDRESS", "the account that receives the tips of an Ethereum rollup"),
         ("(default list)", f"{BUILTIN_ROLLUPS_WITH_EXECUTOR} for devnet, and {DEFAULT_ROLLUPS} for init"),
     ]
 
@@ -99,6 +103,8 @@ class RollupConfig(HasKind):
     gas_per_second: int = 0
     """The gas that an external Ethereum, client or secured rollup admits per second."""
     security: Security = Security.ATTESTED
+    fee_recipient: bytes = b""
+    """The address that receives an Ethereum rollup's priority fees, if it names one."""
 
     @property
     def supports(self) -> Kind:
@@ -132,7 +138,7 @@ def _parse_rollup(part: str) -> RollupConfig:
     name, *options = part.split(":")
     if not NAME_PATTERN.match(name):
         raise LocalError(f"--rollups {part}: names must start with a letter and have 1..32 characters from [a-z0-9-]")
-    has_vm = options and not options[0].startswith((*_OPTIONS, "security"))
+    has_vm = options and not options[0].startswith((*_OPTIONS, "security", "fee_recipient"))
     vm = options.pop(0) if has_vm else DEFAULT_VM_BY_ROLLUP.get(name, DEFAULT_VM)
     given = dict(_parse_option(part, option) for option in options)
     if len(given) < len(options):
@@ -145,6 +151,8 @@ def _parse_rollup(part: str) -> RollupConfig:
         if key in given and not getattr(supports, option.capability):
             problem = f"{key} is {option.meaning}, and does not apply to the kind {supports.name!r}"
             raise LocalError(f"--rollups {part}: {problem}; remove {key}")
+    if "fee_recipient" in given and not supports.is_ethereum:
+        raise LocalError(f"--rollups {part}: only an Ethereum rollup has tips; remove fee_recipient")
     if supports.calls:
         given.setdefault("call_group", DEFAULT_CALL_GROUP)
     if supports.has_gas_rate:  # Faulty executors must not be able to outrun a watcher (W4).
@@ -156,6 +164,10 @@ def _parse_option(part: str, option: str) -> tuple[str, Any]:
     name, _, value = option.partition("=")
     if name == "security" and value in list(Security):
         return name, Security(value)
+    if name == "fee_recipient":
+        if not re.fullmatch("0x[0-9a-fA-F]{40}", value):
+            raise LocalError(f"--rollups {part}: expected fee_recipient=ADDRESS with 0x and 40 hex digits")
+        return name, bytes.fromhex(value[2:])
     if name not in _OPTIONS:
         raise LocalError(f"--rollups {part}: expected {SYNTAX}")
     lowest, highest, _, _ = _OPTIONS[name]

@@ -56,7 +56,7 @@ from sequencer.node.store.node_store import StoreOptions, initialize_store
 from sequencer.protocol.chain.directory import Listing, amend_genesis, list_entries
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.kinds import MAX_EXECUTORS
-from sequencer.protocol.codec import WireStruct, decode, encode
+from sequencer.protocol.codec import WireStruct, decode_earlier, encode
 from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.primitives import RollupId
@@ -226,7 +226,7 @@ def read_seat_file(home: Path) -> SeatFile | None:
     if not (home / SEAT_FILE).exists():
         return None
     try:
-        return decode(_read(home / SEAT_FILE), SeatFile, "seat")
+        return decode_earlier(_read(home / SEAT_FILE), SeatFile, "seat")
     except DecodeError as error:
         remedy = "create a new home with `sequencer rollup set-executor`"
         raise HomeError(home / SEAT_FILE, f"{error}; {remedy}", "bad_seat") from None

@@ -13,7 +13,7 @@ from msgspec import Meta
 from sequencer.protocol.codec import U64, decode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
-from sequencer.protocol.ethereum.block import COINBASE, Header
+from sequencer.protocol.ethereum.block import DEFAULT_COINBASE, Header
 from sequencer.protocol.ethereum.state import State, read_bytes
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_CODE_BYTES
 from sequencer.protocol.parameters import Parameters
@@ -32,7 +32,7 @@ GasLimit: TypeAlias = Annotated[int, Meta(ge=MIN_GAS_LIMIT, le=2**63 - 1)]
 class ChainSettings(NamedTuple):
     """An EVM rollup's coinbase, gas limit, base fee and code limit. Only a development network changes the defaults."""
 
-    coinbase: EvmAddress = COINBASE
+    coinbase: EvmAddress = DEFAULT_COINBASE
     gas_limit: GasLimit | None = None
     """The gas limit of the next blocks. By default, a block has its parent's."""
     base_fee: tuple[U64, BaseFee] | None = None
@@ -53,14 +53,17 @@ class ChainSettings(NamedTuple):
         return fee - change
 
 
-def read_chain_settings(state: State, has_controls: bool) -> ChainSettings:
-    """Return a rollup's settings. They are the defaults if it has no controls, or the value is absent or malformed."""
-    return _decode_settings(read_bytes(state, CHAIN_SETTINGS_KEY) if has_controls else b"")
+def read_chain_settings(state: State, has_controls: bool, coinbase: bytes) -> ChainSettings:
+    """Return a rollup's settings.
+
+    They are the defaults with the rollup's own `coinbase` if it has no controls, or the value is absent or malformed.
+    """
+    return _decode_settings(read_bytes(state, CHAIN_SETTINGS_KEY) if has_controls else b"", coinbase)
 
 
 @lru_cache(maxsize=64)
-def _decode_settings(value: bytes) -> ChainSettings:
+def _decode_settings(value: bytes, coinbase: bytes) -> ChainSettings:
     try:
         return decode(value, ChainSettings, CHAIN_SETTINGS_KEY)
     except DecodeError:
-        return ChainSettings()
+        return ChainSettings(coinbase)

@@ -7,7 +7,7 @@ from typing import Annotated, NamedTuple
 from msgspec import Meta
 
 from sequencer.protocol.codec import U64
-from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header
+from sequencer.protocol.ethereum.block import DEFAULT_COINBASE, MIN_BASE_FEE, Header
 from sequencer.protocol.ethereum.chain_settings import BaseFee, EvmAddress, GasLimit
 from sequencer.protocol.primitives import Digest
 
@@ -27,7 +27,7 @@ class Pin(NamedTuple):
     gas_used: U64 = 0
     base_fee: BaseFee = MIN_BASE_FEE
     """In wei."""
-    coinbase: EvmAddress = COINBASE
+    coinbase: EvmAddress = DEFAULT_COINBASE
     prev_randao: Digest = bytes(32)
 
     @property

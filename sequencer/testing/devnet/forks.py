@@ -19,7 +19,7 @@ from sequencer.node.genesis.rollups import parse_rollups
 from sequencer.node.home.config import FORK_CACHE_NAME
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.errors import LocalError
-from sequencer.protocol.ethereum.block import COINBASE
+from sequencer.protocol.ethereum.block import DEFAULT_COINBASE
 from sequencer.protocol.ethereum.chain_settings import MAX_BASE_FEE, MIN_GAS_LIMIT
 from sequencer.protocol.ethereum.pin import Pin
 from sequencer.protocol.ethereum.state import is_delegated, make_account_key, read_account
@@ -60,7 +60,7 @@ class _PinnedBlock(UpstreamBlock, rename="camel"):
             gas_limit=min(max(self.gas_limit, MIN_GAS_LIMIT), 2**63 - 1),
             gas_used=self.gas_used,
             base_fee=min(self.base_fee_per_gas or 0, MAX_BASE_FEE),
-            coinbase=self.miner or COINBASE,
+            coinbase=self.miner or DEFAULT_COINBASE,
             prev_randao=self.mix_hash or bytes(32),
         )
 

@@ -29,6 +29,7 @@ from sequencer.node.genesis.rollups import (
 from sequencer.protocol.chain.genesis import DEVELOPMENT_TIME_MS, RegistrationRules
 from sequencer.protocol.codec import U64_MAX, encode
 from sequencer.protocol.errors import LocalError
+from sequencer.protocol.ethereum.block import DEFAULT_COINBASE
 from sequencer.protocol.ethereum.chain_settings import CHAIN_SETTINGS_KEY, ChainSettings
 from sequencer.protocol.ethereum.transaction import MAX_CODE_BYTES
 from sequencer.protocol.items.assets import make_balance_key
@@ -169,7 +170,11 @@ def _make_state(
     if config.is_development:
         entries |= make_development_contracts()
     base_fee = None if config.base_fee is None else (1, config.base_fee)
-    settings = ChainSettings(base_fee=base_fee, max_code_bytes=config.code_size_limit or MAX_CODE_BYTES)
+    settings = ChainSettings(
+        coinbase=rollup.fee_recipient or DEFAULT_COINBASE,
+        base_fee=base_fee,
+        max_code_bytes=config.code_size_limit or MAX_CODE_BYTES,
+    )
     if fork is not None:
         has_own_gas_limit = any(entry.startswith("evm_max_item_gas=") for entry in config.parameters)
         entries[CHAIN_SETTINGS_KEY] = encode(fork.continue_settings(settings, has_own_gas_limit))

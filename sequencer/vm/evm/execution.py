@@ -6,7 +6,7 @@ from collections.abc import Generator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple, TypeAlias, TypeVar
 
-from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE, Header, Log
+from sequencer.protocol.ethereum.block import DEFAULT_COINBASE, MIN_BASE_FEE, Header, Log
 from sequencer.protocol.ethereum.console import ConsoleOutput
 from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.ethereum.transaction import ADDRESS_BYTES, MAX_CODE_BYTES
@@ -38,7 +38,7 @@ class Environment(NamedTuple):
     timestamp: int
     gas_limit: int
     base_fee: int = MIN_BASE_FEE
-    coinbase: bytes = COINBASE
+    coinbase: bytes = DEFAULT_COINBASE
     prev_randao: bytes = bytes(32)
     max_code_bytes: int = MAX_CODE_BYTES
     """Limit on a new contract's code (EIP-170), also on the chains that are called. Init code gets twice that."""

@@ -373,6 +373,8 @@ def _list_genesis_cases() -> list[Case]:
         ("An embedded geth rollup", "11", rollup(samples.EVM, vm="geth")),
         ("An evm rollup without a chain id", "12", rollup(samples.EVM, chain_id=0)),
         ("A transfer rollup in a call group", "12", rollup(1, call_group=1)),
+        ("A transfer rollup with a fee recipient", "objects#genesis", rollup(1, fee_recipient=bytes(20))),
+        ("A short fee recipient", "objects#genesis", rollup(samples.EVM, fee_recipient=bytes(19))),
         ("A transfer rollup with a chain id", "12", rollup(1, chain_id=5)),
         ("An unknown security setting", "objects#genesis", secure(security="trusted")),
         ("A secured rollup without a gas rate", "12 W1.1", secure(gas_per_second=0)),

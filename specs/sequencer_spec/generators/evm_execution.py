@@ -83,7 +83,11 @@ def _describe_block(key: int, rollup: EvmRollup, block: SealedBlock) -> Json:
 
 
 def _make_genesis(
-    room: int | None = None, groups: tuple[int, int] | None = None, idle: int = 0, **parameters: Any
+    room: int | None = None,
+    groups: tuple[int, int] | None = None,
+    idle: int = 0,
+    fee_recipient: bytes = b"",
+    **parameters: Any,
 ) -> Genesis:
     """Return two rollups on which Alice is rich, Bob is poor, and Carol has code and storage.
 
@@ -98,7 +102,7 @@ def _make_genesis(
         state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
     templates = (rollup for rollup in samples.GENESIS.rollups if rollup.vm == EVM_VM)
     rollups = [
-        replace(template, state=tuple(sorted(state.items())), call_group=group)
+        replace(template, state=tuple(sorted(state.items())), call_group=group, fee_recipient=fee_recipient)
         for template, group in zip(templates, groups or (0, 0), strict=True)
     ]
     if room is not None:
@@ -542,6 +546,19 @@ def _list_cases() -> list[Case]:
                 ]
             },
             room=ACCOUNT_BYTES,
+        ),
+        _make_case(
+            "A fee recipient gets the priority fees of commits and aborts, and its account needs no room",
+            "A32.5 A32.8",
+            "CA",
+            {
+                100: [
+                    _send(replace(one, to=BOB, max_fee=2 * MIN_BASE_FEE, priority_fee=1)),
+                    _send(replace(one, nonce=1, to=bytes(20), max_fee=2 * MIN_BASE_FEE, priority_fee=2)),
+                ]
+            },
+            room=0,
+            fee_recipient=fill(8)[:20],
         ),
         _make_case(
             "Each rollup has a budget that admits items while it is positive and refills with block time",

@@ -24,7 +24,7 @@ from sequencer_spec.generators import samples
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.code_results import CODE_DESCRIPTION, read_results, record_results, render_results
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, run_program
-from sequencer_spec.generators.execution.network import balance
+from sequencer_spec.generators.execution.network import balance, change_rollup
 from sequencer_spec.generators.execution.scenario import leg, op, ref
 from sequencer_spec.generators.execution.security.network import make_secured_genesis
 from sequencer_spec.generators.execution.wrappers import REMOTE, make_plain_leg
@@ -261,6 +261,7 @@ def _list_limit_cases() -> Iterator[Case]:
 
 def _list_evm_cases() -> Iterator[Case]:
     genesis = make_secured_genesis(has_evm=True, has_l1=True)
+    genesis = change_rollup(genesis, REMOTE, fee_recipient=samples.fill(8)[:20])
     chain_id = genesis.get_rollup(REMOTE).chain_id
     sender, carol = (f"a/{samples.make_transaction(name).sender.hex()}" for name in ("alice", "carol"))
     state = make_evm_rollup(genesis.get_rollup(REMOTE), genesis).state | {sender: Account(0, 10**18).to_bytes()}
@@ -305,6 +306,7 @@ def _list_evm_cases() -> Iterator[Case]:
     invalid = "INVALID_TRANSACTION"
     rows: list[tuple[str, str, Step, State, str]] = [
         ("A transfer of ether loads its accounts and the head", "W9.1 W9.3", transact(), {}, ""),
+        ("The fee recipient gets the priority fee", "W9.1 A32.8", transact(max_fee=2 * GWEI, priority_fee=1), {}, ""),
         ("A call loads the code and the storage slot", "W9.3", transact(**marker, data=samples.fill(1)), {}, ""),
         ("A call that reverts gets its block", "W9.1", transact(**marker, data=samples.fill(1) + b"!"), {}, ""),
         ("A deposit of ether seals a block", "W9.3 W14.3", Step(None, ether), {}, ""),

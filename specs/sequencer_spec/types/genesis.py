@@ -34,7 +34,7 @@ from sequencer_spec.types.primitives import (
     StoredValue,
 )
 
-PROTOCOL_VERSION = 19
+PROTOCOL_VERSION = 20
 MAX_GENESIS_ENTRIES = 120_000
 MIN_GAS_PER_SECOND = 4_000_000
 MAX_GETH_GAS_PER_SECOND = 35_000_000
@@ -129,6 +129,7 @@ class Rollup:
     call_group: Annotated[int, Range(0, 255)] = 0
     gas_per_second: Annotated[int, Range(0, 50_000_000)] = 0
     security: Security = Security.ATTESTED
+    fee_recipient: OptionalL1Address = b""
 
     def validate(self) -> None:
         """Check that the rollup's lists ascend, and that its kind, VM and settings fit together ("Genesis")."""
@@ -149,6 +150,9 @@ class Rollup:
 
         is_ethereum = self.vm in (EVM_VM, GETH_VM)
         require(bool(self.chain_id) == is_ethereum, "exactly the Ethereum rollups have a chain id")
+        if self.fee_recipient:
+            require(is_ethereum, "only an Ethereum rollup has a fee recipient")
+            require(len(self.fee_recipient) == L1_ADDRESS_BYTES, "an address has 20 bytes")
         if self.call_group != 0:
             require(self.is_embedded_evm, "only embedded EVMs have a call group")
         check_gas_rate(self.gas_per_second, self.vm, is_external=is_external, is_secured=self.is_secured)
@@ -167,6 +171,11 @@ class Rollup:
     def is_secured(self) -> bool:
         """Whether this is an optimistic or a validity rollup (W1)."""
         return self.security != Security.ATTESTED
+
+    @property
+    def coinbase(self) -> bytes:
+        """The address that receives the priority fees of an Ethereum rollup (A32)."""
+        return self.fee_recipient or bytes(L1_ADDRESS_BYTES)
 
     @property
     def seat_accounts(self) -> list[Address]:

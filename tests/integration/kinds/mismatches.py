@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode
-from sequencer.protocol.ethereum.block import COINBASE
+from sequencer.protocol.ethereum.block import DEFAULT_COINBASE
 from tests.integration.kinds.chains import KINDS, Json
 from tests.integration.kinds.random_requests import Exchange
 
@@ -118,7 +118,10 @@ def depends_on_base_fee(mismatch: Mismatch) -> bool:
     """Recognize a fee, or the coinbase's balance, that follows from another base fee."""
     if mismatch.exchange.method == "eth_fillTransaction":
         return allow_values("maxFeePerGas", "gasPrice")(mismatch)
-    return allow_values("baseFeePerGas", "reward")(mismatch) or mismatch.path[-2:] == (to_hex(COINBASE), "balance")
+    return allow_values("baseFeePerGas", "reward")(mismatch) or mismatch.path[-2:] == (
+        to_hex(DEFAULT_COINBASE),
+        "balance",
+    )
 
 
 def is_refusal_of_a_low_fee(mismatch: Mismatch) -> bool:

@@ -17,7 +17,7 @@ from sequencer.execution.proofs import build_receipt
 from sequencer.node.genesis.evm_accounts import ACCOUNT_BALANCE, enable_withdrawals
 from sequencer.node.store.encoding import decode_executed_block, encode_executed_block
 from sequencer.protocol.crypto.signatures import verify_ed25519
-from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
+from sequencer.protocol.ethereum.block import DEFAULT_COINBASE, MIN_BASE_FEE
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.state import read_code, read_head
 from sequencer.protocol.ethereum.transaction import Transaction, decode_transaction
@@ -88,7 +88,7 @@ def test_A32_plain_transaction_moves_ether_burns_the_base_fee_and_has_its_hash_a
     assert (result.status, result.item_id) == (Status.COMMIT, sign(transaction).hash)
     assert harness.get_account(CHAIN_A, ALICE)[:2] == (1, ACCOUNT_BALANCE - 5 - 21_000 * (MIN_BASE_FEE + 7))
     assert harness.get_account(CHAIN_A, BOB).balance == ACCOUNT_BALANCE + 5
-    assert harness.get_account(CHAIN_A, COINBASE).balance == 21_000 * 7
+    assert harness.get_account(CHAIN_A, DEFAULT_COINBASE).balance == 21_000 * 7
 
 
 def test_A32_bundle_commits_on_both_chains(harness: EvmHarness) -> None:

@@ -166,7 +166,6 @@ def test_U2_genesis_without_the_newest_parameter_keeps_its_hash_and_can_be_conti
     with pytest.raises(DecodeError):  # A release that adds a parameter must raise its version.
         Genesis.from_predecessor_bytes(msgpack.encode(fields))
     fields[0] -= 1
-    fields[Genesis.__struct_fields__.index("parameters")].insert(27, 256)  # Version 18 also has the joint limit.
     data = msgpack.encode(fields)
     with pytest.raises(DecodeError):
         Genesis.from_bytes(data)

@@ -16,7 +16,7 @@ from sequencer.protocol.errors import InvariantViolation, LocalError
 from sequencer.protocol.ethereum import rlp
 from sequencer.protocol.ethereum import state as layout
 from sequencer.protocol.ethereum.base_fee import compute_next_base_fee
-from sequencer.protocol.ethereum.block import COINBASE, Header
+from sequencer.protocol.ethereum.block import DEFAULT_COINBASE, Header
 from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import Transaction
 from sequencer.protocol.ethereum.withdrawals import WITHDRAWALS_ADDRESS
@@ -288,7 +288,7 @@ def test_W9_hostile_states_give_one_result_on_executors_and_validators() -> None
     deposit = Step(None, Transfer(0, SECURED, "eth", SIGNER, bytes(12) + SENDER, 2**64 - 1, SIGNER, 0, 0))
     calls = [evm.make_call(to, value=AMOUNT, gas=200_000, max_priority_fee_per_gas=1) for to in (CONTRACT, b"")]
     steps = [deposit, *calls, evm.make_call(WITHDRAWALS_ADDRESS, value=AMOUNT, gas=200_000)]
-    addresses = SENDER, COINBASE, WITHDRAWALS_ADDRESS, *CONTRACTS
+    addresses = SENDER, DEFAULT_COINBASE, WITHDRAWALS_ADDRESS, *CONTRACTS
     codes = [f"c/{layout.read_account(evm.state, each).code_hash.hex()}/0" for each in addresses]
     keys = [*map(layout.make_account_key, addresses), *codes, SLOT_KEY, "h/0", "h/1", *[layout.HEAD_KEY] * 3]
     for _ in range(2_000):

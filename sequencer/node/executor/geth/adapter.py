@@ -10,7 +10,7 @@ import trio
 from sequencer.api.encoding import read_hex, to_hex
 from sequencer.node.executor.adapter import BlockHashes, CommittedBlock
 from sequencer.node.executor.geth import checks
-from sequencer.node.executor.geth.connection import ZERO_ADDRESS, ZERO_HASH, Geth, read_result
+from sequencer.node.executor.geth.connection import ZERO_HASH, Geth, read_result
 from sequencer.node.executor.geth.contents import find_failed_bundle
 from sequencer.node.executor.geth.open_block import GethOpenBlock
 from sequencer.node.executor.geth.payload import Payload
@@ -93,7 +93,7 @@ class GethAdapter:
 
     def read_hashes(self, data: bytes) -> BlockHashes:
         payload = decode(data, Payload, "block")
-        block_hash = payload.compute_hash()
+        block_hash = payload.compute_hash(self._rollup.coinbase)
         return BlockHashes(parent=payload.parent_hash, own=block_hash, client=block_hash)
 
     async def _open_above(self, parent: Digest) -> GethOpenBlock:
@@ -143,21 +143,21 @@ class GethAdapter:
     async def replay(self, data: bytes) -> Digest:
         payload = decode(data, Payload, "block")
         await self._import(payload)
-        return payload.compute_hash()
+        return payload.compute_hash(self._rollup.coinbase)
 
     async def _read_payload(self, block: ClientBlock) -> Payload:
         """Return a block that geth has imported just before the executor crashed."""
         header = await self.geth.rpc.call("eth_getBlockByNumber", [hex(block.number), False])
         (body,) = await self.geth.engine.call("engine_getPayloadBodiesByHashV1", [[header["hash"]]])
         payload = Payload.from_json(header | body | {"blockNumber": header["number"]})
-        _check_payload(payload, block, header["hash"])
+        self._check_payload(payload, block, header["hash"])
         return payload
 
     async def _build(self, block: ClientBlock, transactions: Sequence[bytes]) -> Payload:
         """Have geth build a block, and return it without importing it."""
         attributes = {
             "timestamp": hex(block.timestamp),
-            "suggestedFeeRecipient": ZERO_ADDRESS,
+            "suggestedFeeRecipient": to_hex(self._rollup.coinbase),
             "withdrawals": [],
             "prevRandao": ZERO_HASH,
             "parentBeaconBlockRoot": ZERO_HASH,
@@ -170,7 +170,7 @@ class GethAdapter:
             raise LocalError(f"geth builds blocks with another gas limit; restart it with --miner.gaslimit {gas_limit}")
         if payload.transactions != tuple(transactions):
             raise UnreachableError("geth has built a block with other transactions than it was given")
-        _check_payload(payload, block, built["blockHash"])
+        self._check_payload(payload, block, built["blockHash"])
         return payload
 
     async def _set_head(self, block_hash: str) -> Any:
@@ -179,7 +179,7 @@ class GethAdapter:
 
     async def _import(self, payload: Payload) -> None:
         """Have geth execute a block and make it the head."""
-        block = payload.to_json()
+        block = payload.to_json(self._rollup.coinbase)
         status = await self.geth.engine.call("engine_newPayloadV4", [block, [], ZERO_HASH, []])
         if status["status"] == "SYNCING":
             # A geth that crashes before it has first saved its state takes its blocks for an unfinished snap sync. It
@@ -194,8 +194,8 @@ class GethAdapter:
             raise UnreachableError(f"geth did not import block {payload.number}: {problem}")
         self._advance(await self._open_above(read_hex(block["blockHash"], "hash")))
 
-
-def _check_payload(payload: Payload, block: ClientBlock, block_hash: str) -> None:
-    found = payload.parent_hash, payload.timestamp, payload.extra_data, to_hex(payload.compute_hash())
-    if found != (block.parent, block.timestamp, block.position, block_hash):
-        raise UnreachableError(f"geth has built another block {block.number} than it was asked to")
+    def _check_payload(self, payload: Payload, block: ClientBlock, block_hash: str) -> None:
+        own_hash = payload.compute_hash(self._rollup.coinbase)
+        found = payload.parent_hash, payload.timestamp, payload.extra_data, to_hex(own_hash)
+        if found != (block.parent, block.timestamp, block.position, block_hash):
+            raise UnreachableError(f"geth has built another block {block.number} than it was asked to")

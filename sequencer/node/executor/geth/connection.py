@@ -26,7 +26,6 @@ RESPONSE_BYTES_PER_GAS = 10
 A simulated transaction can return two bytes per unit of gas, which take twice as much as hex.
 """
 ZERO_HASH = to_hex(bytes(32))
-ZERO_ADDRESS = to_hex(bytes(20))
 
 
 def make_install_command(version: str = GETH_VERSION) -> str:
@@ -114,7 +113,7 @@ def format_header(header: Header) -> dict[str, Any]:
         "number": hex(header.number),
         "time": hex(header.timestamp),
         "baseFeePerGas": hex(header.base_fee_per_gas),
-        "feeRecipient": ZERO_ADDRESS,
+        "feeRecipient": to_hex(header.coinbase),
         "prevRandao": ZERO_HASH,
     }
 

@@ -77,6 +77,7 @@ def make_geth_genesis(genesis: Genesis, rollup: Rollup) -> dict[str, Any]:
         "extraData": to_hex(keccak(genesis.network_id + rollup.chain_id.to_bytes(32))),
         "gasLimit": hex(get_block_gas_limit(rollup)),
         "baseFeePerGas": hex(MIN_BASE_FEE),
+        "coinbase": to_hex(rollup.coinbase),
         "difficulty": "0x0",
         "alloc": accounts,
     }
@@ -90,6 +91,7 @@ def compute_first_block_hash(geth_genesis: dict[str, Any]) -> bytes:
     """Return the hash of block 0 for a result of `make_geth_genesis`."""
     accounts = ((_hash_hex(address), _encode_account(account)) for address, account in geth_genesis["alloc"].items())
     header = Header(
+        coinbase=bytes.fromhex(geth_genesis["coinbase"][2:]),
         state_root=compute_trie_root(accounts),
         gas_limit=int(geth_genesis["gasLimit"], 16),
         timestamp=int(geth_genesis["timestamp"], 16),

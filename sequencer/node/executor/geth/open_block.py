@@ -53,6 +53,7 @@ class GethOpenBlock:
         self.parent_timestamp = int(parent["timestamp"], 16)
         self.number = int(parent["number"], 16) + 1
         self.gas_limit = int(parent["gasLimit"], 16)
+        self.coinbase = read_hex(parent["miner"], "miner")
         self.base_fee = adjust_base_fee(int(parent["baseFeePerGas"], 16), int(parent["gasUsed"], 16), self.gas_limit)
         self.wrappers: dict[Digest, Wrapper] = {}
         """The block's decoded items."""
@@ -135,6 +136,7 @@ class GethOpenBlock:
         """Return the fields of this block's header that its transactions can observe."""
         return Header(
             parent_hash=self.parent_hash,
+            coinbase=self.coinbase,
             number=self.number,
             gas_limit=self.gas_limit,
             timestamp=timestamp,

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 from msgspec import Meta
 
 from sequencer.api.encoding import read_hex, to_hex
-from sequencer.node.executor.geth.connection import ZERO_ADDRESS, ZERO_HASH
+from sequencer.node.executor.geth.connection import ZERO_HASH
 from sequencer.protocol.codec import U64, WireStruct
 from sequencer.protocol.ethereum.block import BLOOM_BYTES, Header
 from sequencer.protocol.ethereum.hashing import keccak
@@ -47,10 +47,10 @@ class Payload(WireStruct, frozen=True):
             transactions=tuple(bytes.fromhex(transaction[2:]) for transaction in value["transactions"]),
         )
 
-    def to_json(self) -> dict[str, Any]:
+    def to_json(self, coinbase: bytes) -> dict[str, Any]:
         """Return the payload as the Engine API's JSON object `ExecutionPayloadV3`."""
         return {
-            "blockHash": to_hex(self.compute_hash()),
+            "blockHash": to_hex(self.compute_hash(coinbase)),
             "parentHash": to_hex(self.parent_hash),
             "stateRoot": to_hex(self.state_root),
             "receiptsRoot": to_hex(self.receipts_root),
@@ -62,17 +62,18 @@ class Payload(WireStruct, frozen=True):
             "extraData": to_hex(self.extra_data),
             "baseFeePerGas": hex(int.from_bytes(self.base_fee)),
             "transactions": list(map(to_hex, self.transactions)),
-            "feeRecipient": ZERO_ADDRESS,
+            "feeRecipient": to_hex(coinbase),
             "prevRandao": ZERO_HASH,
             "withdrawals": [],
             "blobGasUsed": "0x0",
             "excessBlobGas": "0x0",
         }
 
-    def compute_hash(self) -> Digest:
-        """Return the hash of the block, which covers every field."""
+    def compute_hash(self, coinbase: bytes) -> Digest:
+        """Return the hash of the block, which covers every field and the rollup's coinbase."""
         header = Header(
             parent_hash=self.parent_hash,
+            coinbase=coinbase,
             state_root=self.state_root,
             transactions_root=compute_list_root(self.transactions),
             receipts_root=self.receipts_root,

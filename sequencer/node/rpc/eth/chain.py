@@ -139,7 +139,7 @@ class EthChain:
     def settings(self) -> ChainSettings:
         """The chain settings for the next block, which test controls can change."""
         state = self.backend.get_latest_state(self.rollup.id) if self.has_controls else StateTree()
-        return read_chain_settings(state, self.has_controls)
+        return read_chain_settings(state, self.has_controls, self.rollup.coinbase)
 
     @property
     def max_gas(self) -> int:

@@ -28,7 +28,6 @@ from sequencer.node.rpc.eth.filters import FilterTable
 from sequencer.node.rpc.eth.pool import Pool
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
-from sequencer.protocol.ethereum.block import COINBASE
 from sequencer.protocol.ethereum.hashing import keccak
 
 POOL_METHODS = (
@@ -77,7 +76,7 @@ class EthEndpoint:
             "net_listening": True,
             "eth_chainId": hex(source.rollup.chain_id),
             "eth_accounts": (),
-            "eth_coinbase": COINBASE,
+            "eth_coinbase": source.rollup.coinbase,
             "eth_blobBaseFee": "0x1",
             "eth_syncing": False,
             "debug_getBadBlocks": (),

@@ -29,7 +29,7 @@ class SimulatedQuotas:
         growth = {}
         quotas = self._config.state_quotas
         for vm, savepoint in savepoints.items():
-            increase = measure_growth(vm.journal, savepoint, is_evm=True)
+            increase = measure_growth(vm.journal, savepoint, vm.rollup.coinbase)
             if sender is not None and sender[0] is vm:
                 account_bytes = vm.journal.get_growth_since(savepoint, {make_account_key(sender[1])})
                 increase = increase._replace(total=increase.total - account_bytes)

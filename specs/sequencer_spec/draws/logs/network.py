@@ -235,6 +235,8 @@ def _draw_rollup(rng: Sampler, features: Feature, rollup_id: int, vm: str, secur
         recovery_address=rng.choice((b"", *PAYEES)),
         state_quota=measure(state) + rng.integer(32, 30_000) if is_small else rng.integer(1 << 16, 1 << 40),
     )
+    if is_ethereum:
+        rollup = replace(rollup, fee_recipient=rollup.recovery_address)
     if security is None:
         return replace(rollup, call_group=rng.choice((0, 1, 1, 1, 1, 1, 2)) if vm == "evm" else 0)
     seat_names = [f"{name}-{seat:x}" for seat in range(rng.choice((1, 1, 2, 3, 3, 4, 5, 9)))]

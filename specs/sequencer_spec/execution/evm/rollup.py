@@ -57,6 +57,8 @@ class EvmRollup:
     chain_id: int
     parameters: Parameters
     state: State
+    default_coinbase: bytes
+    """The coinbase of every block, unless the chain settings name another."""
     call_group: dict[int, EvmRollup] = field(default_factory=dict)
     """The other rollups that this one can call, by chain id (A45)."""
     included: list[Receipt] = field(default_factory=list)
@@ -71,10 +73,11 @@ class EvmRollup:
     @property
     def settings(self) -> ChainSettings:
         """The chain settings, which are the defaults unless a well-formed value replaces them (A43)."""
+        defaults = ChainSettings(coinbase=self.default_coinbase)
         try:
-            return decode(self.read("settings"), ChainSettings) if self.has_controls else ChainSettings()
+            return decode(self.read("settings"), ChainSettings) if self.has_controls else defaults
         except DecodeError:
-            return ChainSettings()
+            return defaults
 
     @property
     def gas_limit(self) -> int:
@@ -144,12 +147,19 @@ def compute_gas_limit(rollup: Rollup, genesis: Genesis, parameters: Parameters) 
 
 def make_evm_rollup(rollup: Rollup, genesis: Genesis) -> EvmRollup:
     """Return a rollup that has sealed block 0 (A33, A43, B8)."""
-    evm = EvmRollup(rollup.name, rollup.chain_id, get_gas_parameters(rollup, genesis), dict(rollup.state))
+    evm = EvmRollup(
+        name=rollup.name,
+        chain_id=rollup.chain_id,
+        parameters=get_gas_parameters(rollup, genesis),
+        state=dict(rollup.state),
+        default_coinbase=rollup.coinbase,
+    )
     if not rollup.executors:
         evm.has_controls = genesis.is_development
         evm.default_gas_limit = compute_gas_limit(rollup, genesis, genesis.parameters)
 
     header = Header(
+        coinbase=rollup.coinbase,
         state_root=compute_state_root(evm.state),
         gas_limit=compute_gas_limit(rollup, genesis, genesis.first_parameters),
         timestamp=genesis.first_time_ms // MS_PER_SECOND,

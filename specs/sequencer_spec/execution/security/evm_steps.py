@@ -44,7 +44,7 @@ class _PartialRollup(EvmRollup):
 
     def __init__(self, rollup: Rollup, genesis: Genesis, tree: PartialTree) -> None:
         """Start a step that reads from a witness and has written nothing yet (W9)."""
-        super().__init__(rollup.name, rollup.chain_id, get_gas_parameters(rollup, genesis), {})
+        super().__init__(rollup.name, rollup.chain_id, get_gas_parameters(rollup, genesis), {}, rollup.coinbase)
         self.tree = tree
 
     def read(self, key: str) -> bytes:
@@ -144,6 +144,6 @@ def _seal(
 ) -> None:
     """Make the step's second update, with the keys that record its block (W9)."""
     header = make_header(parent, receipts, timestamp, evm.tree.root, evm.parameters)
-    entries = list_head_entries(header._replace(prev_randao=keccak(stored_hash)))
+    entries = list_head_entries(header._replace(coinbase=evm.default_coinbase, prev_randao=keccak(stored_hash)))
     evm.tree.update(entries)
     evm.state |= entries

@@ -199,6 +199,8 @@ def _(s: Scenario) -> None:
         ("amm", VALIDITY),
         ("data", {"seats": (BOB,)}),
         ("data", {"recovery_address": b"short"}),
+        ("data", {"fee_recipient": CONTRACT}),
+        ("evm", {"state_quota": 1, "fee_recipient": b"short"}),
     ]
     for vm, fields in requests:
         register(s, "new", vm, "MALFORMED", **fields)
@@ -298,7 +300,7 @@ def _pay_ether(s: Scenario, nonce: int, expect: str = "COMMIT") -> None:
 def _(s: Scenario) -> None:
     register(s, "one", "evm", REFUSED, state_quota=1, call_group=2)
     register(s, "one", "evm", state_quota=1 << 30, call_group=1, funded_address=make_transaction().sender)
-    register(s, "two", "evm", state_quota=1, call_group=1)
+    register(s, "two", "evm", state_quota=1, call_group=1, fee_recipient=CONTRACT)
     register(s, "three", "evm", "NO:system:QUOTA_FULL@*", state_quota=1)
     s.advance(3)
     _pay_ether(s, 0)

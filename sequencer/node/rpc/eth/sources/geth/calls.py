@@ -27,7 +27,7 @@ from sequencer.node.rpc.eth.sources.geth.port import GethPort
 from sequencer.node.rpc.eth.sources.geth.traces import TIMEOUT, trace
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import admission
-from sequencer.protocol.ethereum.block import COINBASE, MIN_BASE_FEE
+from sequencer.protocol.ethereum.block import MIN_BASE_FEE
 from sequencer.protocol.ethereum.revert import describe_revert
 from sequencer.protocol.ethereum.transaction import Transaction, check_initcode, check_transaction
 from sequencer.protocol.items.wrapper import MAX_WRAPPER_GAS
@@ -126,7 +126,9 @@ class GethCalls:
         prepared = await self._prepare_on_final_block(params)
         for _ in range(MAX_ROUNDS):
             prestate = await self._trace_prepared(prepared, _ACCESSES)
-            access_list = extend_list(prepared.transaction, msgspec.json.encode(prestate), COINBASE)
+            access_list = extend_list(
+                prepared.transaction, msgspec.json.encode(prestate), prepared.block.opened.coinbase
+            )
             if access_list == prepared.transaction.access_list:
                 result = await prepared.run()
                 error = {} if result.error is None else {"error": result.error.message.partition(":")[0]}
