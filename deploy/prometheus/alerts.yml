@@ -93,6 +93,13 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.namespace }} has almost no room for new accounts or storage; raise its state quota with an upgrade."
+      - alert: SequencerGatewayBalanceLow
+        expr: sequencer_gateway_balance_low == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The gateway of {{ $labels.instance }} is running out of fee units; fund the account that its /health names."
       - alert: SequencerSlowDisk
         expr: histogram_quantile(0.99, rate(sequencer_store_write_seconds_bucket[5m])) > 0.1
         for: 10m

@@ -160,6 +160,12 @@ class ExecutorSettings:
     """For the VM "geth", the name of another Ethereum client to accept. Only geth has been tested."""
     geth_version: str = ""
     """The version that geth must have, such as "1.17.10". By default it is the one that this release has tested."""
+    pays_for_bundles: bool = False
+    """Whether the gateway of an Ethereum rollup pays for bundles that have no payer. An abort costs its sender nothing,
+    so enable this only if you trust everybody who can reach the RPC server, also through another node.
+    """
+    min_tip_wei: int = 0
+    """The lowest priority fee per gas that the gateway accepts. The rollup's fee recipient gets it."""
 
     def __post_init__(self) -> None:
         try:
@@ -168,6 +174,8 @@ class ExecutorSettings:
             is_blank = True
         if self.command and is_blank:
             raise ValueError("command: expected a program and its arguments, with matching quotes")
+        if self.min_tip_wei < 0:
+            raise ValueError("min_tip_wei: expected 0 or more")
         if self.geth_version and not re.fullmatch(r"\d+\.\d+\.\d+", self.geth_version):
             raise ValueError('geth_version: expected an empty string or a version such as "1.17.10"')
         if not all(re.fullmatch(r"https?://[^\s/]+(/\S*)?", url) for url in self.peers):

@@ -10,7 +10,7 @@ from typing import Self
 import anyio
 
 from sequencer.api.encoding import to_hex
-from sequencer.api.errors import ErrorCode
+from sequencer.api.errors import NO_PAYER_REASON, ErrorCode
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.binding import MARKER_GAS
@@ -159,7 +159,9 @@ class VaultClient:
                 self._journal.replace(action, Signed(item.id, transfer.id))
                 await self._evm.submit(item)
                 (await self._evm.wait(item)).require_commit()
-            except ClientError:
+            except ClientError as error:
+                if isinstance(error, ResponseError) and error.data.get("reason") == NO_PAYER_REASON:
+                    raise
                 if not self._journal.get(action) or anyio.current_time() > deadline:
                     raise
                 await poller.sleep()

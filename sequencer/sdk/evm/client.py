@@ -514,8 +514,9 @@ class EvmClient(AsyncResource):
     ) -> Outcome:
         """Sign and send a bundle, and return its outcome once it has committed.
 
-        A bundle that touches an external rollup goes to a gateway, which refuses it if its simulation aborts. With a
-        `payer`, it is signed by `sign_wrapper` instead, and only then can it have builders among its parts.
+        A bundle that touches an external rollup goes to a gateway. That refuses it if its simulation aborts, or if its
+        operator does not pay for bundles, which is the default outside a devnet. With a `payer`, it is signed by
+        `sign_wrapper` instead, and only then can it have builders among its parts.
 
         With `encrypt`, no node learns the calls before their position is final (H11), and the sequencer account `payer`
         pays for the encrypted bundle. Each call needs a gas limit, to which the client adds the cost of the marker. A

@@ -176,7 +176,7 @@ def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp
         alice = Account(client.get_dev_accounts()[0].seed)
         evm.transact(Call("old", RECIPIENT, key=KEY, value=1))
         for command in (
-            f"register chain --vm evm --call-group 1 --fund 0x{get_address(KEY).hex()}",
+            f"register chain --vm evm --call-group 1 --fund 0x{get_address(KEY).hex()} --fee-recipient 0x{'88' * 20}",
             "register safe --vm transfer --executors 1 --security optimistic",
             "transfer-seat safe --to alice",
             "register news --vm data --wait",
@@ -192,6 +192,7 @@ def test_A53_embedded_and_secured_rollups_register_and_a_seat_is_transferred(tmp
                 payer=alice,
             )
             assert evm.get_balance("chain", RECIPIENT) == 2
+            assert evm.request("chain", "eth_getBlockByNumber", "latest", False)["miner"] == "0x" + "88" * 20
             assert evm.request("old", "eth_call", {"to": "0x" + RECIPIENT.hex()}, "0x1") == "0x"
 
         stack.enter_context(run_executor(devnet, "safe", tmp_path / "safe", "--wait"))

@@ -22,7 +22,7 @@ def test_A39_suggested_tip_suffices_for_any_gas_limit_while_junk_keeps_the_price
     rollup = network.genesis.get_rollup(1)
     attacker = network.keys["bob"]
     node = Mock(amended_genesis=network.genesis, get_executed_state=lambda: network.engine)
-    gateway = Payer(node, Mock(), network.keys["alice"])
+    gateway = Payer(node, Mock(), network.keys["alice"], min_tips={})
 
     def publish_junk(gas: int) -> None:
         leg = Leg(rollup.id, attacker.public_key, (), (Operation("transact", (gas,)),), None, (b"x",))

@@ -332,6 +332,8 @@ async def test_A57_ether_that_attested_rollups_received_before_an_upgrade_is_wit
     options = ("--rollups", rollups, "--param", "epoch_ms=2000", "--recovery-address", "0x" + owner.hex())
     await operators.run("init", "--home", net, *validators, *options, *paying)
 
+    for executor in executors.values():
+        change_setting(net / executor, "executor.pays_for_bundles", "true")
     change_setting(net / "a", "l1.poll_seconds", "0.2")
     await homes.start_in(net, *names)
     for rollup, executor in executors.items():

@@ -260,3 +260,22 @@ def test_registration_is_closed_unless_opened(
     assert init_network(tmp_path, *arguments) == 0
     rules = read_home(tmp_path / "v0").genesis.registration
     assert (rules.accounts, rules.call_groups) == (allowed, ())
+
+
+def test_rollup_gets_its_fee_recipient_and_its_gateway_pays_for_no_bundles(tmp_path: Path) -> None:
+    rollups = "left:geth:executors=1:fee_recipient=0x" + "88" * 20
+    assert (
+        main(["init", "--validators", "a=10.0.0.1:21500", "--rollups", rollups, "--home", str(tmp_path / "net")]) == 0
+    )
+    home = read_home(tmp_path / "net/left-0")
+    assert home.genesis.get_rollup_by_name("left").coinbase == b"\x88" * 20
+    assert not home.config.executor.pays_for_bundles
+
+
+@pytest.mark.parametrize("rollups", ["left:evm:fee_recipient=0x88", "alpha:fee_recipient=0x" + "88" * 20])
+def test_unusable_fee_recipient_is_refused(rollups: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert (
+        main(["init", "--validators", "a=10.0.0.1:21500", "--rollups", rollups, "--home", str(tmp_path / "net")]) != 0
+    )
+    assert "fee_recipient" in capsys.readouterr().err
+    assert not (tmp_path / "net").exists()

@@ -67,6 +67,9 @@ class ExecutorRole:
     gateway_signer: Signer
     open_journal: OpenJournal
     """Opens the journal of the gateway."""
+    pays_for_bundles: bool
+    min_tip_wei: int
+    """These two are the gateway's settings in the `[executor]` table."""
     geth: GethAdapter | None = None
     """Set if geth runs the rollup."""
 
@@ -182,6 +185,8 @@ class EthereumService:
             signer=role.gateway_signer,
             find_source=self._find_source,
             open_journal=role.open_journal,
+            pays_for_bundles=role.pays_for_bundles,
+            min_tip_wei=role.min_tip_wei,
         )
         self._gateway = gateway
         if role.geth is None:
@@ -263,7 +268,7 @@ class EthereumService:
             self._get_embedded_chain()  # This raises a clear error if there is none.
             return await submission.send_bundle(self._submit, params)
         if gateway is not None and gateway.source in sources:
-            return {"bundleHash": await gateway.bundles.submit(bundle)}
+            return {"bundleHash": await gateway.send_bundle(bundle)}
         first = sources[0]
         assert isinstance(first, relay.RelaySource)
         return await first.call(SEND_RAW_BUNDLE.name, [{"txs": bundle.txs, "validUntil": bundle.valid_until}])

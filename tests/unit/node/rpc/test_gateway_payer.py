@@ -35,7 +35,7 @@ async def test_A39_wrappers_on_one_nonce_key_are_consecutive_despite_a_refusal(
     state = Mock(height=1, time_ms=0, describe_prices=dict)
     node = Mock(amended_genesis=GENESIS, submit_items=submit_to_a_stuck_disk, get_executed_state=lambda: state)
     backend = Mock(is_undecided=admitted.__contains__, get_pending_sequence=lambda payer, key: len(admitted))
-    payer = Payer(node, backend, Mock(public_key=bytes(32), sign=lambda message: bytes(64)))
+    payer = Payer(node, backend, Mock(public_key=bytes(32), sign=lambda message: bytes(64)), min_tips={})
     legs = Network().bundle(make()).bundle.legs
 
     async def send() -> None:

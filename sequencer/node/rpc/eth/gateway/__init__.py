@@ -1,9 +1,11 @@
 """Carry users' transactions to external Ethereum rollups (A39).
 
 Every executor of such a rollup is a *gateway*: it puts transactions into wrappers (A36) and pays for those.
+It takes bundles only if its operator has enabled that, because an abort costs its sender nothing.
 
 service       accepts plain transactions, and runs the parts below
 payer         signs wrappers, and passes their price on to the senders
+balance       reports the payer's fee balance to the operator
 transactions  the pool of plain transactions, which packs them into wrappers
 bundles       accepts bundles, and wraps them again if their messages have changed
 index         finds the decided wrapper of a transaction, whoever paid for it

@@ -8,7 +8,7 @@ from contextlib import suppress
 import trio
 
 from sequencer.api import ethereum as api
-from sequencer.api.errors import RpcError
+from sequencer.api.errors import NO_PAYER_REASON, ErrorCode, RpcError
 from sequencer.api.health import is_ready
 from sequencer.api.methods import NoParams
 from sequencer.api.results.submissions import BundleStatus
@@ -72,12 +72,15 @@ class Gateway:
         signer: Signer,
         find_source: SourceFinder,
         open_journal: OpenJournal,
+        pays_for_bundles: bool,
+        min_tip_wei: int,
     ) -> None:
         self.rollup = rollup
         self._node = node
         self._slots = backend.slots
-        self._payer = Payer(node, backend, signer)
-        self.bundles = BundleTable(node, self._payer, find_source)
+        self._pays_for_bundles = pays_for_bundles
+        self._payer = Payer(node, backend, signer, {rollup.id: min_tip_wei})
+        self._bundles = BundleTable(node, self._payer, find_source)
         self._pool = TransactionPool()
         self._journal = open_journal(self._add_again, self._list_waiting)
         self._index = WrapperIndex(node, rollup.id)
@@ -90,7 +93,7 @@ class Gateway:
         """Return the counts that are zero while the node owes nothing, by name."""
         sizes = {
             "wrappers": len(self._wrappers),
-            **self.bundles.get_queue_sizes(),
+            **self._bundles.get_queue_sizes(),
             **self._pool.get_queue_sizes(),
             **self._journal.get_queue_sizes(),
         }
@@ -98,7 +101,7 @@ class Gateway:
 
     async def get_pending_nonce(self, address: bytes) -> int:
         held = self._pool.list_nonces(address)  # Listed first, so that a block that is sealed meanwhile is not missed.
-        held |= {nonce for *account, nonce in self.bundles.reserved if account == [self.rollup.chain_id, address]}
+        held |= {nonce for *account, nonce in self._bundles.reserved if account == [self.rollup.chain_id, address]}
         nonce = (await self.source.read_account(address)).nonce
         while nonce in held:
             nonce += 1
@@ -124,6 +127,17 @@ class Gateway:
     async def get_gas_price(self, params: NoParams) -> str:
         """Return the base fee of the next block plus that priority fee."""
         return hex(await self.source.get_base_fee() + self.suggest_tip())
+
+    async def send_bundle(self, bundle: api.RawBundle) -> Digest:
+        """Pay for a bundle and return its hash, or raise `RpcError` if the operator has not enabled that."""
+        if not self._pays_for_bundles:
+            message = (
+                f"this gateway of {self.rollup.name} does not pay for bundles; name a sequencer account with fee units "
+                "as the bundle's payer (`payer` in the SDKs, or --payer), or ask the gateway's operator to set "
+                "executor.pays_for_bundles"
+            )
+            raise RpcError(ErrorCode.SERVER_ERROR, message, {"reason": NO_PAYER_REASON})
+        return await self._bundles.submit(bundle)
 
     async def send_transaction(self, params: api.DataParams) -> bytes:
         """Accept a signed transaction and return its hash."""
@@ -225,7 +239,7 @@ class Gateway:
             return wrapper_id, self._pool.dropped[digest]
         if status is Status.COMMIT:
             return wrapper_id, None
-        if (submission := self.bundles.find(digest)) is not None:
+        if (submission := self._bundles.find(digest)) is not None:
             return submission.wrapper_id or None, BundleStatus.PENDING if submission.committed_at is None else None
         return wrapper_id, BundleStatus.PENDING if digest in self._pool.entries else None
 
@@ -258,7 +272,7 @@ class Gateway:
             updates = 0
             while True:
                 updates = await self._node.wait_for_update(updates)
-                self.bundles.settle(nursery)
+                self._bundles.settle(nursery)
                 for wrapper_id in list(self._wrappers):
                     if (status := self._payer.get_status(wrapper_id)) is not Status.PENDING:
                         self._pool.settle(self._wrappers.pop(wrapper_id), status is Status.COMMIT, trio.current_time())

@@ -1,0 +1,110 @@
+"""What a gateway pays for, what its rollup earns, and how its operator learns of a low balance (A32, A39)."""
+
+from __future__ import annotations
+
+import hashlib
+from pathlib import Path
+
+import pytest
+
+from sequencer.api.encoding import to_hex
+from sequencer.node.home.home import read_home
+from sequencer.sdk import Account
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.evm import Call, SyncEvmClient, derive_key
+from sequencer.testing import Devnet
+from sequencer.testing.devnet.api import wait_until
+from tests.support.geth import needs_geth
+from tests.support.tools import needs_engine
+
+pytestmark = needs_engine
+KEY = derive_key(0)
+PAYEE = b"\x77" * 20
+FEE_RECIPIENT = b"\x88" * 20
+TIP = 3 * 10**9
+PAYMENT = Call("left", PAYEE, key=KEY, value=1)
+REQUIRE_COINBASE = bytes.fromhex(f"4173{FEE_RECIPIENT.hex()}14601b57fe5b")
+"""Initcode that fails unless the block's coinbase is the fee recipient."""
+
+
+def read_gateway_account(home: Path) -> Account:
+    executor_seed = read_home(home).keys.executor
+    assert executor_seed is not None
+    return Account(hashlib.sha256(b"sequencer gateway\0" + executor_seed).digest())
+
+
+def test_A39_gateway_that_pays_for_no_bundles_keeps_its_funds_and_serves_wallets_and_payers() -> None:
+    options = ["--set", "executor.pays_for_bundles=false"]
+    with Devnet(1, "left:evm:executors=1", options=options, time="virtual", seed=1) as devnet:
+        with devnet.client() as client:
+            alice = Account(client.get_dev_accounts()[0].seed)
+        for node in ("left-0", "val0"):
+            with SyncEvmClient(devnet.get_url(node)) as evm:
+                assert evm.transact(PAYMENT).is_committed
+                funds = devnet.get_metrics("left-0")["sequencer_gateway_balance"]
+                with pytest.raises(ResponseError, match="--payer") as refusal:
+                    evm.send_bundle([Call("left", PAYEE, key=KEY, gas=7_900_000)])
+                assert refusal.value.data["reason"] == "NO_PAYER"
+                assert evm.send_bundle([PAYMENT], payer=alice).is_committed
+                assert devnet.get_metrics("left-0")["sequencer_gateway_balance"] == funds
+
+
+def test_gateway_warns_of_a_low_balance_until_it_is_refilled() -> None:
+    def has_warning() -> bool:
+        return "gateway_balance_low" in devnet.call("left-0", "seq_status")["warnings"]
+
+    with Devnet(1, "left:evm:executors=1", time="virtual", seed=1) as devnet, devnet.client() as client:
+        gateway = read_gateway_account(devnet.get_home("left-0"))
+        alice = Account(client.get_dev_accounts()[0].seed)
+        assert not has_warning()
+
+        client.pay(gateway, alice.address, client.get_account(gateway.address).fee_balance - 10**7)
+        wait_until(has_warning, 30, "the warning")
+        metrics = devnet.get_metrics("left-0")
+        assert metrics["sequencer_gateway_balance"] == client.get_account(gateway.address).fee_balance
+        assert metrics["sequencer_gateway_balance_low"] == 1
+        assert devnet.get_metrics("val0")["sequencer_gateway_balance_low"] == 0
+
+        client.pay(alice, gateway.address, 10**6)
+        wait_until(lambda: not has_warning(), 30, "the end of the warning")
+
+
+def test_A39_gateway_refuses_less_than_its_lowest_tip_and_suggests_enough() -> None:
+    rollups = f"left:evm:executors=1:fee_recipient={to_hex(FEE_RECIPIENT)}"
+    with (
+        Devnet(1, rollups, options=["--set", f"executor.min_tip_wei={TIP}"], time="virtual", seed=1) as devnet,
+        SyncEvmClient(devnet.get_url("val0")) as evm,
+    ):
+        for max_fee, tip in ((2 * TIP, TIP - 1), (TIP, TIP)):
+            cheap = Call("left", PAYEE, key=KEY, max_fee_per_gas=max_fee, max_priority_fee_per_gas=tip)
+            for item in (evm.sign_transaction(cheap), evm.sign_bundle([cheap])):
+                with pytest.raises(ResponseError, match="underpriced"):
+                    evm.submit(item)
+        assert evm.transact(PAYMENT).is_committed
+        assert evm.get_balance("left", FEE_RECIPIENT) == 21_000 * TIP
+        assert evm.send_bundle([PAYMENT]).is_committed
+
+
+@pytest.mark.parametrize(
+    "kind",
+    [
+        "evm",
+        "evm:executors=1",
+        "evm:executors=1:security=optimistic",
+        pytest.param("geth:executors=1", marks=[needs_geth, pytest.mark.release]),
+    ],
+)
+def test_A32_fee_recipient_is_the_coinbase_and_gets_the_tips(kind: str) -> None:
+    rollups = f"left:{kind}:fee_recipient={to_hex(FEE_RECIPIENT)}"
+    devnet = Devnet(1, rollups, time="real") if "geth" in kind else Devnet(1, rollups, time="virtual", seed=1)
+    call = Call("left", b"", key=KEY, data=REQUIRE_COINBASE, max_fee_per_gas=2 * TIP, max_priority_fee_per_gas=TIP)
+    with devnet, SyncEvmClient(devnet.get_url("val0")) as evm:
+        assert evm.transact(call).is_committed
+        assert evm.send_bundle([call]).is_committed
+
+        head = int(evm.request("left", "eth_blockNumber"), 16)
+        blocks = [evm.request("left", "eth_getBlockByNumber", hex(number), False) for number in range(head + 1)]
+        assert {block["miner"] for block in blocks} == {evm.request("left", "eth_coinbase")} == {to_hex(FEE_RECIPIENT)}
+        gas = sum(int(block["gasUsed"], 16) for block in blocks)
+        assert evm.get_balance("left", FEE_RECIPIENT) == gas * TIP > 0
+        assert evm.get_balance("left", bytes(20)) == 0
