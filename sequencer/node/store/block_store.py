@@ -126,8 +126,8 @@ class BlockStore:
                 opened.callback(self._check.close)
             self.check_unordered_batches()
             if hole is not None:
-                # Votes and blocks will rely on these batches, which a rebuild of the index would not find.
-                self._copy_frames(location for *_, location in self._index.get_unordered_batches() if location > hole)
+                # The node will rely on the frames behind the hole, which a rebuild of the index would not find.
+                self._copy_frames(self._index.get_frames_after(hole))
             self._opened = opened.pop_all()
 
     def _open_index(self) -> BlockIndex:

@@ -350,10 +350,19 @@ class BlockIndex:
 
     def get_live_frames(self, file: int) -> list[FrameLocation]:
         """Return the locations of an expired file's batches and certificates that are still indexed, in order."""
+        return self._find_frames(("batches", "certificates"), file, first_offset=0)
+
+    def get_frames_after(self, location: FrameLocation) -> list[FrameLocation]:
+        """Return the locations of the indexed frames that start later in the same file, in order."""
+        tables = ("batches", "blocks", "executed", "certificates")
+        return self._find_frames(tables, location.file, first_offset=location.offset + 1)
+
+    def _find_frames(self, tables: tuple[str, ...], file: int, first_offset: int) -> list[FrameLocation]:
         found: list[FrameLocation] = []
         with wrap_sqlite_errors("read"):
-            for table in ("batches", "certificates"):
-                rows = self._db.execute(f"SELECT file, offset, length FROM {table} WHERE file = ?", (file,))
+            for table in tables:
+                query = f"SELECT file, offset, length FROM {table} WHERE file = ? AND offset >= ?"
+                rows = self._db.execute(query, (file, first_offset))
                 found.extend(FrameLocation(*row) for row in rows)
         return sorted(found)
 

@@ -103,6 +103,8 @@ class DurableIndex:
     epoch_changes: list[EpochChange] = field(default_factory=list)
     """The proof of each epoch's end, from the first epoch of the genesis on."""
     _files: dict[Path, list[StoreRecord]] = field(default_factory=dict)
+    _block_frames: dict[bytes, FinalizedBlock] = field(default_factory=dict)
+    """Each block that has been durable, by the body of its frame."""
     _behind_holes: list[tuple[Path, Frame]] = field(default_factory=list)
     """The intact frames that follow the torn part of a write. The store may recover them when it next opens."""
 
@@ -127,8 +129,11 @@ class DurableIndex:
         """The height of the newest certificate, or 0 before the first."""
         return 0 if self.certificate is None else self.certificate.height
 
-    def apply(self, change: DurableChange) -> DurableWrite:
-        """Update the record with a change of the disk, and return what it has added."""
+    def apply(self, change: DurableChange, *, is_opening: bool) -> DurableWrite:
+        """Update the record with a change of the disk, and return what it has added.
+
+        A store that is opening copies the blocks behind a damaged frame, which does not deliver them a second time.
+        """
         write = DurableWrite(change.data or b"", [], [])
         if change.data is None and change.path in self._files:
             del self._files[change.path]
@@ -141,6 +146,9 @@ class DurableIndex:
                 if vote not in self.votes:
                     self.votes.add(vote)
                     write.votes.append(vote)
+            elif is_opening and frame.body in self._block_frames:
+                self.add(self._block_frames[frame.body])
+                self._files.setdefault(change.path, []).append(self._block_frames[frame.body])
             elif frame.kind in _DECODERS and (record := self._read_frame(frame)) is not None:
                 self.add(record)
                 self._files.setdefault(change.path, []).append(record)
@@ -170,7 +178,8 @@ class DurableIndex:
                 self.certificates[certificate.kind, certificate.view] = certificate
             case encoding.StoredBlock() as block:
                 batches = tuple(self.batches[digest] for digest in block.batches if digest in self.batches)
-                return FinalizedBlock(block.header, block.finalization, batches, block.shares)
+                self._block_frames[frame.body] = FinalizedBlock(block.header, block.finalization, batches, block.shares)
+                return self._block_frames[frame.body]
             case FinalizedMark() as mark:
                 self.marked_view = mark.view
                 return PersistEpoch(mark.epoch) if mark.epoch > self.epoch else None

@@ -89,7 +89,7 @@ class StoreHarness:
         self._store = self._open_files.enter_context(closing(self._open(is_validator=self._is_validator)))
         recovered = self._store.load()
         self.disk.changes.extend(self.durable.take_recovered(self._store.reader))
-        for write in self.take_durable_writes():
+        for write in self.take_durable_writes(is_opening=True):
             on_durable(write)
         if self.is_corrupted:
             self.durable.forget_unreadable(self._store.reader)
@@ -120,10 +120,10 @@ class StoreHarness:
         self._store = None
         self._open_files.close()
 
-    def take_durable_writes(self) -> Iterator[DurableWrite]:
+    def take_durable_writes(self, *, is_opening: bool = False) -> Iterator[DurableWrite]:
         """Advance `durable` by one sync at a time, and yield what each has added."""
         while self.disk.changes:
-            yield self.durable.apply(self.disk.changes.popleft())
+            yield self.durable.apply(self.disk.changes.popleft(), is_opening=is_opening)
 
     def update_durable(self) -> None:
         """Bring `durable` up to date without telling any checker. This is not for a simulated node's own writes."""

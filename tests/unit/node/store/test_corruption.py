@@ -296,3 +296,20 @@ def test_batch_behind_a_damaged_frame_survives_a_later_rebuild_of_the_index(tmp_
     (home / "index.sqlite").unlink()
     with closing(open_store(home)) as store:
         assert store.reader.get_block(2) == second
+
+
+def test_blocks_results_and_certificates_behind_a_damaged_frame_survive_a_later_rebuild(tmp_path: Path) -> None:
+    home = make_home(tmp_path)
+    chain = ChainBuilder()
+    with closing(open_store(home)) as store:
+        for block in chain.grow(3):
+            store.perform([PersistBlock(block), StoreExecution(make_executed(block))])
+        certificate = make_commitment_certificate(3)
+        store.perform([StoreCommitmentCertificate(certificate)])
+    corrupt_frame(home, "executed", 1)
+    open_store(home).close()
+    (home / "index.sqlite").unlink()
+    with closing(open_store(home)) as store:
+        assert [store.reader.get_block(height) for height in (1, 2, 3)] == chain.blocks
+        assert store.reader.get_executed(3) == make_executed(chain.blocks[-1])
+        assert store.reader.get_newest_certificate(3) == certificate
