@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from sequencer.api.encoding import to_hex
 from sequencer.protocol.items.bundle import AccessMode, Equals
 from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.light import VerifiedReceipt
+from sequencer.sdk import make_balance_key
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import Account, BundleBuilder, operation, sign_bundle
 from sequencer.testing import Devnet
@@ -19,15 +20,17 @@ DECIDE_WITHIN = 256
 MAX_SECONDS = 60
 
 
-def make_devnet(*, validators: int, executors: int) -> Devnet:
+def make_devnet(*, validators: int, executors: int, byzantine: Mapping[str, str] | None = None) -> Devnet:
     """Describe a network with the genesis and the limits of a public one."""
-    return Devnet(validators, f"{EMBEDDED},{EXTERNAL}:key_value:executors={executors}", time="virtual", seed=1)
+    rollups = f"{EMBEDDED},{EXTERNAL}:key_value:executors={executors}"
+    return Devnet(validators, rollups, byzantine=byzantine, time="virtual", seed=1)
 
 
 class User:
     """Signs and sends alice's bundles, and reads their effects."""
 
-    def __init__(self, devnet: Devnet) -> None:
+    def __init__(self, devnet: Devnet, decide_within: int = DECIDE_WITHIN) -> None:
+        self._decide_within = decide_within
         self._devnet = devnet
         with devnet.client() as client:
             self._genesis = client.fetch_genesis()
@@ -54,11 +57,25 @@ class User:
                 conditions=[Equals(key, 7)] if rollup == failing_rollup else [],
                 access=((key, AccessMode.WRITE),),
             )
-        decide_within = DECIDE_WITHIN if EXTERNAL in rollups else 0
+        decide_within = self._decide_within if EXTERNAL in rollups else 0
         bundle = builder.build(
             self._account, sequence=0, valid_from=0, nonce_key=nonce_key, decide_within=decide_within
         )
         return sign_bundle(bundle, [self._account])
+
+    def sign_move(self, gold: int, *, nonce_key: int) -> SignedBundle:
+        """Return the first bundle of `nonce_key`, which moves alice's gold from the external to the embedded rollup."""
+        builder = BundleBuilder(self._genesis)
+        builder.add_leg(EXTERNAL, self._account, [operation("burn", "gold", gold)])
+        builder.add_leg(EMBEDDED, self._account, [operation("mint", "gold", self._account.address, gold)])
+        bundle = builder.build(
+            self._account, sequence=0, valid_from=0, nonce_key=nonce_key, decide_within=self._decide_within
+        )
+        return sign_bundle(bundle, [self._account])
+
+    def read_gold(self, rollup: str, node: str) -> int:
+        key = make_balance_key("gold", self._account.address)
+        return int(self._devnet.call(node, "seq_getState", rollup=rollup, key=key)["value"])
 
     def send(self, bundle: SignedBundle, node: str) -> str:
         """Submit a bundle once, and return the status with which the node has answered."""
