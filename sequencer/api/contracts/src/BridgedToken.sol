@@ -7,7 +7,9 @@ import {Token} from "./Token.sol";
 
 /// @notice An ERC-20 token that moves between rollups. `transferCrossChain` does that in one call. Rollups that cannot
 /// call each other need a bundle, in which one leg calls `bridge` and a later one `claim`.
-/// It has no owner, and its supply summed over all chains never changes once the home chain has the token.
+/// It has no owner. The executors of an external rollup can forge its messages, so a chain takes no more from another
+/// chain than it has sent there. Outside a call group, tokens therefore move only from and to the home chain, which
+/// issues them. Choose an embedded home, because a dishonest one can issue the whole supply to each of the other chains.
 /// @dev The token trusts the contract at its own address on the other chains. After CREATE, an equal address would only
 /// prove the same deployer and nonce, and that deployer could put any code there and mint at will. The constructor
 /// therefore insists on the CREATE2 deployer, which makes the address a hash of this code and the constructor's
@@ -16,6 +18,9 @@ contract BridgedToken is Token {
     address private constant CREATE2_DEPLOYER = 0x4e59b44847b379578588920cA78FbF26c0B4956C;
 
     mapping(uint256 => bool) public isKnownChain;
+    /// @notice The most that `claim` accepts from a chain outside the call group. It is what this chain has sent there
+    /// and not taken back. The home chain starts with the whole supply.
+    mapping(uint256 chainId => uint256) public backing;
 
     /// @param chainIds All chains of the token. The first is its home chain, on which `holder` receives the supply.
     constructor(string memory name_, string memory symbol_, address holder, uint256 supply, uint256[] memory chainIds)
@@ -26,6 +31,7 @@ contract BridgedToken is Token {
             isKnownChain[chainIds[i]] = true;
         }
         require(isKnownChain[block.chainid], "BridgedToken: unknown chain");
+        if (block.chainid != chainIds[0]) backing[chainIds[0]] = supply;
     }
 
     /// @notice Moves the caller's tokens to `to` on the chain `chainId`, where they can be spent as soon as this returns.
@@ -51,6 +57,7 @@ contract BridgedToken is Token {
         require(isKnownChain[chainId], "BridgedToken: unknown chain");
         if (value == type(uint256).max) value = balanceOf[msg.sender];
         _burn(msg.sender, value);
+        backing[chainId] += value;
         MAILBOX.send(chainId, address(this), bytes32(uint256(uint160(to))), abi.encode(value));
     }
 
@@ -58,6 +65,19 @@ contract BridgedToken is Token {
     function claim(uint256 chainId, address to) external returns (uint256 value) {
         require(isKnownChain[chainId], "BridgedToken: unknown chain");
         value = abi.decode(MAILBOX.take(chainId, address(this), bytes32(uint256(uint160(to)))), (uint256));
+        if (value <= backing[chainId]) {
+            backing[chainId] -= value;
+        } else {
+            require(_canCall(chainId), "BridgedToken: more than was sent to that chain; go through the home chain");
+        }
         _mint(to, value);
+    }
+
+    /// @dev Calls reach only chains that the validators execute, whose messages are always true. Such a chain needs no
+    /// limit, and can hold more than its backing after `transferCrossChain`.
+    function _canCall(uint256 chainId) private view returns (bool) {
+        bytes memory data = abi.encodeCall(CALLS.staticcall, (chainId, address(0), ""));
+        (bool isSuccess, bytes memory answer) = address(CALLS).staticcall(data);
+        return isSuccess && answer.length != 0;
     }
 }

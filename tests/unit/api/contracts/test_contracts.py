@@ -120,6 +120,14 @@ def test_bridging_moves_tokens_in_both_directions_and_conserves_the_supply(chain
     assert (chains.get_token_balance(CHAIN_B, token, BOB), chains.get_token_balance(CHAIN_A, token, CAROL)) == (40, 30)
 
 
+def test_tokens_that_have_left_by_a_call_can_return_by_a_message(chains: Chains, token: bytes) -> None:
+    transfer = chains.call(CHAIN_A, token, "transferCrossChain(uint256,address,uint256)", CHAIN_B, ALICE, 70)
+    assert chains.send(transfer) == COMMITTED
+    burn = chains.call(CHAIN_B, token, BRIDGE, CHAIN_A, BOB, 70)
+    assert chains.send(burn, chains.call(CHAIN_A, token, CLAIM, CHAIN_B, BOB)) == COMMITTED
+    assert chains.get_supplies(token) == (SUPPLY, 0)
+
+
 def test_double_mint_wrong_recipient_and_missing_claim_change_no_supply(chains: Chains, token: bytes) -> None:
     for recipients, expected in (((BOB, BOB), NO_MESSAGE), ((CAROL,), NO_MESSAGE), ((), NO_LATER_LEG)):
         burn = chains.call(CHAIN_A, token, BRIDGE, CHAIN_B, BOB, 70)
