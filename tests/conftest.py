@@ -102,8 +102,7 @@ def _apply_skip_rules(report: pytest.CollectReport | pytest.TestReport, error: s
             report.outcome = "skipped"
             report.longrepr = (report.fspath, 0, ENGINE_IS_MISSING)
     may_skip = os.environ.get("GITHUB_ACTIONS") == "true" and ETHEREUM_DATA_IS_MISSING in str(report.longrepr)
-    is_expected_failure = hasattr(report, "wasxfail")
-    if report.skipped and not is_expected_failure and os.environ.get("CI") == "true" and not may_skip:
+    if report.skipped and os.environ.get("CI") == "true" and not may_skip:
         report.outcome = "failed"
         report.longrepr = f"tests must not be skipped in CI: {report.longrepr}"
 

@@ -302,6 +302,13 @@ class HashParams(StrictStruct, frozen=True):
     hash: Hash
 
 
+class BundleQueryParams(StrictStruct, frozen=True, rename="camel"):
+    """The hash of a transaction or bundle, and optionally the only chains whose executors the node asks about it."""
+
+    hash: Hash
+    chain_ids: tuple[Quantity64, ...] | None = None
+
+
 class AddressParams(StrictStruct, frozen=True):
     """The parameters of a method that takes only an address."""
 

@@ -430,8 +430,8 @@ SIMULATE_RAW_BUNDLE = Method(
     "seq_simulateRawBundle", ethereum.BundleParams, ethereum.SimulatedBundle, _RAW_BUNDLE_ERRORS
 )
 """Dry-runs a bundle of Ethereum transactions and estimates the gas of its legs. It needs an Ethereum rollup."""
-GET_RAW_BUNDLE: Method[ethereum.HashParams, ethereum.BundleReport | None] = Method(
-    "seq_getRawBundle", ethereum.HashParams, cast(Any, ethereum.BundleReport | None), _OPTIONAL
+GET_RAW_BUNDLE: Method[ethereum.BundleQueryParams, ethereum.BundleReport | None] = Method(
+    "seq_getRawBundle", ethereum.BundleQueryParams, cast(Any, ethereum.BundleReport | None), _OPTIONAL
 )
 """Returns the status of a bundle by its hash or that of a leg, or None. It needs an Ethereum rollup."""
 DISCOVER = Method("rpc.discover", NoParams, dict[str, Any], is_open_during_alarm=True)

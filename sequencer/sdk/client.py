@@ -101,9 +101,9 @@ from sequencer.sdk.errors import (
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
 from sequencer.sdk.proof_requests import check_matches_request
 from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
-from sequencer.sdk.routing import Router
+from sequencer.sdk.routing import SILENCE_SECONDS, Router
 from sequencer.sdk.submission import POLL_SECONDS, Submission, follow_plaintext, make_timeout
-from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller
+from sequencer.sdk.transport import MAX_RESPONSE_BYTES, Endpoint, Params, RpcCaller, use_connections_for
 from sequencer.sdk.upgrades import UpgradeFollower, fetch_starting_genesis
 
 DEFAULT_FAILOVER_SECONDS = 3.0
@@ -286,7 +286,8 @@ class Client(RpcCaller):
         is_submission = method.startswith(SUBMITTING_METHODS)
         send = self._submit if is_submission and self._upgrades is not None else self.router.call
         attempt = partial(send, method, parameters, path, rollup=rollup)
-        return await retry_during_restart(self.router, attempt, is_submission=is_submission)
+        with use_connections_for([] if rollup is None else [rollup]):
+            return await retry_during_restart(self.router, attempt, is_submission=is_submission)
 
     async def _submit(self, method: str, parameters: Params, path: str, *, rollup: str | None) -> Any:
         """Submit to a node that has the client's genesis, after following any upgrade that a refusal reveals."""
@@ -838,7 +839,9 @@ class Client(RpcCaller):
     async def _switch_to_holder(self, bundle_id: Digest) -> bool:
         """Switch to a node on which the transaction is pending or decided, and return whether there is one."""
         for endpoint in await self.router.list_responding():
-            with suppress(UnreachableError, ResponseError):
+            # Surveys do not wait for executors, so they do not notice a silent one.
+            seconds = SILENCE_SECONDS if self.router.executes_other_rollup(endpoint, []) else None
+            with anyio.move_on_after(seconds), suppress(UnreachableError, ResponseError):
                 receipt = await endpoint.request(methods.GET_TRANSACTION_RECEIPT, methods.IdParams(bundle_id))
                 if receipt.status not in (*DROPPED_STATUSES, "unknown"):
                     self.router.use(endpoint)

@@ -3,6 +3,7 @@
 A survey asks all nodes for their status at once. It shows which of them are silent (dead or paused), not ready (for
 example cut off from their peers) or behind the others. The router stays with one node for as long as that node is none
 of these, because only that node knows the client's pending transactions. A router with one node makes no surveys.
+Once a ready node has answered, a survey does not wait for the executors of rollups that the call does not need.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from sequencer.api.errors import ErrorCode
 from sequencer.api.genesis_condition import SUBMITTING_METHODS
 from sequencer.api.health import is_ready
 from sequencer.api.results.status import StatusResponse
+from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT_SECONDS, Endpoint, Params, RpcCaller
@@ -83,15 +85,24 @@ class _Route:
 
 
 class Router(RpcCaller):
-    """Sends each call to a node that can answer it. `Client` and everything built on it choose their nodes here."""
+    """Sends each call to a node that can answer it. Clients and relaying nodes both choose their nodes here."""
 
-    def __init__(self, urls: str | Sequence[str], max_response_bytes: int = MAX_RESPONSE_BYTES) -> None:
+    def __init__(
+        self,
+        urls: str | Sequence[str],
+        max_response_bytes: int = MAX_RESPONSE_BYTES,
+        *,
+        rejections_to_believe: int = REJECTIONS_TO_BELIEVE,
+    ) -> None:
         """Create a router for URLs in order of preference, without connecting."""
         if isinstance(urls, str):
             urls = [urls]
         self.endpoints = [Endpoint(url, max_response_bytes) for url in urls]
         if not self.endpoints:
             raise LocalError("a client needs at least one URL")
+        self._rejections_to_believe = rejections_to_believe
+        self._executed: dict[Endpoint, set[str]] = {}
+        """The external rollups that each node executed when it last reported its status."""
         self._routes: dict[str | None, _Route] = {}
         self._abandoned: Endpoint | None = None
         """The node that `switch` or `use` has left last. It cannot win the client back by overstating its height."""
@@ -142,6 +153,11 @@ class Router(RpcCaller):
     async def has_executor(self, rollup: str) -> bool:
         """Return whether there is a choice of nodes, and a responding one executes this rollup."""
         return (await self.rank(rollup))[0] in self._get_route(rollup).executors
+
+    def executes_other_rollup(self, endpoint: Endpoint, rollups: Collection[str | None]) -> bool:
+        """Return whether a node is known as an executor of an external rollup that is not among these."""
+        executed = self._executed.get(endpoint, set())
+        return bool(executed) and executed.isdisjoint(rollups)
 
     def list_unhealthy(self) -> list[Endpoint]:
         """Return the nodes that the latest survey found silent or not ready, unless that applies to all of them."""
@@ -199,7 +215,7 @@ class Router(RpcCaller):
                 if errors and method.startswith(SUBMITTING_METHODS):
                     self._follow_submission(endpoint, rollup)
                 return result
-            if len(rejections) == REJECTIONS_TO_BELIEVE:
+            if len(rejections) == self._rejections_to_believe:
                 break
             if rejections:
                 endpoint = await self.find_second_opinion(errors, rollup)
@@ -315,11 +331,22 @@ class Router(RpcCaller):
         awaited = {endpoint for endpoint in self.endpoints if route.skip_until.get(endpoint, -math.inf) <= started_at}
         statuses: dict[Endpoint, StatusResponse] = {}
         responding: set[Endpoint] = set()
+        unanswered = set(self.endpoints)
+
+        def is_optional(endpoint: Endpoint) -> bool:
+            is_in_use = endpoint is route.preferred and route.has_state(endpoint)
+            return not is_in_use and self.executes_other_rollup(endpoint, [route.rollup])
+
+        def has_enough_answers() -> bool:
+            has_ready_node = any(is_ready(status.problems, status.height) for status in statuses.values())
+            return has_ready_node and all(map(is_optional, unanswered))
 
         def is_suitable(endpoint: Endpoint) -> bool:
             return route.has_state(endpoint) and is_ready(statuses[endpoint].problems, statuses[endpoint].height)
 
         def get_remaining_seconds() -> float:
+            if has_enough_answers():
+                return 0
             if not any(map(is_suitable, statuses)):
                 return SILENCE_SECONDS if awaited else STRAGGLER_SECONDS
             if route.preferred in awaited:
@@ -330,12 +357,18 @@ class Router(RpcCaller):
             with suppress(UnreachableError):
                 with suppress(ResponseError, DecodeError):
                     status = statuses[endpoint] = await endpoint.request(methods.STATUS, methods.NoParams())
+                    self._executed[endpoint] = {
+                        rollup.name
+                        for rollup in status.rollups
+                        if rollup.is_executed and rollup.kind is RollupKind.EXTERNAL
+                    }
                     route.executors.discard(endpoint)
                     if any(rollup.name == route.rollup and rollup.is_executed for rollup in status.rollups):
                         route.executors.add(endpoint)
                 responding.add(endpoint)
                 route.skip_until.pop(endpoint, None)
             awaited.discard(endpoint)
+            unanswered.discard(endpoint)
             if responding:
                 scope.deadline = min(scope.deadline, anyio.current_time() + get_remaining_seconds())
 
@@ -344,6 +377,9 @@ class Router(RpcCaller):
                 for endpoint in self.endpoints:
                     tasks.start_soon(ask, endpoint)
         route.statuses = statuses
+        if has_enough_answers():  # The remaining nodes have had no time to answer.
+            responding |= unanswered - route.silent
+            awaited.clear()
         route.silent = set(self.endpoints) - responding
         for endpoint in awaited:
             route.skip_until[endpoint] = anyio.current_time() + RETRY_SILENT_SECONDS

@@ -9,10 +9,12 @@ import re
 import ssl
 from abc import abstractmethod
 from base64 import b64encode
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import aclosing
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import aclosing, contextmanager
+from contextvars import ContextVar
 from functools import cache, lru_cache
 from typing import Any, TypeAlias, TypeVar
+from weakref import WeakValueDictionary
 
 import anyio
 import httpcore
@@ -23,7 +25,7 @@ from wsproto import ConnectionType, WSConnection, events
 
 from sequencer.api.encoding import encode_json, from_json
 from sequencer.api.errors import ErrorCode
-from sequencer.api.methods import Method, ParamsT, ResultT
+from sequencer.api.methods import STATUS, Method, ParamsT, ResultT
 from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, SubmitResponse
 from sequencer.api.websocket import STREAM_ERRORS, DisconnectedError, WebSocket
 from sequencer.protocol.codec import decode, encode
@@ -33,7 +35,7 @@ CONNECT_TIMEOUT_SECONDS = 2.0
 RESPONSE_TIMEOUT_SECONDS = 12.0
 """Slightly longer than a node's own request deadline of 10 s."""
 MAX_CONNECTIONS = 16
-"""The size of the connection pool per endpoint."""
+"""The number of an endpoint's connections for the calls that need the same external rollups, or none."""
 MAX_RESPONSE_BYTES = 64 << 20
 """The default limit on a response body. It is far above a node's page size, because a block is never split."""
 
@@ -43,6 +45,20 @@ _ERROR_PREFIX = encode(ErrorMessage(b""))[:2]
 _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 """The context for plain HTTP. It loads no certificates and so trusts no server."""
 _HTTP_ERRORS = httpcore.NetworkError, httpcore.ProtocolError, httpcore.TimeoutException
+_needed_rollups: ContextVar[frozenset[str]] = ContextVar("needed_rollups", default=frozenset())
+
+
+@contextmanager
+def use_connections_for(rollups: Iterable[str]) -> Iterator[None]:
+    """Declare that the enclosed calls need these external rollups, besides those of an enclosing block.
+
+    Only calls that need the same rollups wait for each other's connections, so a silent rollup delays no other call.
+    """
+    token = _needed_rollups.set(_needed_rollups.get().union(rollups))
+    try:
+        yield
+    finally:
+        _needed_rollups.reset(token)
 
 
 class Backoff:
@@ -245,7 +261,8 @@ class Endpoint(RpcCaller):
         self.has_responded = False
         self._is_closed = False
         # The client of httpx would add half to the CPU time of a call, and would log secret URLs.
-        self._pool = httpcore.AsyncConnectionPool(self._tls, max_connections=MAX_CONNECTIONS, keepalive_expiry=5.0)
+        self._pool = httpcore.AsyncConnectionPool(self._tls, max_connections=None, keepalive_expiry=5.0)
+        self._slots: WeakValueDictionary[frozenset[str], anyio.Semaphore] = WeakValueDictionary()
 
     @property
     def is_local(self) -> bool:
@@ -261,7 +278,9 @@ class Endpoint(RpcCaller):
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         self._next_id += 1
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
-        status, body = await self._exchange(request, path)
+        # A router asks for the status to learn whether a node with unanswered calls is alive.
+        rollups = frozenset[str]() if method == STATUS.name else _needed_rollups.get()
+        status, body = await self._exchange_in_turn(request, path, rollups)
         response = _parse_response(body)
         if "result" in response and response.get("id") == request["id"]:
             return response["result"]
@@ -273,7 +292,7 @@ class Endpoint(RpcCaller):
             {"jsonrpc": "2.0", "id": i, "method": name, "params": arguments}
             for i, (name, arguments) in enumerate(calls)
         ]
-        status, body = await self._exchange(requests, "")
+        status, body = await self._exchange_in_turn(requests, "", _needed_rollups.get())
         try:
             responses = {load["id"]: load for load in json.loads(body)}
             ordered = [responses[index] for index in range(len(calls))]
@@ -283,6 +302,17 @@ class Endpoint(RpcCaller):
             if "result" not in response:
                 raise _make_error(self.url, response, status)
         return [response["result"] for response in ordered]
+
+    async def _exchange_in_turn(self, request: object, path: str, rollups: frozenset[str]) -> tuple[int, bytearray]:
+        slots = self._slots.setdefault(rollups, anyio.Semaphore(MAX_CONNECTIONS, fast_acquire=True))
+        with anyio.move_on_after(self._timeouts["pool"]) as scope:
+            await slots.acquire()
+        if scope.cancelled_caught:
+            raise UnreachableError(f"{self.url}: timed out", check="timeout")
+        try:
+            return await self._exchange(request, path)
+        finally:
+            slots.release()
 
     async def _exchange(self, request: object, path: str) -> tuple[int, bytearray]:
         if self._is_closed:  # Another task may close the endpoint at any time.

@@ -60,7 +60,7 @@ export class Client {
   readonly light: LightClient;
   readonly #upgrades: UpgradeFollower;
   #hasReachedNode = false;
-  /** The latest unfinished `sendBundle` of each sender and payer. */
+  /** The latest unfinished `sendBundle` of each payer, and of each sender on each rollup. */
   readonly #sends = new Map<string, Promise<unknown>>();
 
   /** `url` is the node's root, such as `http://127.0.0.1:8600`. */
@@ -179,7 +179,7 @@ export class Client {
    *
    * It fills in missing nonces, gas limits and fees, each from the leg's own chain. A bundle with an external rollup
    * goes to a gateway, unless a `payer` pays for its wrapper (A36). Only with a payer can it have legs on other rollups.
-   * Bundles that share a sender or a payer are sent one after another, so that their nonces differ.
+   * Bundles that share a sender on a rollup are sent one after another, so that their nonces differ.
    *
    * @throws MalformedError if a field is unknown, or an option does not suit the rollups.
    * @throws SimulationError if the bundle would abort, and either a gas limit is missing or a gateway would pay.
@@ -189,8 +189,8 @@ export class Client {
     const route = chooseRoute(this.genesis, legs, options);
     const requests = legs.filter(isTransaction<TransactionRequest>);
     const { payer, signers = [], conditions, timeoutMs = DEFAULT_TIMEOUT_MS } = options;
-    const accounts = [...requests.map(({ account }) => account), ...(payer ? [payer] : [])];
-    return this.#sendInTurn(accounts, async () => {
+    const senders = requests.map(({ rollup, account }) => `${rollup}/${account.address}`);
+    return this.#sendInTurn(senders, async () => {
       this.light.checkTrust();
       const [transactions, validUntil] = await this.#retryDuringRestart(async () => {
         await this.#upgrades.check();
@@ -203,24 +203,40 @@ export class Client {
         const receipt = await this.#wait(wrapper, null, poller.remainingMs);
         return this.#retryDuringRestart(() => describeOutcome(this, id, receipt), timeoutMs);
       }
-      let signed;
+      let receipt: Receipt;
       if (payer) {
         const merged = legs.map((leg) => (isTransaction<TransactionRequest>(leg) ? transactions.shift()! : leg));
         const placeholders = legs.map((leg) => ("account" in leg ? { rollup: leg.rollup, access: [] } : leg));
-        const { networkId, ...header } = await this.prepareBundle({ payer: payer.address, legs: placeholders });
-        const wrapper = await buildWrapper(this.genesis, { ...header, legs: merged, deadline: validUntil });
-        signed = await signBundle(wrapper, [payer, ...signers]);
+        const sign = async () => {
+          const { networkId, ...header } = await this.prepareBundle({ payer: payer.address, legs: placeholders });
+          const wrapper = await buildWrapper(this.genesis, { ...header, legs: merged, deadline: validUntil });
+          return signBundle(wrapper, [payer, ...signers]);
+        };
+        receipt = await this.#sendWithPayer(payer, sign, timeoutMs);
       } else {
-        signed = await signEvmBundle(this.genesis, { legs: transactions, validUntil, conditions });
+        const signed = await signEvmBundle(this.genesis, { legs: transactions, validUntil, conditions });
+        receipt = await this.sendAndWait(signed, { timeoutMs });
       }
-      const receipt = await this.sendAndWait(signed, { timeoutMs });
       return this.#retryDuringRestart(() => describeOutcome(this, receipt.id, receipt), timeoutMs);
     });
   }
 
+  /** Signs and sends a wrapper. The payer's next one may be for other rollups, so it waits only for this one's acceptance. */
+  async #sendWithPayer(payer: Account, sign: () => Promise<SignedBundle>, timeoutMs: number): Promise<Receipt> {
+    let receipt!: Promise<Receipt>;
+    await this.#sendInTurn([payer.address], async () => {
+      const signed = await sign();
+      await new Promise<void>((endTurn) => {
+        receipt = this.#wait(signed, signed.item, timeoutMs, endTurn);
+        receipt.then(() => endTurn(), endTurn);
+      });
+    });
+    return receipt;
+  }
+
   /** Runs `send` once the earlier sends of these accounts have ended. */
-  async #sendInTurn<T>(accounts: { address: Hex }[], send: () => Promise<T>): Promise<T> {
-    const addresses = accounts.map(({ address }) => address.toLowerCase());
+  async #sendInTurn<T>(accounts: string[], send: () => Promise<T>): Promise<T> {
+    const addresses = accounts.map((account) => account.toLowerCase());
     const result = Promise.allSettled(addresses.map((address) => this.#sends.get(address))).then(send);
     for (const address of addresses) this.#sends.set(address, result);
     try {
@@ -298,7 +314,7 @@ export class Client {
   }
 
   /** Waits for the receipt of `bundle`, and sends `item`, unless it is null, whenever the node lacks it. */
-  async #wait(bundle: ItemIdentity, item: Hex | null, timeoutMs: number): Promise<Receipt> {
+  async #wait(bundle: ItemIdentity, item: Hex | null, timeoutMs: number, onAccepted?: () => void): Promise<Receipt> {
     this.light.checkTrust();
     const poller = new Poller(this.url, timeoutMs);
     const getStatus = ({ id }: ItemIdentity) => poller.call<StatusReport>("seq_getTransactionReceipt", { id });
@@ -308,6 +324,7 @@ export class Client {
       try {
         if (needsSending && item !== null) {
           sendError = await this.#upgrades.submit(poller, "seq_sendTransaction", { transaction: { item } });
+          if (sendError === undefined) onAccepted?.();
           mayBeInFlight ||= sendError === undefined || mayHaveBeenProcessed(sendError);
         }
         // A node also rejects a bundle that it has already executed, so only the status tells whether a rejection is final.

@@ -15,6 +15,7 @@ import type { UpgradeFollower } from "./upgrades.js";
 export async function sendToGateway(poller: Poller, upgrades: UpgradeFollower, legs: SignedLeg[], validUntil: bigint) {
   const bundle = { txs: legs.map(({ raw }) => raw), validUntil: toHex(validUntil) };
   const hashes = bundle.txs.map((raw) => keccak256(raw));
+  const chainIds = bundle.txs.map((raw) => toHex(parseTransaction(raw).chainId!));
   let [needsSending, mayBeInFlight] = [true, false];
   while (poller.remainingMs > 0) {
     let sendError: unknown;
@@ -24,7 +25,7 @@ export async function sendToGateway(poller: Poller, upgrades: UpgradeFollower, l
         mayBeInFlight ||= sendError === undefined || mayHaveBeenProcessed(sendError);
       }
       // A gateway also refuses a bundle that has already run, so only the report tells whether a refusal is final.
-      const report = await findReport(poller, hashes);
+      const report = await findReport(poller, hashes, chainIds);
       needsSending = !report;
       if (!report && sendError) throw sendError;
       if (report && DROPPED_STATUSES.includes(report.status)) {

@@ -204,6 +204,27 @@ test("a failing bundle on an external rollup has its revert data, with a gateway
   assert.deepEqual([outcome.status, outcome.legs[0]!.revertData], ["aborted", "0x00000000"]);
 });
 
+test("a bundle without an outcome does not delay its sender or payer on other rollups", { timeout: 60_000 }, async (t) => {
+  const realFetch = globalThis.fetch;
+  let [onHeld, release] = [() => {}, () => {}];
+  const held = new Promise<void>((resolve) => (onHeld = resolve));
+  const released = new Promise<void>((resolve) => (release = resolve));
+  const interception = t.mock.method(globalThis, "fetch", async (target: string, request: RequestInit) => {
+    if (String(request.body).includes("seq_getTransactionReceipt")) {
+      interception.mock.restore();
+      onHeld();
+      await released;
+    }
+    return realFetch(target, request);
+  });
+  const first = client.sendBundle([{ rollup: "outer", account, to: account.address }], { payer: alice });
+  await held;
+  const legs = [{ rollup: "evm-a", account, to: account.address }, pay("alpha", bob.address, 1n)];
+  assert.equal((await client.sendBundle(legs, { payer: alice })).status, "committed");
+  release();
+  assert.equal((await first).status, "committed");
+});
+
 test("the id of a bundle that a gateway has wrapped gives its proof", async () => {
   const { id } = await client.sendBundle([{ rollup: "outer", account, to: account.address }]);
   assert.ok(await client.getProof({ kind: "inclusion", id }));

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from collections.abc import Hashable
 from dataclasses import asdict, dataclass
 from typing import Protocol
 
@@ -53,7 +54,9 @@ class RpcLimits:
     body_budget_bytes: int = 16 << 20
     """The total size of the large bodies in memory (HTTP 503). It must be at least `max_body_bytes`."""
     max_requests: int = 64
-    """Concurrent JSON-RPC requests, counting a batch as one (HTTP 503)."""
+    """Concurrent JSON-RPC requests that need the same external rollups, or none, counting a batch as one (HTTP 503).
+    The total is at most four times this.
+    """
     max_streams: int = 128
     """Concurrent event streams and WebSockets (HTTP 503)."""
     max_streams_per_address: int = 32
@@ -117,11 +120,17 @@ class Holder(Protocol):
 
 
 class FairPool:
-    """A capacity that no client can monopolize. When it is full, the client with the most gives way to others."""
+    """A capacity that no client can monopolize. When it is full, the client with the most gives way to others.
 
-    def __init__(self, limit: int) -> None:
+    Holders can also belong to groups, each of which may take `group_limit`. The holder that gives way is then the one
+    whose client and group have the most together.
+    """
+
+    def __init__(self, limit: int, *, group_limit: int | None = None) -> None:
         self._limit = limit
+        self._group_limit = group_limit or limit
         self._amounts: dict[Holder, int] = {}
+        self._groups: dict[Holder, Hashable] = {}
         self.used = 0
 
     @property
@@ -136,22 +145,45 @@ class FairPool:
             usage[holder.client] += amount
         return usage
 
-    def try_hold(self, holder: Holder, amount: int = 1) -> bool:
-        """Set the holder's amount, aborting other clients' connections if that is fair. Return whether it fits."""
+    def try_hold(self, holder: Holder, amount: int = 1, *, group: Hashable = None) -> bool:
+        """Set the holder's amount, aborting other connections if that is fair. Return whether it fits."""
         self.release(holder)
-        while self.used + amount > self._limit:
-            usage = self.get_usage()
-            victim = max(reversed(self._amounts), key=lambda other: usage[other.client], default=holder)
-            if usage[victim.client] <= usage[holder.client] + amount:
-                return False
-            self.release(victim)
-            victim.abort()
         self._amounts[holder] = amount
+        self._groups[holder] = group
         self.used += amount
+        while rivals := self._list_rivals(group):
+            victim = self._choose_victim(rivals)
+            self.release(victim)
+            if victim is holder:
+                return False
+            victim.abort()
         return True
+
+    def move(self, holder: Holder, group: Hashable) -> None:
+        """Count what a holder has towards another group, even if that one is full."""
+        if holder in self._groups:
+            self._groups[holder] = group
 
     def release(self, holder: Holder) -> None:
         self.used -= self._amounts.pop(holder, 0)
+        self._groups.pop(holder, None)
+
+    def _list_rivals(self, group: Hashable) -> list[Holder]:
+        """Return the holders that together exceed this group's limit or the pool's, the oldest first."""
+        if self.used <= self._group_limit:
+            return []
+        members = [holder for holder in self._amounts if self._groups[holder] == group]
+        if sum(self._amounts[member] for member in members) > self._group_limit:
+            return members
+        return list(self._amounts) if self.used > self._limit else []
+
+    def _choose_victim(self, rivals: list[Holder]) -> Holder:
+        by_client: Counter[str] = Counter()
+        by_group: Counter[Hashable] = Counter()
+        for rival in rivals:
+            by_client[rival.client] += self._amounts[rival]
+            by_group[self._groups[rival]] += self._amounts[rival]
+        return max(reversed(rivals), key=lambda rival: by_client[rival.client] + by_group[self._groups[rival]])
 
 
 class CapacityCounter:

@@ -45,6 +45,7 @@ from sequencer.node.rpc.eth.service import EthereumService
 from sequencer.node.rpc.eth.websocket import WebSocketSession
 from sequencer.node.rpc.events import read_start_height, stream_events
 from sequencer.node.rpc.methods import HANDLERS
+from sequencer.node.rpc.request_slots import RequestSlots, Reservation
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
@@ -71,8 +72,7 @@ class RpcApplication:
         self._limits = limits
         self._jsonrpc = JsonRpc(limits, metrics)
         self._rate_limiter = RateLimiter(limits.rate_per_second, limits.rate_burst, MAX_ADDRESSES)
-        self._bodies = FairPool(limits.body_budget_bytes)
-        self._requests = FairPool(limits.max_requests)
+        self._slots = RequestSlots(limits)
         self._streams = FairPool(limits.max_streams)
         self._stream_limiter = RateLimiter(limits.stream_rate_per_second, limits.stream_rate_per_second, MAX_ADDRESSES)
         self._submission = BulkSubmission(backend, limits)
@@ -82,7 +82,7 @@ class RpcApplication:
         self._ethereum = ethereum
         handlers = ethereum.extend(HANDLERS) if ethereum else HANDLERS  # A rollup may be registered later.
         self._routes: dict[str, dict[str, RouteHandler]] = {
-            "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics))},
+            "/": {"POST": partial(self._handle_rpc, RpcDispatcher(backend, handlers, limits, metrics), frozenset())},
             "/events": dict.fromkeys(("GET", "HEAD"), self._handle_events),
             "/health": dict.fromkeys(("GET", "HEAD"), self._handle_health),
             "/ready": dict.fromkeys(("GET", "HEAD"), self._handle_ready),
@@ -98,8 +98,8 @@ class RpcApplication:
     def get_queue_sizes(self) -> dict[str, int]:
         """Return the counts that are zero while the node owes nothing, by name."""
         return {
-            "rpc_requests": self._requests.used,
-            "rpc_body_bytes": self._bodies.used,
+            "rpc_requests": self._slots.requests.used,
+            "rpc_body_bytes": self._slots.bodies.used,
             "rpc_stream_miscount": self._streams.miscount,
             **self._submission.get_queue_sizes(),
             **(self._ethereum.get_queue_sizes() if self._ethereum else {}),
@@ -110,8 +110,10 @@ class RpcApplication:
             if (endpoint := self._ethereum.find_endpoint(path.removeprefix(EVM_PATH_PREFIX))) is None:
                 return None
             dispatcher = RpcDispatcher(self._backend, endpoint.handlers, self._limits, self._metrics)
+            rollup = endpoint.source.rollup
+            needed = frozenset([rollup.name] if rollup.is_external else [])
             self._routes[path] = {
-                "POST": partial(self._handle_rpc, dispatcher),
+                "POST": partial(self._handle_rpc, dispatcher, needed),
                 "GET": partial(self._handle_rpc_websocket, endpoint),
             }
         return self._routes.get(path)
@@ -157,20 +159,18 @@ class RpcApplication:
             data: dict[str, object] = {"genesis_hash": actual, "network_id": to_hex(genesis.network_id)}
             raise HttpError(409, message, ErrorCode.OTHER_GENESIS, data)
 
-    async def _handle_rpc(self, dispatcher: RpcDispatcher, request: Request, send: Send) -> Response:
+    async def _handle_rpc(
+        self, dispatcher: RpcDispatcher, needed_rollups: frozenset[str], request: Request, send: Send
+    ) -> Response:
         connection: HttpConnection = request["connection"]
         charge = partial(self._charge, connection.client)
         check_json_content(request)
         charge(1)
-        try:
-            body = await self._read_body(request)
+        with self._slots.open(connection, needed_rollups) as reservation:
+            body = await self._read_body(request, reservation)
             charge(len(body) // 1024)
-            if not self._requests.try_hold(connection):
-                raise HttpError.for_limit(503, "too many concurrent requests", "max_requests")
+            reservation.hold_slot()
             response = await self._jsonrpc.respond(body, partial(dispatcher.invoke, charge))
-        finally:
-            self._bodies.release(connection)
-            self._requests.release(connection)
         if response is None:
             return Response(status_code=204)
         return Response(response, media_type="application/json")
@@ -182,17 +182,16 @@ class RpcApplication:
         if wait := self._rate_limiter.acquire(client, units, trio.current_time()):
             raise HttpError.for_limit(429, "too many requests from this address", "rate_per_second", math.ceil(wait))
 
-    async def _read_body(self, request: Request) -> bytes:
+    async def _read_body(self, request: Request, reservation: Reservation) -> bytes:
         """Read the body, or raise `HttpError` if it exceeds the size, memory or time limit."""
         self._check_body_size(int(request.headers.get("content-length", 0)))
         body = bytearray()
-        connection = request["connection"]
         with trio.move_on_after(self._limits.max_request_seconds):
             while (message := await request.receive())["more_body"]:
                 body += message["body"]
                 self._check_body_size(len(body))
-                if len(body) > self._limits.large_body_bytes and not self._bodies.try_hold(connection, len(body)):
-                    raise HttpError.for_limit(503, "too many large bodies at once", "body_budget_bytes")
+                if len(body) > self._limits.large_body_bytes:
+                    reservation.hold_body(len(body))
             return bytes(body)
         raise HttpError.for_limit(408, "the body did not arrive in time", "max_request_seconds")
 

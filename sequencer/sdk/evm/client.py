@@ -75,7 +75,7 @@ from sequencer.sdk.evm.types import (
 )
 from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages, open_wrapper
 from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
-from sequencer.sdk.transport import Backoff
+from sequencer.sdk.transport import Backoff, use_connections_for
 
 DEFAULT_VALID_SECONDS = 120
 ENCRYPTED_VALID_UNTIL = 2**53 - 1
@@ -117,7 +117,7 @@ class EvmClient(AsyncResource):
         """
         self.client = urls if isinstance(urls, Client) else Client(urls, genesis)
         self._has_genesis = genesis is not None or isinstance(urls, Client)
-        self._sender_locks: WeakValueDictionary[bytes, anyio.Lock] = WeakValueDictionary()
+        self._sender_locks: WeakValueDictionary[_Sender, anyio.Lock] = WeakValueDictionary()
         self._newest_outcome_height = 0
 
     async def __aenter__(self) -> Self:
@@ -199,7 +199,8 @@ class EvmClient(AsyncResource):
         if not calls:
             raise LocalError("a bundle needs at least one call")
         bundle = {"txs": [self.make_call_object(call) for call in calls], "conditions": conditions}
-        report = from_json(await self.request(calls[0].rollup, "seq_simulateRawBundle", bundle), BundleReport)
+        with use_connections_for(self._list_external(call.rollup for call in calls)):
+            report = from_json(await self.request(calls[0].rollup, "seq_simulateRawBundle", bundle), BundleReport)
         if len(report.legs) != len(calls):
             raise DecodeError("$.legs", f"must have {len(calls)} elements, not {len(report.legs)}")
         return report
@@ -318,14 +319,18 @@ class EvmClient(AsyncResource):
 
     @asynccontextmanager
     async def _lock_senders(self, calls: Sequence[Call]) -> AsyncIterator[None]:
-        """Keep concurrent sends of the same sender from choosing the same nonce."""
+        """Keep concurrent sends of the same sender from choosing the same nonce on a chain."""
         async with AsyncExitStack() as stack:
-            for sender in sorted({call.sender for call in calls}):
+            for sender in sorted({self._get_sender(call) for call in calls}):
                 await stack.enter_async_context(self._sender_locks.setdefault(sender, anyio.Lock()))
             yield
 
-    def _needs_wrapper(self, rollups: Iterable[str | int | None]) -> bool:
-        return any(self.get_rollup(rollup or 0).executors for rollup in rollups)
+    def _list_external(self, rollups: Iterable[str | int]) -> list[str]:
+        """Return the names of the external rollups among these."""
+        return [rollup.name for rollup in map(self.get_rollup, rollups) if rollup.is_external]
+
+    def _needs_wrapper(self, rollups: Iterable[str | int]) -> bool:
+        return bool(self._list_external(rollups))
 
     async def submit(self, item: SignedItem) -> None:
         """Hand an item to a node without waiting for its outcome. Raise `ResponseError` if the node refuses it."""
@@ -336,7 +341,8 @@ class EvmClient(AsyncResource):
                 await self.client.send(item.wrapper)
             elif item.valid_until:
                 bundle = {"txs": raws, "validUntil": hex(item.valid_until), "conditions": item.conditions}
-                await self.request(chain_id, "seq_sendRawBundle", bundle)
+                with use_connections_for(self._list_external(item.chain_ids)):
+                    await self.request(chain_id, "seq_sendRawBundle", bundle)
             else:
                 await self.request(chain_id, "eth_sendRawTransaction", raws[0])
         except ResponseError as error:
@@ -360,7 +366,7 @@ class EvmClient(AsyncResource):
                 deadline = anyio.current_time() + seconds
                 item = await self._follow_transactions(item, seconds)
                 seconds = deadline - anyio.current_time()
-            if self._needs_wrapper(transaction.chain_id for transaction in item.transactions):
+            if self._needs_wrapper(item.chain_ids):
                 return await self._wait_for_gateway(item, seconds)
             return await self._fetch_outcome(item, await self.client.wait_for_final(item.id, seconds))
 
@@ -404,7 +410,7 @@ class EvmClient(AsyncResource):
         if receipt.index is not None or receipt.bundle_id != item.id:  # The id also covers the transactions.
             check_covers(receipt, item.hashes)
         self._newest_outcome_height = max(self._newest_outcome_height, receipt.height)
-        report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id)
+        report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id, [])
         legs: tuple[LegResult, ...]
         if report is None:
             legs = ()
@@ -416,9 +422,10 @@ class EvmClient(AsyncResource):
         """Add the legs to a proven outcome. After a commit, wait a while for the blocks that executors seal later."""
         legs = list[LegReport]()
         is_committed = receipt.status is Status.COMMIT
-        with anyio.move_on_after(EXECUTOR_BLOCK_SECONDS):
+        chain_ids = list(map(hex, item.chain_ids))
+        with anyio.move_on_after(EXECUTOR_BLOCK_SECONDS), use_connections_for(self._list_external(item.chain_ids)):
             while True:
-                found = await self.client.call("seq_getRawBundle", [receipt.bundle_id])
+                found = await self.client.call("seq_getRawBundle", [receipt.bundle_id, chain_ids])
                 report = None if found is None else from_json(found, BundleReport)
                 legs = report.legs if report else []
                 if report and report.wrapper and (not is_committed or all(leg.block_number for leg in legs)):
@@ -461,12 +468,17 @@ class EvmClient(AsyncResource):
         """
         rollup = self.get_rollup(item.transactions[0].chain_id or 0)
         path = f"evm/{rollup.name}"
-        endpoints = await self.client.router.list_responding(rollup.name if rollup.is_external else None)
+        router = self.client.router
+        needed = self._list_external(item.chain_ids)
+        first, *others = await router.list_responding(rollup.name if rollup.is_external else None)
+        endpoints = [first, *(other for other in others if not router.executes_other_rollup(other, needed))]
+        parameters = [digest or item.id, list(map(hex, item.chain_ids))]
         reports: list[BundleReport] = []
         failures: list[ClientError] = []
         for endpoint in endpoints:
             try:
-                found = await endpoint.call("seq_getRawBundle", [digest or item.id], path)
+                with use_connections_for(needed):
+                    found = await endpoint.call("seq_getRawBundle", parameters, path)
             except UnreachableError as error:
                 failures.insert(0, error)
             except ResponseError as error:
@@ -735,7 +747,7 @@ class EvmClient(AsyncResource):
 
     async def fetch_proof(self, item: SignedItem) -> bytes:
         """Return a decided item's receipt file, after checking it with `verify_proof`."""
-        if item.wrapper is not None or self._needs_wrapper(transaction.chain_id for transaction in item.transactions):
+        if item.wrapper is not None or self._needs_wrapper(item.chain_ids):
             raise LocalError("this item is proven through its wrapper; fetch the receipt of its outcome's wrapper_id")
         proof = (await self.client.get_receipt(item.id)).proof
         if proof is None:

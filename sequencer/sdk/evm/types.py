@@ -73,6 +73,10 @@ class SignedItem:
     """Set if the sender pays for a wrapper, which may also have other legs."""
 
     @property
+    def chain_ids(self) -> tuple[int, ...]:
+        return tuple(transaction.chain_id or 0 for transaction in self.transactions)
+
+    @property
     def hashes(self) -> tuple[bytes, ...]:
         return tuple(transaction.hash for transaction in self.transactions)
 

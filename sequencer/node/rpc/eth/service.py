@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -41,12 +41,14 @@ from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.sources.local import LocalSource
 from sequencer.node.rpc.eth.upstream_history import forward_history
 from sequencer.node.rpc.methods.security import describe_steps
+from sequencer.node.rpc.request_slots import add_needed_rollups
 from sequencer.node.runtime.transaction_journal import OpenJournal
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError
 from sequencer.protocol.primitives import Digest
-from sequencer.sdk import transport
+from sequencer.sdk.routing import Router
+from sequencer.sdk.transport import use_connections_for
 
 _Answer = TypeVar("_Answer")
 
@@ -86,7 +88,7 @@ class EthereumService:
         self._submit = self._miner.submit if self._miner else partial(submission.submit_to_mempool, node)
         self._endpoints: dict[str, EthEndpoint] = {}
         self._gateway: Gateway | None = None
-        self._connections: list[transport.Endpoint] = []
+        self._routers: list[Router] = []
         self.handlers = {
             NETWORK_ID.name: make_handler(NETWORK_ID, self._get_network_id),
             SEND_RAW_BUNDLE.name: make_handler(SEND_RAW_BUNDLE, self._send_bundle),
@@ -139,8 +141,8 @@ class EthereumService:
                 await self._gateway.run()
             await trio.sleep_forever()
         finally:
-            for connection in self._connections:
-                await connection.aclose()
+            for router in self._routers:
+                await router.aclose()
 
     def _get_endpoint(self, rollup: Rollup) -> EthEndpoint:
         if rollup.name not in self._endpoints:
@@ -217,17 +219,23 @@ class EthereumService:
 
     def _make_relayed(self, rollup: Rollup) -> EthEndpoint:
         max_bytes = 2 * max(self._config.limits.max_trace_bytes, self._config.limits.max_response_bytes)
-        connections = [transport.Endpoint(url, max_bytes) for url in self._config.list_executor_urls(rollup.name)]
-        self._connections += connections
-        source = relay.RelaySource(rollup, connections, self._backend.shared, self._node.amended_genesis.hash)
+        router = None
+        if urls := self._config.list_executor_urls(rollup.name):
+            # A second gateway would accept a transaction that conflicts with one in the pool of the first.
+            router = Router(urls, max_bytes, rejections_to_believe=1)
+            self._routers.append(router)
+        source = relay.RelaySource(rollup, router, self._backend.shared, self._node.amended_genesis.hash)
         endpoint = EthEndpoint(self._node, source)
         reads = [name for name, _, _ in list_chain_methods(self._node)]
         endpoint.add_forwarded((*POOL_METHODS, *(geth.READ_METHODS if rollup.is_geth else reads)), source.read)
         return endpoint
 
     def _find_source(self, chain_id: int | None, path: str) -> ChainSource:
+        """Return the source of a chain, and record that the current request may wait for it."""
         for rollup in self.rollups:
             if rollup.chain_id == chain_id:
+                if rollup.is_external:
+                    add_needed_rollups([rollup.name])
                 return self._get_endpoint(rollup).source
         raise DecodeError(path, f"must be one of {', '.join(hex(rollup.chain_id) for rollup in self.rollups)}")
 
@@ -271,7 +279,8 @@ class EthereumService:
             return {"bundleHash": await gateway.send_bundle(bundle)}
         first = sources[0]
         assert isinstance(first, relay.RelaySource)
-        return await first.call(SEND_RAW_BUNDLE.name, [{"txs": bundle.txs, "validUntil": bundle.valid_until}])
+        with use_connections_for(source.rollup.name for source in sources):
+            return await first.call(SEND_RAW_BUNDLE.name, [{"txs": bundle.txs, "validUntil": bundle.valid_until}])
 
     async def _simulate_bundle(self, params: api.BundleParams) -> api.SimulatedBundle:
         if not (needs_wrapper := bool(self._list_external(params.bundle))):
@@ -281,7 +290,7 @@ class EthereumService:
         )
         return await bundles.simulate_bundle(self._backend.slots, draft, params.bundle)
 
-    async def _get_bundle(self, params: api.HashParams) -> api.BundleReport | None:
+    async def _get_bundle(self, params: api.BundleQueryParams) -> api.BundleReport | None:
         waiting = self._miner.waiting.find(params.hash) if self._miner else None
         if waiting:
             trace = BundleTrace(waiting.id, evm_bundle=waiting)
@@ -295,7 +304,7 @@ class EthereumService:
             return await submission.describe_bundle(self._get_embedded_chain(), trace)
         if trace.bundle is not None and not trace.bundle.ethereum_gas:
             return None
-        report = await self._find_report(params.hash)
+        report = await self._find_report(params.hash, params.chain_ids)
         return report and await reports.complete_report(report, self._find_source)
 
     async def _find_wrapper_id(self, digest: Digest) -> Digest | None:
@@ -304,32 +313,29 @@ class EthereumService:
 
     async def _find_hashes(self, prefix: str) -> list[Digest]:
         hashes = [] if self._gateway is None else await self._gateway.find_hashes(prefix)
-        for answer in await self._ask_executors(relay.FIND_HASHES, prefix, list[Hex32]):
+        for answer in await _ask_executors(self._list_relays(None), relay.FIND_HASHES, prefix, list[Hex32]):
             hashes += answer
         return hashes
 
-    async def _find_report(self, digest: Digest) -> api.BundleReport | None:
-        """Return the most relevant report on a wrapper from this node and the executors, without its receipts."""
-        found = [report for report in [await self._find_wrapper(digest)] if report is not None]
-        if not found or found[0]["status"] not in _PRECEDENCE:
-            found += await self._ask_executors(relay.GET_BUNDLE, digest, api.BundleReport)
+    async def _find_report(self, digest: Digest, chain_ids: Collection[int] | None = None) -> api.BundleReport | None:
+        """Return the most relevant report on a wrapper from this node and the executors, without its receipts.
+
+        With `chain_ids`, only the executors of those chains are asked.
+        """
+        found = []
+        if (own := await self._find_wrapper(digest)) is not None:
+            found.append(own)
+        sources = self._list_relays(chain_ids)
+        if own is not None:
+            sources = [source for source in sources if _may_know_better(source.rollup, own)]
+        found += await _ask_executors(sources, relay.GET_BUNDLE, digest, api.BundleReport, is_needed=_may_know_better)
         return min(found, key=_rank, default=None)
 
-    async def _ask_executors(self, method: str, parameter: object, kind: type[_Answer]) -> list[_Answer]:
-        """Call a method on an executor of each relayed rollup, and return the answers that arrive in time."""
-        answers: list[_Answer] = []
-
-        async def ask(source: relay.RelaySource) -> None:
-            with suppress(RpcError, DecodeError, LocalError):
-                if (answer := await source.call(method, [parameter])) is not None:
-                    answers.append(from_json(answer, kind, "result"))
-
-        with trio.move_on_after(REPORT_SECONDS):
-            async with trio.open_nursery() as nursery:
-                for rollup in self.rollups:
-                    if isinstance(source := self._get_endpoint(rollup).source, relay.RelaySource):
-                        nursery.start_soon(ask, source)
-        return answers
+    def _list_relays(self, chain_ids: Collection[int] | None) -> list[relay.RelaySource]:
+        """Return the sources of the relayed rollups that have these chain ids, or of all for None."""
+        rollups = [rollup for rollup in self.rollups if chain_ids is None or rollup.chain_id in chain_ids]
+        sources = [self._get_endpoint(rollup).source for rollup in rollups]
+        return [source for source in sources if isinstance(source, relay.RelaySource)]
 
     async def _find_wrapper(self, digest: Digest) -> api.BundleReport | None:
         """Return what this node knows about a wrapper, or about a bundle or transaction that needs one."""
@@ -349,6 +355,46 @@ class EthereumService:
         if status is None:
             return None
         return {"bundleHash": digest, "status": status, "reason": "", "height": None, "legs": []}
+
+
+async def _ask_executors(
+    sources: Collection[relay.RelaySource],
+    method: str,
+    parameter: object,
+    kind: type[_Answer],
+    *,
+    is_needed: Callable[[Rollup, _Answer], bool] = lambda rollup, answer: True,
+) -> list[_Answer]:
+    """Call a method on all sources at once, and return the answers that arrive in time and are not null.
+
+    `is_needed` tells whether a rollup is still worth waiting for after another one's answer.
+    """
+    answers: list[_Answer] = []
+    awaited = set(sources)
+
+    async def ask(source: relay.RelaySource) -> None:
+        nonlocal awaited
+        with suppress(RpcError, DecodeError, LocalError):
+            if (result := await source.call(method, [parameter])) is not None:
+                answer = from_json(result, kind, "result")
+                answers.append(answer)
+                awaited = {other for other in awaited if is_needed(other.rollup, answer)}
+        awaited.discard(source)
+        if not awaited:
+            nursery.cancel_scope.cancel()
+
+    add_needed_rollups(source.rollup.name for source in sources)
+    with trio.move_on_after(REPORT_SECONDS):
+        async with trio.open_nursery() as nursery:
+            for source in sources:
+                nursery.start_soon(ask, source)
+    return answers
+
+
+def _may_know_better(rollup: Rollup, report: api.BundleReport) -> bool:
+    """Return whether a rollup's gateway may know why a wrapper has failed, or may have sent another one."""
+    has_leg = any(leg["chainId"] == hex(rollup.chain_id) for leg in report["legs"])
+    return has_leg and report["status"] not in _PRECEDENCE
 
 
 def _rank(report: api.BundleReport) -> tuple[int, bool]:

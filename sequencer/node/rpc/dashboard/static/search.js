@@ -13,6 +13,7 @@ import { describeTrace, fetchTrace, listLegLines } from "./trace.js";
 
 /** A search that takes longer than this says that it is running. */
 const PATIENCE_MS = 400;
+const PARTIAL_RESULT_MS = 1000;
 const MAX_LISTED_TRANSACTIONS = 50;
 const MAX_TRACED_TRANSACTIONS = 16;
 const ETHEREUM_ADDRESS_LENGTH = 42;
@@ -32,13 +33,14 @@ export async function showSearchResult(chain, { shouldScroll = true } = {}) {
     if (shouldScroll) panel.scrollIntoView({ block: "nearest" });
   };
   const timer = setTimeout(show, PATIENCE_MS, "Searching…");
-  const result = await find(chain, fragment).catch((error) => ["Not found", error.message]);
+  const showPartial = (content) => show("Searching…", content);
+  const result = await find(chain, fragment, showPartial).catch((error) => ["Not found", error.message]);
   clearTimeout(timer);
   show(...result);
 }
 
 /** Returns a title followed by the content, or throws an Error that explains why there is no result. */
-async function find(chain, fragment) {
+async function find(chain, fragment, showPartial) {
   const query = decodeURIComponent(fragment.slice(1)).trim();
   const status = chain.status ?? (await call("seq_status"));
   const names = listChains(status).map(({ name }) => name);
@@ -46,7 +48,7 @@ async function find(chain, fragment) {
   const [, name, number] = query.match(/^([^\s:]+)[\s:]+(\d{1,15}|latest)$/) ?? [];
   if (name) return findEvmBlock(names, name, number);
   const digits = query.toLowerCase().match(/^(?:0x)?([0-9a-f]{4,64})(?:…|\.\.\.)?$/)?.[1];
-  if (digits) return findHex(chain, status, `0x${digits}`);
+  if (digits) return findHex(chain, status, `0x${digits}`, showPartial);
   const account = (await listNamedAccounts()).find((each) => each.name === query);
   if (account) return findHash(chain, status, account.address);
   const example = names.length ? `, or a rollup and a block number such as “${names[0]} 7”` : "";
@@ -54,14 +56,14 @@ async function find(chain, fragment) {
 }
 
 /** Finds an address or a hash, which may be shortened. */
-async function findHex(chain, status, hex) {
-  if (hex.length === ETHEREUM_ADDRESS_LENGTH) return findAddress(status, hex);
+async function findHex(chain, status, hex, showPartial) {
+  if (hex.length === ETHEREUM_ADDRESS_LENGTH) return findAddress(status, hex, showPartial);
   if (hex.length === HASH_LENGTH) return findHash(chain, status, hex);
   const [stored, named] = await Promise.all([call("seq_findIds", { prefix: hex }), listNamedAccounts()]);
   const known = [...stored, ...shortened, ...chain.heightsByDigest.keys(), ...named.map(({ address }) => address)];
   const matches = [...new Set(known.filter((each) => each.startsWith(hex)))];
   if (!matches.length) throw new Error(`The node has no id that starts with ${hex}. Enter an address in full.`);
-  if (matches.length === 1) return findHex(chain, status, matches[0]);
+  if (matches.length === 1) return findHex(chain, status, matches[0], showPartial);
   return ["Several matches", matches.slice(0, MAX_LISTED_TRANSACTIONS).map((match) => html("div", {}, addressLink(match)))];
 }
 
@@ -79,11 +81,17 @@ async function findEvmBlock(names, name, number) {
   return found;
 }
 
-async function findAddress(status, address) {
+/** Describes an address on all chains. While one is slow to answer, `showPartial` receives the others. */
+async function findAddress(status, address, showPartial) {
   const chains = listAllChains(status);
   if (!chains.length) throw new Error("This network has no EVM rollup, and so no Ethereum addresses.");
   const describe = ({ name }) => describeAccount(name, address).catch((error) => note(`The account on ${name} is missing: ${error.message}.`));
-  return ["Address", code(address), await Promise.all(chains.map(describe))];
+  const sections = chains.map(({ name }) => note(`Waiting for ${name}…`));
+  // Rendering moves the children of its elements, so it gets copies.
+  const timer = setInterval(() => showPartial(html("div", {}, sections).cloneNode(true)), PARTIAL_RESULT_MS);
+  await Promise.all(chains.map(async (chain, index) => (sections[index] = await describe(chain))));
+  clearInterval(timer);
+  return ["Address", code(address), sections];
 }
 
 async function findHash(chain, status, hash) {

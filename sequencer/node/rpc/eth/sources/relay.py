@@ -23,7 +23,8 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.state import EvmAccount
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import RpcCaller
+from sequencer.sdk.routing import Router
+from sequencer.sdk.transport import use_connections_for
 
 # Only executors serve these methods, which never cause a further relay.
 SIMULATE_LEGS = "executor_simulateLegs"
@@ -32,58 +33,47 @@ GET_BUNDLE = "executor_getBundle"
 FIND_HASHES = "executor_findHashes"
 GET_ARRIVALS = "executor_getArrivals"
 
-SUSPECT_SECONDS = 4.0
-"""An executor that was silent for this long when a call was cancelled is not asked first next time."""
 _LOG_BYTES = 400
 
 
 class RelaySource(ForwardedSource):
     """Reads an external rollup's chain by relaying calls to its executors.
 
-    It stays with one executor for as long as that one answers, because each executor has its own pool.
+    The router chooses among the executors. It is None if the node knows none.
     """
 
-    def __init__(
-        self, rollup: Rollup, executors: Sequence[RpcCaller], shared: SharedResults, genesis_hash: Digest
-    ) -> None:
+    def __init__(self, rollup: Rollup, router: Router | None, shared: SharedResults, genesis_hash: Digest) -> None:
         super().__init__(rollup, shared)
         self._genesis_hash = genesis_hash
-        self._executors = list(executors)
+        self._router = router
         self._simulations = Batcher(self._simulate_bundles)
 
     def identify_server(self) -> Hashable:
-        return self._executors[0] if self._executors else self
+        return self if self._router is None else self._router.list_nodes(self.rollup.name)[0]
 
     async def call(self, method: str, params: list[Any]) -> Any:
-        if not self._executors:
+        if self._router is None:
             raise NotExecutedError(self.rollup, "rpc.executors has no URL for it")
         path = EVM_PATH_PREFIX + self.rollup.name
         if method.startswith(SUBMITTING_METHODS):
             # The sender may rely on this node's genesis, which the executor can have left.
             path = add_genesis_condition(path, self._genesis_hash)
-        problem = ""
-        for executor in self._executors.copy():
-            started = trio.current_time()
-            try:
-                return await executor.call(method, params, path)
-            except UnreachableError:
-                problem = problem or "it does not respond"  # The error would reveal a private URL.
-            except ResponseError as error:
-                if error.code == ErrorCode.OTHER_GENESIS:
-                    problem = "it has another genesis than this node"
-                elif error.code in (ErrorCode.NOT_EXECUTED, ErrorCode.UNAVAILABLE):
-                    problem = error.message
-                else:
-                    raise convert_error(error) from None
-            except trio.Cancelled:
-                if trio.current_time() - started > SUSPECT_SECONDS:
-                    self._demote(executor)
-                raise
-            self._demote(executor)
+        # The router's own messages would reveal private URLs.
+        try:
+            with use_connections_for([self.rollup.name]):
+                return await self._router.call(method, params, path, rollup=self.rollup.name)
+        except UnreachableError:
+            problem = "it does not respond"
+        except ResponseError as error:
+            if error.code == ErrorCode.OTHER_GENESIS:
+                problem = "it has another genesis than this node"
+            elif error.code == ErrorCode.NOT_EXECUTED:
+                problem = f"it does not execute {error.data.get('rollup')}, and its rpc.executors has no URL for it"
+            elif error.code == ErrorCode.UNAVAILABLE:
+                problem = error.message
+            else:
+                raise convert_error(error) from None
         raise UnavailableError(f"no executor of {self.rollup.name} is available: {problem}")
-
-    def _demote(self, executor: RpcCaller) -> None:
-        self._executors.sort(key=lambda other: other is executor)
 
     async def list_arrivals(self, seen: int | None) -> tuple[list[Digest], int]:
         hashes, position = from_json(await self.call(GET_ARRIVALS, [seen]), tuple[list[api.Hash], int], "result")
