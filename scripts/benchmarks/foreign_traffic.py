@@ -149,6 +149,8 @@ def make_foreign_items(load: str, genesis: Genesis, count: int) -> Iterator[byte
             senders = [EthereumSender(key) for key in KEYS]
             for number in range(count):
                 yield make_plain_item(rollups[0], senders[number % len(senders)].sign_plain(call)).item_bytes
+        case _:
+            assert count == 0, f"the load {load} has no items"
 
 
 class Run:

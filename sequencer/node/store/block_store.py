@@ -126,9 +126,15 @@ class BlockStore:
                 opened.callback(self._check.close)
             self.check_unordered_batches()
             if hole is not None:
-                # The node will rely on the frames behind the hole, which a rebuild of the index would not find.
-                self._copy_frames(self._index.get_frames_after(hole))
+                self._copy_frames_after(hole)
             self._opened = opened.pop_all()
+
+    def _copy_frames_after(self, hole: FrameLocation) -> None:
+        """Copy the intact frames behind a hole, because the node relies on them and a rebuilt index lacks them."""
+        # The hole can span several frames that were never synced, and their loss does not count as damage.
+        with closing(FileReader(self.directory)) as reader:
+            intact = [location for location in self._index.get_frames_after(hole) if reader.read(location) is not None]
+        self._copy_frames(intact)
 
     def _open_index(self) -> BlockIndex:
         if self._damage_marker.exists():

@@ -56,9 +56,10 @@ class NodeAudit:
             status = self._devnet.call(node, "seq_status")
             self._check_history(node, status["oldest_height"], status["height"])
             if status["archive_first_height"] is None and not has_watchers:  # Those need older blocks (W13).
-                self._checker.require(
-                    partial(self._list_expired_files, node, status["height"]), f"{node} did not prune"
-                )
+                certified = (rollup["certified_resolved_height"] for rollup in status["rollups"])
+                needed_height = min((height for height in certified if height is not None), default=status["height"])
+                list_expired = partial(self._list_expired_files, node, status["height"], needed_height)
+                self._checker.require(list_expired, f"{node} did not prune")
 
     def _check_counters(self, node: str) -> None:
         metrics = self._devnet.get_metrics(node)
@@ -79,8 +80,10 @@ class NodeAudit:
             retained = f"{oldest_height} to {height}"
             self._checker.fail("durability", f"{node} must retain {self._retain_heights} blocks, but has {retained}")
 
-    def _list_expired_files(self, node: str, height: int) -> list[str]:
+    def _list_expired_files(self, node: str, height: int, needed_height: int) -> list[str]:
+        """Return the files that are too old, given that executors need the blocks from `needed_height` on (A49)."""
         home = self._devnet.get_home(node)
         names = sorted(str(path.relative_to(home)) for pattern in PRUNED_FILES for path in home.glob(pattern))
-        floor = height - MAX_RETENTION_FACTOR * self._retain_heights
+        first_retained = min(height - self._retain_heights, needed_height)
+        floor = first_retained - (MAX_RETENTION_FACTOR - 1) * self._retain_heights
         return [name for name in names if self._first_seen.setdefault((node, name), height) < floor]

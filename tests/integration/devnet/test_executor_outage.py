@@ -236,9 +236,11 @@ def test_A49_node_warns_before_retain_bytes_prunes_needed_blocks_and_late_execut
             devnet.restart(name)
         wait_until_working(devnet, user, ["quiet"])
         advice = rf"blocks {devnet.get_height('paid-0') + 1} to \d+.*no executor.*p2p\.peers"
-        wait_until(
-            lambda: re.search(advice, devnet.call("paid-0", "seq_status")["sync_state"] or ""), MAX_SECONDS, "advice"
-        )
+
+        def has_advice() -> bool:
+            return bool(re.search(advice, devnet.call("paid-0", "seq_status")["sync_state"] or ""))
+
+        wait_until(has_advice, MAX_SECONDS, "the advice")
 
         peers = [get_peer_address(read_home(devnet.get_home(name))) for name in ("val0", "full0")]
         for name in ("paid-0", "paid-1"):

@@ -306,8 +306,10 @@ def test_blocks_results_and_certificates_behind_a_damaged_frame_survive_a_later_
             store.perform([PersistBlock(block), StoreExecution(make_executed(block))])
         certificate = make_commitment_certificate(3)
         store.perform([StoreCommitmentCertificate(certificate)])
-    corrupt_frame(home, "executed", 1)
-    open_store(home).close()
+    for height in (1, 2):
+        corrupt_frame(home, "executed", height)
+    with closing(open_store(home)) as store:
+        assert "frames_unreadable" not in store.get_statistics().counters
     (home / "index.sqlite").unlink()
     with closing(open_store(home)) as store:
         assert [store.reader.get_block(height) for height in (1, 2, 3)] == chain.blocks
