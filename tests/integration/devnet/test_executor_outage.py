@@ -157,7 +157,7 @@ def test_A49_rollup_returns_after_transfers_and_a_timeout_in_its_absence(kind: s
 def test_A49_ethereum_rollup_returns_after_plain_transactions_in_its_absence(kind: str) -> None:
     options = (*OPTIONS, "--param", "idle_ms=100")
     time: Literal["real", "virtual"] = "real" if kind.startswith("geth") else "virtual"
-    with Devnet(1, f"alpha,chain:{kind}", options=options, time=time) as devnet:
+    with Devnet(1, f"alpha,chain:{kind}", options=options, time=time, seed=1 if time == "virtual" else None) as devnet:
         user = User(devnet)
         assert user.send_plain_transaction("chain") == "COMMIT"
         kill_executors(devnet)
@@ -170,7 +170,7 @@ def test_A49_ethereum_rollup_returns_after_plain_transactions_in_its_absence(kin
 
         wait_until_pruned(devnet, return_height)
         sender = "0x" + get_address(derive_key(0)).hex()
-        with sdk.SyncClient(devnet.get_url("chain-0")) as client:
+        with sdk.SyncClient(devnet.get_url("chain-0"), user.genesis) as client:
             query = ("chain", "eth_getTransactionCount", sender, "latest")
             wait_until(
                 lambda: client.run(lambda inner: EvmClient(inner).request(*query)) == "0x3", MAX_SECONDS, "the nonce"
