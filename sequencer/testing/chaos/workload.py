@@ -59,6 +59,8 @@ MAX_HELD_SECONDS = MAX_AGE_MS / 1_000 / 2
 GETH_START_SECONDS = 30.0
 MAX_UNCONNECTED_BUNDLES = 16
 """The undecided bundles at a node that cannot get them ordered. Each occupies a payer that the other nodes need."""
+MAX_BLOCKED_SENDERS = len(LOAD_KEYS) // 4
+"""The Ethereum accounts that may wait for stopped rollups alone. A bundle on a single rollup has no deadline."""
 
 
 @dataclass(slots=True)
@@ -175,6 +177,8 @@ class ChaosWorkload:
             group = _name_group(rollups)
             if not self._nonce_keys or (rollups[0].chain_id and not self._senders) or self._is_full(node, rollups):
                 return
+            if rollups[0].chain_id and self._would_block_too_many_senders(rollups):
+                return
             backlog = sum(pending.group == group for pending in self._pending.values())
             if takes_one_payment(last := rollups[-1]):
                 if backlog >= MAX_PENDING_PAYMENTS or self.is_finished(last.name):
@@ -196,6 +200,14 @@ class ChaosWorkload:
         """Return the rollups for a group's turn, so that those which still run can show it with a commit."""
         running = [rollup for rollup in self.groups[group] if rollup.name not in self.stopped_rollups]
         return running if running and number % 2 == 0 else self.groups[group]
+
+    def _would_block_too_many_senders(self, rollups: list[Rollup]) -> bool:
+        """Return whether these rollups are all stopped, and such bundles have their share of the Ethereum accounts."""
+        stopped = set(self.stopped_rollups)
+        if not stopped.issuperset(rollup.name for rollup in rollups):
+            return False
+        blocked = [sent for sent in self._pending.values() if sent.hashes and stopped.issuperset(sent.marker.rollups)]
+        return len(blocked) >= MAX_BLOCKED_SENDERS
 
     def _is_full(self, node: str, rollups: list[Rollup]) -> bool:
         """Return whether an unconnected node has its share of the payers. Ethereum accounts are the scarcest."""

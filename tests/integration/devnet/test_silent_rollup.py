@@ -17,7 +17,7 @@ from sequencer.sdk import Account
 from sequencer.sdk.errors import ClientError, ResponseError
 from sequencer.sdk.evm import Call, EvmClient, RevertedError, derive_key
 from sequencer.sdk.transport import MAX_CONNECTIONS
-from sequencer.testing import Devnet
+from sequencer.testing import Checker, Devnet
 from sequencer.testing.rpc import call, send
 from tests.support.tools import needs_engine
 
@@ -140,3 +140,12 @@ def test_relay_believes_a_refusal_and_leaves_a_silent_executor_without_failing_a
 
     with make_devnet("right:evm:executors=3") as devnet:
         trio.run(run)
+
+
+@pytest.mark.release
+def test_checker_keeps_committing_on_another_rollup_during_a_long_silence() -> None:
+    with make_devnet("inner:evm,right:evm:executors=1") as devnet, Checker(devnet, rate=2) as checker:
+        devnet.pause("right-0")
+        for _ in range(3):
+            with flood(f"{devnet.get_url('val0')}/evm/right", "eth_blockNumber"):
+                checker.wait(checker.progress.make_condition())
