@@ -8,6 +8,7 @@ Once a ready node has answered, a survey does not wait for the executors of roll
 
 from __future__ import annotations
 
+import json
 import math
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -25,7 +26,14 @@ from sequencer.api.results.status import StatusResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError
 from sequencer.sdk.errors import ResponseError, UnreachableError
-from sequencer.sdk.transport import MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT_SECONDS, Endpoint, Params, RpcCaller
+from sequencer.sdk.transport import (
+    MAX_RESPONSE_BYTES,
+    RESPONSE_TIMEOUT_SECONDS,
+    Endpoint,
+    JsonParser,
+    Params,
+    RpcCaller,
+)
 
 REJECTIONS_TO_BELIEVE = 2
 """How many nodes must reject a transaction before it counts as rejected, provided that as many respond."""
@@ -93,11 +101,12 @@ class Router(RpcCaller):
         max_response_bytes: int = MAX_RESPONSE_BYTES,
         *,
         rejections_to_believe: int = REJECTIONS_TO_BELIEVE,
+        parse: JsonParser = json.loads,
     ) -> None:
         """Create a router for URLs in order of preference, without connecting."""
         if isinstance(urls, str):
             urls = [urls]
-        self.endpoints = [Endpoint(url, max_response_bytes) for url in urls]
+        self.endpoints = [Endpoint(url, max_response_bytes, parse=parse) for url in urls]
         if not self.endpoints:
             raise LocalError("a client needs at least one URL")
         self._rejections_to_believe = rejections_to_believe
@@ -210,7 +219,7 @@ class Router(RpcCaller):
                 elif error.code not in _ERRORS_OF_ONE_NODE:
                     raise
                 elif error.code == ErrorCode.NOT_EXECUTED and isinstance(name := error.data.get("rollup"), str):
-                    rollup = name
+                    rollup = rollup or name  # An executor must not fill the routes of a relay with invented names.
             else:
                 if errors and method.startswith(SUBMITTING_METHODS):
                     self._follow_submission(endpoint, rollup)

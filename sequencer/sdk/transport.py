@@ -39,6 +39,8 @@ MAX_CONNECTIONS = 16
 MAX_RESPONSE_BYTES = 64 << 20
 """The default limit on a response body. It is far above a node's page size, because a block is never split."""
 
+JsonParser: TypeAlias = Callable[[bytes | bytearray], object]
+"""Parses the body of a response, or raises `ValueError`."""
 Params: TypeAlias = Mapping[str, object] | Struct | list[Any]
 _MessageT = TypeVar("_MessageT", BlockMessage, SubmitResponse)
 _ERROR_PREFIX = encode(ErrorMessage(b""))[:2]
@@ -238,12 +240,13 @@ class Endpoint(RpcCaller):
         name: str | None = None,
         timeout_seconds: float = RESPONSE_TIMEOUT_SECONDS,
         make_token: Callable[[], bytes] | None = None,
+        parse: JsonParser = json.loads,
     ) -> None:
         """Create an endpoint for a URL such as `http://[::1]:8600`. `ws` and `wss` mean `http` and `https`.
 
         With a `name`, the URL is another kind of server's. It is used exactly as given, and messages show the name.
         `SSL_CERT_FILE` and `SSL_CERT_DIR` select the trusted certificates. Proxy settings are ignored.
-        `make_token` returns the bearer token of each request.
+        `make_token` returns the bearer token of each request. `parse` reads the response to a single call.
         """
         base, separator, query = re.sub(r"(?i)^ws(?=s?:)", "http", url).partition("?")
         self._base = base if name else base.rstrip("/") + "/"
@@ -257,6 +260,7 @@ class Endpoint(RpcCaller):
         certificate_directory = os.environ.get("SSL_CERT_DIR")
         self._tls = _load_tls_context(certificate_file, certificate_directory) if self._is_tls else _NO_TLS
         self._make_token = make_token
+        self._parse = parse
         self._timeouts = httpx.Timeout(timeout_seconds, connect=CONNECT_TIMEOUT_SECONDS).as_dict()
         self.has_responded = False
         self._is_closed = False
@@ -281,7 +285,7 @@ class Endpoint(RpcCaller):
         # A router asks for the status to learn whether a node with unanswered calls is alive.
         rollups = frozenset[str]() if method == STATUS.name else _needed_rollups.get()
         status, body = await self._exchange_in_turn(request, path, rollups)
-        response = _parse_response(body)
+        response = _parse_response(body, self._parse)
         if "result" in response and response.get("id") == request["id"]:
             return response["result"]
         raise _make_error(self.url, response, status)
@@ -395,9 +399,9 @@ class Endpoint(RpcCaller):
         return response.status, data
 
 
-def _parse_response(body: bytes | bytearray) -> dict[str, Any]:
+def _parse_response(body: bytes | bytearray, parse: JsonParser = json.loads) -> dict[str, Any]:
     try:
-        value = json.loads(body)
+        value = parse(body)
     except (ValueError, RecursionError):
         return {}
     return value if isinstance(value, dict) else {}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -54,6 +54,8 @@ _Answer = TypeVar("_Answer")
 
 REPORT_SECONDS = 3.0
 """How long the search for a bundle waits for the executors of other rollups."""
+LAG_SECONDS = 1.0
+"""How long it waits for this node to learn of a wrapper that an executor has named."""
 _PRECEDENCE = {BundleStatus.COMMITTED: 0, BundleStatus.PENDING: 1}
 """The order in which reports on one bundle are preferred.
 
@@ -222,7 +224,7 @@ class EthereumService:
         router = None
         if urls := self._config.list_executor_urls(rollup.name):
             # A second gateway would accept a transaction that conflicts with one in the pool of the first.
-            router = Router(urls, max_bytes, rejections_to_believe=1)
+            router = Router(urls, max_bytes, rejections_to_believe=1, parse=relay.parse_response)
             self._routers.append(router)
         source = relay.RelaySource(rollup, router, self._backend.shared, self._node.amended_genesis.hash)
         endpoint = EthEndpoint(self._node, source)
@@ -325,11 +327,47 @@ class EthereumService:
         found = []
         if (own := await self._find_wrapper(digest)) is not None:
             found.append(own)
+        elif chain_ids is None:
+            return await self._search_all_rollups(digest)
         sources = self._list_relays(chain_ids)
         if own is not None:
             sources = [source for source in sources if _may_know_better(source.rollup, own)]
         found += await _ask_executors(sources, relay.GET_BUNDLE, digest, api.BundleReport, is_needed=_may_know_better)
         return min(found, key=_rank, default=None)
+
+    async def _search_all_rollups(self, digest: Digest) -> api.BundleReport | None:
+        """Return the report on a hash whose chains are unknown.
+
+        Any rollup's executors can claim to know the hash. The wrapper that they name therefore only serves to find
+        the chains, whose executors are then asked. Without such a wrapper, no outcome is believed.
+        """
+        chain_ids: set[int] = set()
+
+        async def reveals_chains(report: api.BundleReport) -> bool:
+            if "wrapperId" in report:
+                chain_ids.update(await self._find_chain_ids(digest, report["wrapperId"]))
+            return bool(chain_ids)
+
+        sources = self._list_relays(None)
+        claims = await _ask_executors(sources, relay.GET_BUNDLE, digest, api.BundleReport, is_enough=reveals_chains)
+        if chain_ids:
+            return await self._find_report(digest, chain_ids)
+        undecided = [claim for claim in claims if claim["status"] not in (BundleStatus.COMMITTED, BundleStatus.ABORTED)]
+        for claim in undecided:
+            claim.pop("wrapperId", None)  # It could lead to the receipt of another bundle.
+        return min(undecided, key=_rank, default=None)
+
+    async def _find_chain_ids(self, digest: Digest, wrapper_id: Digest) -> list[int]:
+        """Return the chains of a wrapper, or none unless this node's own copy of it carries `digest`."""
+        report = await self._find_wrapper(wrapper_id)
+        with trio.move_on_after(LAG_SECONDS):
+            updates = 0
+            while report is None:
+                updates = await self._node.wait_for_update(updates)
+                report = await self._find_wrapper(wrapper_id)
+        if report is None or digest not in (wrapper_id, report["bundleHash"], *(leg["hash"] for leg in report["legs"])):
+            return []
+        return [int(leg["chainId"], 16) for leg in report["legs"]]
 
     def _list_relays(self, chain_ids: Collection[int] | None) -> list[relay.RelaySource]:
         """Return the sources of the relayed rollups that have these chain ids, or of all for None."""
@@ -364,10 +402,12 @@ async def _ask_executors(
     kind: type[_Answer],
     *,
     is_needed: Callable[[Rollup, _Answer], bool] = lambda rollup, answer: True,
+    is_enough: Callable[[_Answer], Awaitable[bool]] | None = None,
 ) -> list[_Answer]:
     """Call a method on all sources at once, and return the answers that arrive in time and are not null.
 
-    `is_needed` tells whether a rollup is still worth waiting for after another one's answer.
+    `is_needed` tells whether a rollup is still worth waiting for after another one's answer, and `is_enough` whether
+    an answer ends the search.
     """
     answers: list[_Answer] = []
     awaited = set(sources)
@@ -379,6 +419,8 @@ async def _ask_executors(
                 answer = from_json(result, kind, "result")
                 answers.append(answer)
                 awaited = {other for other in awaited if is_needed(other.rollup, answer)}
+                if is_enough is not None and await is_enough(answer):
+                    awaited.clear()
         awaited.discard(source)
         if not awaited:
             nursery.cancel_scope.cancel()

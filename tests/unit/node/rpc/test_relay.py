@@ -4,7 +4,14 @@ from __future__ import annotations
 
 from unittest.mock import AsyncMock, Mock
 
-from sequencer.node.rpc.eth.sources.relay import RelaySource
+import pytest
+from msgspec import Raw
+
+from sequencer.api.errors import ErrorCode
+from sequencer.node.rpc.eth.sources.relay import MAX_PARSED_ELEMENTS, RelaySource, parse_response
+from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.routing import Router
+from sequencer.sdk.transport import Endpoint
 from tests.support.core.executors import GAMMA
 from tests.support.core.geth_rollup import GENESIS
 
@@ -14,3 +21,20 @@ async def test_A39_base_fee_is_that_of_the_next_block_while_the_fee_history_lack
     router = Mock(call=AsyncMock(side_effect=lambda method, params, path, rollup: answers[method]))
     source = RelaySource(GENESIS.get_rollup(GAMMA), router, Mock(), GENESIS.hash)
     assert await source.get_base_fee() == 49
+
+
+async def test_router_keeps_no_route_for_a_rollup_that_an_executor_invents(monkeypatch: pytest.MonkeyPatch) -> None:
+    error = ResponseError(ErrorCode.NOT_EXECUTED, "not executed", {"rollup": "invented"})
+    monkeypatch.setattr(Endpoint, "call", AsyncMock(side_effect=error))
+    async with Router(["http://first", "http://second"]) as router:
+        with pytest.raises(ResponseError):
+            await router.call("eth_blockNumber", [], rollup="gamma")
+        assert "invented" not in router._routes
+
+
+def test_response_with_too_many_elements_is_not_parsed() -> None:
+    large = b"[" + b"0," * MAX_PARSED_ELEMENTS + b"0]"
+    assert parse_response(b'{"id":1,"result":[0]}') == {"id": 1, "result": [0]}
+    assert parse_response(b'{"id":1,"result":%b}' % large) == {"id": 1, "result": Raw(large)}
+    with pytest.raises(ValueError, match="result"):
+        parse_response(b'{"id":1,"error":%b}' % large)

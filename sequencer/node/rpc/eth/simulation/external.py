@@ -18,6 +18,7 @@ from sequencer.node.rpc.eth.calls import guess_gas_limit
 from sequencer.node.rpc.eth.simulation.outcome import BundleSimulation
 from sequencer.node.rpc.eth.sources.interface import ChainSource
 from sequencer.node.rpc.eth.submission import UNTAKEN_ERROR
+from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.ethereum.admission import Problem
 from sequencer.protocol.ethereum.block import Log
 from sequencer.protocol.ethereum.mailbox import Message, read_sent
@@ -66,6 +67,8 @@ async def simulate(
         for log in logs:
             if (sent := read_sent(log)) is not None:
                 message = Message.from_log(log)
+                if message.chain_id > U64_MAX:  # No chain can take it, whatever an executor's logs say.
+                    return _abort(simulation, source, index, ("UNTAKEN_MESSAGE", UNTAKEN_ERROR))
                 simulation.messages.setdefault(index, []).append(message)
                 destinations[sent[0]] = message.chain_id
     for index, _ in mailbox.open.values():

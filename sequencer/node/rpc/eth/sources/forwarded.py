@@ -123,7 +123,10 @@ class ForwardedSource(ABC):
         }
         query["address"] = sorted(criteria.address or ())
         query["topics"] = [sorted(topic) if topic else None for topic in criteria.topics or ()]
-        return list(await self.call("eth_getLogs", [query]))
+        logs = await self.call("eth_getLogs", [query])
+        if isinstance(logs, Raw):
+            raise RpcError(ErrorCode.LIMIT_EXCEEDED, "the filter matches too many logs; narrow it or use eth_getLogs")
+        return list(logs)
 
     async def get_receipt(self, digest: Digest) -> Json | None:
         receipt: Json | None = await self.call("eth_getTransactionReceipt", [digest])

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Hashable, Sequence
 from typing import Any
 
+import msgspec
 import trio
 
 from sequencer.api import ethereum as api
@@ -33,7 +35,28 @@ GET_BUNDLE = "executor_getBundle"
 FIND_HASHES = "executor_findHashes"
 GET_ARRIVALS = "executor_getArrivals"
 
+MAX_PARSED_BYTES = 8 << 20
+MAX_PARSED_ELEMENTS = 300_000
+"""These limits on the responses that a relay parses leave room for about 10,000 logs."""
 _LOG_BYTES = 400
+
+
+class _UnparsedResponse(msgspec.Struct):
+    id: int
+    result: msgspec.Raw
+
+
+def parse_response(body: bytes | bytearray) -> object:
+    """Parse an executor's response, but leave a large result as `Raw` JSON, which the node can only pass on.
+
+    Building millions of objects would stop the event loop, and with it consensus, for many seconds.
+    """
+    if len(body) <= MAX_PARSED_BYTES and sum(map(body.count, b"[{,:")) <= MAX_PARSED_ELEMENTS:
+        return json.loads(body)
+    try:
+        return msgspec.structs.asdict(msgspec.json.decode(body, type=_UnparsedResponse))
+    except msgspec.DecodeError as error:
+        raise ValueError(str(error)) from None
 
 
 class RelaySource(ForwardedSource):
