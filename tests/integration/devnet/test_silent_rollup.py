@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import threading
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
@@ -20,6 +19,7 @@ from sequencer.sdk.transport import MAX_CONNECTIONS
 from sequencer.testing import Checker, Devnet
 from sequencer.testing.rpc import call, send
 from tests.support.tools import needs_engine
+from tests.support.waiting import pass_virtual_time
 
 pytestmark = needs_engine
 
@@ -50,7 +50,7 @@ def flood(url: str, method: str, *parameters: object) -> Iterator[list[threading
     for thread in threads:
         thread.start()
     try:
-        time.sleep(0.1)  # In virtual time, all requests have then arrived.
+        trio.run(pass_virtual_time, 0.1)  # In virtual time, all requests have then arrived.
         yield threads
     finally:
         for thread in threads:
@@ -69,7 +69,7 @@ async def keep_waiting(requests: Sequence[Callable[[], Awaitable[object]]]) -> A
     async with trio.open_nursery() as nursery:
         for request in requests:
             nursery.start_soon(run, request)
-        await trio.sleep(0.1)
+        await pass_virtual_time(0.1)
         yield
         nursery.cancel_scope.cancel()
 
@@ -110,7 +110,7 @@ def test_client_with_calls_to_a_silent_rollup_gets_outcomes_on_the_others(monkey
             for name in ("STRAGGLER_SECONDS", "SILENCE_SECONDS"):
                 monkeypatch.setattr(f"sequencer.sdk.routing.{name}", FOREVER_SECONDS)
             await trio.to_thread.run_sync(devnet.pause, "right-0")
-            await trio.sleep(2)  # The next call makes a new survey.
+            await pass_virtual_time(2)  # The next call makes a new survey.
             async with EvmClient(devnet.get_url("val0")) as busy:
                 reads = [partial(busy.get_balance, "right", RECIPIENT)] * MAX_CONNECTIONS
                 async with keep_waiting([*reads, partial(busy.transact, pay("right"))]):
