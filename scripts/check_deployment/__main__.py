@@ -31,7 +31,7 @@ MODES: dict[str, Sequence[Callable[[], None]]] = {
 PROGRAMS = (
     *("buildah", "ip", "mke2fs", "mmdebstrap", "openssl", "strip", "systemd-nspawn"),
     *("coredns", "docker-compose", "etcd", "helm", "kube-apiserver", "kubectl", "kubelet"),
-    *("geth", "rustc", "sequencer"),
+    *("geth", "rustc", "sequencer", "uv", "uvx"),
 )
 
 
@@ -57,12 +57,13 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def build(*, reuse_engine: bool) -> None:
-    """Install the guest's packages and build the images. Nothing else needs a network."""
+    """Install the guest's packages and build the images and the wheels. Nothing else needs a network."""
     report("building the guest's system and the images")
     guest.install_system()
     if reuse_engine:
         images.reuse_compiled_engine()
     images.build_all()
+    systemd.build_wheels()
 
 
 def run_steps(mode: str, first_step: str) -> None:

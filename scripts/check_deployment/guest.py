@@ -26,7 +26,7 @@ MOUNT_POINT = Path("root")
 _SETTINGS = shlex.quote(str(Path(__file__).with_name("etc")))
 _PACKAGES = (
     "systemd,systemd-sysv,dbus,iproute2,procps,curl,ca-certificates,"
-    "python3,docker.io,containerd,runc,containernetworking-plugins,iptables,conntrack,prometheus"
+    "python3-venv,docker.io,containerd,runc,containernetworking-plugins,iptables,conntrack,prometheus"
 )
 _UNUSED_UNITS = "getty.target timers.target prometheus systemd-{logind,networkd,networkd-wait-online}"
 _NSPAWN = (

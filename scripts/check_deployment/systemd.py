@@ -4,26 +4,26 @@ from __future__ import annotations
 
 from scripts.check_deployment import guest
 from scripts.check_deployment.client import ACCOUNT, Node, keep_sending
-from scripts.check_deployment.shell import read_guide, require, run, wait_for
+from scripts.check_deployment.shell import ROOT, read_guide, require, run, wait_for
 
 PORT = 21003
 
 
+def build_wheels() -> None:
+    """Run the guide's commands for the checkout, and keep their result in `dist`."""
+    run(f"cd '{ROOT}'\n{read_guide('operations.md', 'pip wheel')}")
+    run(f"rm -rf dist && mv '{ROOT}/dist' .")
+
+
 def install() -> None:
-    """Follow the guide, except that the image's environment replaces `uv sync`, which would need a network."""
+    """Copy a new home and the wheels to the guest, and run the guide's commands for the server."""
     run(f"""
         rm -rf net
         sequencer init --home net --validators a=127.0.0.1:21000 --alloc {ACCOUNT.address}
         sequencer node config set --home net/a rpc.listen 0.0.0.0:{PORT}
-        cp -a net {guest.MOUNT_POINT}/
+        cp -a net dist {guest.MOUNT_POINT}/
     """)
-    guest.run("""
-        mkdir /opt/sequencer
-        ln -s /images/sequencer/opt/sequencer/* /images/deploy /opt/sequencer/
-        ln -s . /opt/sequencer/.venv
-    """)
-    commands = read_guide("operations.md", "systemctl enable").splitlines()
-    guest.run("\n".join(command for command in commands if not command.startswith("uv sync")))
+    guest.run(read_guide("operations.md", "systemctl enable"))
     guest.run("sync")
     Node(PORT).wait_until_healthy()
 

@@ -81,7 +81,7 @@ def build_engine(user: str, report: Report = print_progress) -> Path:
     )
     try:
         library = _build_once(build, f"Compiling the EVM engine, because {user} needs it.", report)
-    except (BuildError, OSError) as error:
+    except BuildError as error:
         raise MissingEngineError(user, f"it cannot be compiled: {error}") from error
     native.require_engine(user)
     return library
@@ -107,8 +107,16 @@ def build_prover(report: Report = print_progress) -> Path:
 
 
 def _build_once(build: _Build, announcement: str, report: Report) -> Path:
-    if build.result.exists():
-        return build.result
+    try:
+        if not build.result.exists():
+            _compile(build, announcement, report)
+    except OSError as error:
+        remedy = "set XDG_CACHE_HOME to a writable directory, or install a service as docs/operations.md describes"
+        raise BuildError(f"{error}; {remedy}") from error
+    return build.result
+
+
+def _compile(build: _Build, announcement: str, report: Report) -> None:
     _require_compilers()
     target = native.get_cache_directory() / build.target_name
     target.mkdir(parents=True, exist_ok=True)
@@ -125,7 +133,6 @@ def _build_once(build: _Build, announcement: str, report: Report) -> Path:
             with partial.open("rb") as file:
                 os.fsync(file.fileno())  # A library that a power cut has truncated would crash every command.
             partial.replace(build.result)
-    return build.result
 
 
 def _require_compilers() -> None:

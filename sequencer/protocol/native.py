@@ -26,7 +26,9 @@ SOURCES = _PACKAGED_SOURCES if _PACKAGED_SOURCES.is_dir() else Path(__file__).pa
 
 def get_cache_directory() -> Path:
     """Return the directory that caches the compiled engine and the compiled prover."""
-    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "shared-sequencer-node")
+    # Unlike `Path.home`, this does not raise for a user who has no home.
+    home = Path("/", os.path.expanduser("~"))
+    return Path(os.environ.get("XDG_CACHE_HOME") or home / ".cache", "shared-sequencer-node")
 
 
 def identify_build(crate: Path) -> str:
@@ -54,7 +56,7 @@ def require_engine(user: str) -> ModuleType:
     if MODULE_NAME not in sys.modules:
         library = locate_engine()
         specification = find_spec(MODULE_NAME)
-        if specification is None and not library.exists():
+        if specification is None and not os.access(library, os.R_OK):
             raise MissingEngineError(user)
         loader = ExtensionFileLoader(MODULE_NAME, str(library))
         specification = specification or ModuleSpec(MODULE_NAME, loader, origin=str(library))

@@ -83,6 +83,20 @@ def test_plain_devnet_compiles_nothing_and_commands_that_need_evm_chains_name_th
     assert cargo.count_runs() == 0
 
 
+def test_node_loads_although_its_user_may_not_read_the_cache(tmp_path: Path) -> None:
+    hidden = tmp_path / "hidden"
+    hidden.mkdir(mode=0)
+    # Root ignores the mode unless it gives up these capabilities, as the systemd unit does.
+    prefix = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
+    command = [*prefix, "env", f"XDG_CACHE_HOME={hidden}", sys.executable]
+    environment = os.environ | {"PATH": os.defpath}
+
+    subprocess.run([*command, "-c", "import sequencer.node.node"], env=environment, check=True)
+    build = subprocess.run([*command, "-m", "sequencer", "build"], env=environment, capture_output=True, check=False)
+    assert b"XDG_CACHE_HOME" in build.stderr
+    assert b"Traceback" not in build.stderr
+
+
 def test_seed_gives_the_same_genesis_with_and_without_the_engine() -> None:
     program = (
         "from sequencer.testing.devnet.network import DevnetConfig, generate_network\n"
