@@ -5,7 +5,7 @@ regularly replaced by a synced one with the local transactions that still wait f
 whose batch an epoch has left unordered (E5). After a restart, the node submits them all again.
 
 A transaction that has left its pool for a batch or a block stays in the file until that batch or block is on disk. A
-failed write ends all acknowledgements, because a torn record would hide the records behind it.
+failed write ends all acknowledgements.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 import trio
+from structlog.typing import FilteringBoundLogger
 
 from sequencer.node.limits import get_limit
 from sequencer.node.runtime.driver import Driver, TooManyRequests
@@ -52,8 +53,10 @@ class TransactionJournal:
         group_commit: GroupCommit,
         resubmit: Resubmit,
         list_waiting: Callable[[], list[bytes]],
+        *,
+        log: FilteringBoundLogger,
     ) -> None:
-        """Read the file up to its first damaged record, or raise `StoreError`.
+        """Read the file's intact records and log any damage, or raise `StoreError`.
 
         `group_commit` writes the batches and blocks, and stops the node if the journal fails.
         """
@@ -62,7 +65,16 @@ class TransactionJournal:
         self._group_commit = group_commit
         self._resubmit = resubmit
         self._list_waiting = list_waiting
-        self._unsent = dict.fromkeys(read_journal(path))
+        journal = read_journal(path)
+        if journal.damaged_bytes:
+            log.warning(
+                "journal_damaged",
+                path=str(path),
+                damaged_bytes=journal.damaged_bytes,
+                intact_transactions=len(journal.transactions),
+                remedy="unless the power has failed during a write, check the disk; clients may have to send again",
+            )
+        self._unsent = dict.fromkeys(journal.transactions)
         """The transactions of the previous run for which the mempool has had no room yet."""
         self._written: list[bytes] | None = None if self._path.exists() else []
         """The contents of the file, unless something was appended."""
@@ -72,7 +84,7 @@ class TransactionJournal:
         self._next_append: trio.Event | None = None
         """Set once `_unwritten` is on disk or its write has failed. None while no client waits for that."""
         self._lock = trio.Lock()
-        self._replace(list(self._unsent))  # Records behind a damaged one would be unreadable.
+        self._replace(list(self._unsent))  # This removes the damage.
 
     def get_queue_sizes(self) -> dict[str, int]:
         """Return the counts that are zero while the node owes nothing, by name."""
@@ -170,14 +182,16 @@ class TransactionJournal:
 
 
 OpenJournal: TypeAlias = Callable[[Resubmit, Callable[[], list[bytes]]], TransactionJournal]
-"""Opens a pool's journal, given the last two arguments of `TransactionJournal`."""
+"""Opens a pool's journal, given the arguments `resubmit` and `list_waiting` of `TransactionJournal`."""
 
 
 class MempoolJournal(TransactionJournal):
     """The journal of the replica's mempool, through which clients' submissions pass."""
 
-    def __init__(self, home: Path, disk: Disk, driver: Driver, list_waiting: Callable[[], list[bytes]]) -> None:
-        super().__init__(home / JOURNAL_FILE, disk, driver.group_commit, self._submit_again, list_waiting)
+    def __init__(
+        self, home: Path, disk: Disk, driver: Driver, list_waiting: Callable[[], list[bytes]], log: FilteringBoundLogger
+    ) -> None:
+        super().__init__(home / JOURNAL_FILE, disk, driver.group_commit, self._submit_again, list_waiting, log=log)
         self._driver = driver
         self.prefetch: Callable[[Sequence[bytes]], Awaitable[None]] | None = None
         """Loads what a client's items need on a network with forked rollups (A56)."""

@@ -204,8 +204,10 @@ def _add_to_journal(home: Path, disk: Disk, items: Sequence[bytes]) -> None:
     if not items:
         return
     path = home / JOURNAL_FILE
-    waiting = dict.fromkeys([*items, *read_journal(path)])
-    disk.replace(path, encode_journal(waiting))
+    journal = read_journal(path)
+    known = set(journal.transactions)
+    added = encode_journal(item for item in items if item not in known)
+    disk.replace(path, added + journal.data)  # Any damage stays, so that the node logs it at its start.
 
 
 def _is_moving_history(aside: Path) -> bool:

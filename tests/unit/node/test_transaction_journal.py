@@ -16,14 +16,15 @@ from sequencer.node.runtime.group_commit import GroupCommit
 from sequencer.node.runtime.transaction_journal import TransactionJournal
 from sequencer.node.store.disk import Disk
 from sequencer.node.store.encoding import scan_frames
+from sequencer.node.store.journal_file import encode_journal, read_journal
 from sequencer.protocol.errors import StoreError
 from tests.support.node_fakes import GatedStore
 from tests.support.store import FlakySync
 
 
-def open_journal(path: Path, disk: Disk) -> TransactionJournal:
+def open_journal(path: Path, disk: Disk, log: Mock | None = None) -> TransactionJournal:
     group_commit = GroupCommit(GatedStore(), lambda effect: None, CollectorRegistry(), nullcontext)
-    return TransactionJournal(path, disk, group_commit, resubmit=AsyncMock(), list_waiting=list)
+    return TransactionJournal(path, disk, group_commit, resubmit=AsyncMock(), list_waiting=list, log=log or Mock())
 
 
 async def test_O5_concurrent_transactions_share_a_sync_that_precedes_their_responses(tmp_path: Path) -> None:
@@ -71,6 +72,27 @@ async def test_O5_unreadable_journal_prevents_the_start_and_is_kept(
         with pytest.raises(StoreError, match="move this file away"):
             open_journal(path, Disk())
     assert [frame.body for frame in scan_frames(path.read_bytes())] == [b"held"]
+
+
+async def test_O5_damage_in_any_byte_loses_only_its_record_and_is_logged_once(tmp_path: Path) -> None:
+    path = tmp_path / "journal"
+    transactions = [b"one", b"two", b"six"]
+    intact = encode_journal(transactions)
+    record_bytes = len(intact) // len(transactions)
+    disk = Disk(sync_file=lambda descriptor: None)
+    for offset in range(len(intact)):
+        damaged = bytearray(intact)
+        damaged[offset] ^= 1
+        path.write_bytes(damaged)
+        log = Mock()
+        open_journal(path, disk, log)
+        open_journal(path, disk, log)
+
+        lost = transactions[offset // record_bytes]
+        assert read_journal(path).transactions == [transaction for transaction in transactions if transaction != lost]
+        (warning,) = log.warning.call_args_list
+        assert warning.args == ("journal_damaged",)
+        assert warning.kwargs["damaged_bytes"] == record_bytes
 
 
 async def test_O5_steady_clients_keep_sharing_their_syncs(tmp_path: Path) -> None:
