@@ -120,9 +120,15 @@ class UpgradeWatcher:
             if replica.engine.header.epoch > last_epoch:
                 self._halt_error = f"the chain has continued after epoch {last_epoch}; choose a later last epoch"
             elif replica.committee.epoch > last_epoch:
+                # The news came late. A validator may still vote in the next epoch, so it exports only after a restart,
+                # in which it does not enter that epoch again.
+                if self._successor is not None and not self._home.keys.is_validator:
+                    if not self._is_halt_stored(replica, get_stored_height()):
+                        continue
+                    await self._export(replica)
                 await save_transactions()
-                return  # The news came late. A replica that starts with it does not enter the next epoch again.
-            elif self._is_at_halt(replica, get_stored_height()):
+                return
+            elif replica.has_stopped and self._is_halt_stored(replica, get_stored_height()):
                 await save_transactions()
                 if await self._export(replica):
                     return
@@ -182,10 +188,10 @@ class UpgradeWatcher:
             self._log.info("upgrade_cancelled")
         self._plan = plan
 
-    def _is_at_halt(self, replica: Replica, stored_height: Height) -> bool:
-        """Return whether the closing block of the last epoch and its proof are both on disk."""
-        has_proof = self._store.reader.epoch_changes.end > replica.committee.epoch
-        return replica.has_stopped and stored_height >= replica.engine.height and has_proof
+    def _is_halt_stored(self, replica: Replica, stored_height: Height) -> bool:
+        """Return whether the replica's last block and the proof of its epoch's end are both on disk."""
+        has_proof = self._store.reader.epoch_changes.end > replica.engine.header.epoch
+        return stored_height >= replica.engine.height and has_proof
 
     async def _export(self, replica: Replica) -> bool:
         """Write the export unless it exists, and return whether this program can perform the switch."""

@@ -32,7 +32,7 @@ from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.upgrades import copy_plan
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import NAMES, Homes
-from tests.support.node_calls import get_commitments, get_height
+from tests.support.node_calls import get_commitments, get_height, read_log
 from tests.support.upgrades import Operators, commit_transfer
 from tests.support.waiting import pass_virtual_time
 
@@ -70,6 +70,8 @@ async def test_U7_validator_executor_and_archive_without_a_plan_follow_two_upgra
     for idle_ms in (250, 300):
         await operators.upgrade_all(NAMES[:3], "--param", f"idle_ms={idle_ms}")
         await wait_until_following(homes, operators, "val3", "alpha-0", "archive")
+    for name in ("alpha-0", "archive"):
+        assert [line["cause"] for line in read_log(homes, name) if line["event"] == "stopped"] == ["upgrade", "upgrade"]
     await homes.kill("val2")  # The quorum now needs the validator that had no plan.
     await commit_transfer(homes, 1)
     height = homes.genesis.header.height
