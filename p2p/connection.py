@@ -29,6 +29,7 @@ class PeerConnection:
         """Set if the connection stays open only so that the peer can learn why it was refused."""
         self.last_active = -math.inf
         """The time of the peer's latest stream message or useful gossip. Pings do not count."""
+        self.opened_at = trio.current_time()
         self.muxer = muxer
         self.is_outbound = muxer.is_initiator
         self.on_heartbeat: Callable[[float], None] = lambda seconds: None

@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 import trio
 
+from p2p.errors import KEY_IN_USE
 from p2p.host import CLOSED_WITHOUT_REASON, ConnectionHandler, Host
 from p2p.network import RemoteHost
 
@@ -128,6 +129,8 @@ class Dialer:
 
     def _report(self, reason: str) -> None:
         """Record why a dial failed. After several failures in a row, report each distinct reason once."""
+        if reason == KEY_IN_USE:
+            self.back_off(2 * MIN_REFUSED_SECONDS)
         if reason != CLOSED_WITHOUT_REASON:
             self.refusal = None
         self.error = self.refusal or reason

@@ -1,5 +1,8 @@
 """The exceptions of the p2p package, which distinguish local mistakes from a peer's violations."""
 
+KEY_IN_USE = "the peer is connected to another node with this node's key; stop one of them, or give it a new home"
+"""The reason of a failed dial that shows two processes with one identity."""
+
 
 class NetworkError(Exception):
     """The base class of this package's exceptions."""

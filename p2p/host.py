@@ -21,14 +21,14 @@ import trio
 from p2p.addresses import HostPort, parse_address
 from p2p.connection import PeerConnection
 from p2p.error_log import ErrorLog
-from p2p.errors import ConnectionLost
+from p2p.errors import KEY_IN_USE, ConnectionLost
 from p2p.network import NetworkConfig, RemoteHost
 from p2p.protocols import MAX_HANDSHAKES, StreamName
 from p2p.py_libp2p.handshake import Libp2pHost
 from p2p.rate_limit import get_address_group
 from p2p.sockets import connect, describe_socket_error, open_listeners, serve_listeners
 from p2p.work_budget import Quota, WorkBudget
-from p2p.yamux import Muxer, Stream
+from p2p.yamux import KEY_IN_USE_CODE, Muxer, Stream
 
 if TYPE_CHECKING:
     from trio_typing import TaskStatus  # libp2p installs outdated trio stubs.
@@ -37,6 +37,10 @@ HANDSHAKE_SECONDS: Final = 20.0
 """With a short timeout, overloaded nodes would spend all their time on handshakes that they abandon and start again."""
 DIAL_SECONDS: Final = 5.0
 """The timeout for opening a TCP connection, and for the whole of a probe."""
+PING_SECONDS: Final = 2.0
+"""The time in which a peer's first connection must answer when its second one arrives."""
+GO_AWAY_SECONDS: Final = 1.0
+"""The time that a refused peer has to read the reason, which an immediate reset could discard."""
 LISTEN_BACKLOG: Final = 128
 CLOSED_WITHOUT_REASON: Final = "the connection ended after the handshake, and the peer gave no reason"
 
@@ -121,6 +125,8 @@ class Host:
             self._counters["dial_failed"] += 1
         elif await self._serve(connection, serve):
             return True
+        elif connection.muxer.close_reason == "key_in_use":
+            reason = KEY_IN_USE
         else:
             reason = CLOSED_WITHOUT_REASON
         on_failure(reason)
@@ -176,12 +182,28 @@ class Host:
                     quota = Quota(self._handshake_budget, address)
                     await quota.wait()
                     quota.charge(1)
-                    peer_id, muxer = await self.libp2p.upgrade(stream, None)
+                    peer_id, muxer = await self.libp2p.upgrade(stream, None, self._refuse_key_in_use)
                     connection = PeerConnection(peer_id, muxer, ip)
         if connection is None:
             self._counters["handshake_failed"] += 1
         else:
             await self._serve(connection, serve)
+
+    async def _refuse_key_in_use(self, peer_id: str, muxer: Muxer) -> None:
+        """Tell a new peer, and raise `ConnectionLost`, if another process with its key is connected and answers."""
+        first = self.get_connection(peer_id)
+        if first is None:
+            return
+        if first.is_outbound and trio.current_time() < first.opened_at + HANDSHAKE_SECONDS:
+            return  # The two nodes may have dialed each other at once.
+        has_answered = False
+        with trio.move_on_after(PING_SECONDS):
+            has_answered = await first.muxer.ping()
+        if has_answered:
+            self._counters["duplicate_key"] += 1
+            muxer.go_away(KEY_IN_USE_CODE)
+            await trio.sleep(GO_AWAY_SECONDS)
+            raise ConnectionLost("another process has the same key")
 
     @contextmanager
     def _hold_handshake_slot(self, address: str) -> Iterator[None]:

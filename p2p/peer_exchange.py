@@ -1,7 +1,8 @@
 """Exchange peer records between public hosts, and tell a refused peer the reason.
 
 One side opens a yamux stream and sends a `Greeting`, and the other answers with its own. The protocol id names the
-network and not the genesis, so the exchange also works between nodes on different sides of an upgrade.
+network and not the genesis, so the exchange also works between nodes on different sides of an upgrade. Nodes of
+different networks fall back to an id without a network, on which they only tell each other their genesis.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
@@ -23,7 +25,7 @@ from p2p.connection import PeerConnection
 from p2p.errors import ConnectionLost, ProtocolViolation
 from p2p.host import Host
 from p2p.network import NetworkConfig, RemoteHost
-from p2p.protocols import get_exchange_protocol_id
+from p2p.protocols import OTHER_NETWORK_PROTOCOL_ID, get_exchange_protocol_id
 from p2p.py_libp2p.records import sign_record, verify_record
 from p2p.session import LENGTH
 from p2p.work_budget import Quota, WorkBudget
@@ -36,6 +38,8 @@ EXCHANGE_SECONDS: Final = 10.0
 REFRESH_SECONDS: Final = 60.0
 SEARCH_SECONDS: Final = 5.0
 """Replaces `REFRESH_SECONDS` while a validator or seed peer is not connected."""
+FIRST_SEARCH_SECONDS: Final = 0.25
+"""The first interval after a start, which doubles up to `SEARCH_SECONDS`. A new seed may itself know nobody yet."""
 PROBE_SECONDS: Final = 1.0
 CPU_SHARE: Final = 0.02
 """The fraction of a core for the greetings of all peers. One address may use half of it."""
@@ -82,6 +86,8 @@ class PeerExchange:
         counters: Counter[str],
     ) -> None:
         self._genesis_hash = config.genesis_hash
+        self._seed = config.open.seed
+        self._advertised_address = config.advertised_address
         self._book = config.address_book
         self._host = host
         self._get_admission = get_admission
@@ -95,18 +101,24 @@ class PeerExchange:
         if config.advertised_address:
             # The sequence number must grow even if the clock was set back.
             previous = 0 if self._book.own is None else self._book.own.sequence
-            record = sign_record(config.open.seed, config.advertised_address, max(time.time_ns(), previous + 1))
-            self._book.set_own(record)
-            self._own_envelopes.append(record.envelope)
-            self._own_scope = HostPort.from_multiaddress(record.address).scope
-        host.set_handler(self._protocol_id, self._answer)
+            self._sign_own_record(max(time.time_ns(), previous + 1))
+            self._own_scope = HostPort.from_multiaddress(config.advertised_address).scope
+        host.set_handler(self._protocol_id, partial(self._answer, is_same_network=True))
+        host.set_handler(OTHER_NETWORK_PROTOCOL_ID, partial(self._answer, is_same_network=False))
+
+    def _sign_own_record(self, sequence: int) -> None:
+        record = sign_record(self._seed, self._advertised_address, sequence)
+        self._book.set_own(record)
+        self._own_envelopes = [record.envelope]
 
     async def refresh(self) -> None:
         """Greet a random peer at intervals, until cancelled."""
         greeted_at = trio.current_time()
+        interval = FIRST_SEARCH_SECONDS
         async with trio.open_nursery() as nursery:
             while True:
-                await trio.sleep(SEARCH_SECONDS)
+                await trio.sleep(interval)
+                interval = min(2 * interval, SEARCH_SECONDS)
                 connections = self._host.connections
                 pinned = [connection for connection in connections if connection.peer_id in self._book.pinned]
                 is_due = len(pinned) < len(self._book.pinned) or trio.current_time() >= greeted_at + REFRESH_SECONDS
@@ -128,26 +140,42 @@ class PeerExchange:
 
     async def greet(self, connection: PeerConnection) -> Greeting | None:
         """Exchange greetings, and return the peer's if it sends a valid one in time."""
+        sent_record = self._book.own
+        greeting = await self._exchange_greetings(connection)
+        if self._book.own is not sent_record:  # The peer has ignored that record, and needs its replacement.
+            await self._exchange_greetings(connection)
+        return greeting
+
+    async def _exchange_greetings(self, connection: PeerConnection) -> Greeting | None:
         with suppress(ConnectionLost), trio.move_on_after(EXCHANGE_SECONDS):
-            stream = await connection.open_stream(self._protocol_id)
+            stream = await connection.open_stream(self._protocol_id, OTHER_NETWORK_PROTOCOL_ID)
+            is_same_network = stream.protocol == self._protocol_id
             try:
-                await self._send(connection, stream)
-                return await self._receive(connection, stream)
+                await self._send(connection, stream, is_same_network=is_same_network)
+                return await self._receive(connection, stream, is_same_network=is_same_network)
             finally:
                 stream.close()
         return None
 
-    async def _answer(self, connection: PeerConnection, stream: Stream) -> None:
+    async def _answer(self, connection: PeerConnection, stream: Stream, *, is_same_network: bool) -> None:
         with suppress(ConnectionLost), trio.move_on_after(EXCHANGE_SECONDS):
-            if await self._receive(connection, stream) is not None:
-                await self._send(connection, stream)
+            if await self._receive(connection, stream, is_same_network=is_same_network) is not None:
+                await self._send(connection, stream, is_same_network=is_same_network)
 
-    async def _send(self, connection: PeerConnection, stream: Stream) -> None:
-        records = self._own_envelopes + self._book.select_shared()
+    async def _send(self, connection: PeerConnection, stream: Stream, *, is_same_network: bool) -> None:
+        records = self._select_records(connection.peer_id) if is_same_network else []
         data = msgspec.msgpack.encode(Greeting(self._genesis_hash, self._get_admission(connection), records))
         await stream.write(LENGTH.pack(len(data)) + data)
 
-    async def _receive(self, connection: PeerConnection, stream: Stream) -> Greeting | None:
+    def _select_records(self, peer_id: str) -> list[bytes]:
+        """Return the envelopes for a peer. They include its own, whose sequence number it must exceed."""
+        records = self._own_envelopes + self._book.select_shared()
+        known = self._book.entries.get(peer_id)
+        if known is not None and known.record.envelope not in records:
+            records = [*records[: MAX_RECORDS - 1], known.record.envelope]
+        return records
+
+    async def _receive(self, connection: PeerConnection, stream: Stream, *, is_same_network: bool) -> Greeting | None:
         """Read a greeting and store its records. An invalid one earns a strike."""
         quota = Quota(self._budget, connection.address, connection.peer_id)
         await stream.wait_for_bytes(LENGTH.size)
@@ -161,7 +189,7 @@ class PeerExchange:
         quota.charge(GREETING_SECONDS)
         try:
             greeting = msgspec.msgpack.decode(stream.consume(size), type=Greeting)
-            if self._get_admission(connection) != "banned":
+            if is_same_network and self._get_admission(connection) != "banned":
                 await self._store(connection, greeting.records, quota)
         except (msgspec.DecodeError, UnicodeDecodeError, ProtocolViolation):
             self._counters["greetings_invalid"] += 1
@@ -191,3 +219,6 @@ class PeerExchange:
                 scope = max(scope, self._own_scope)  # Behind a TCP proxy, a stranger seems to be local.
             if record.peer_id != self._host.peer_id:
                 self._book.add(record, sender.subnet, scope)
+            elif self._advertised_address and self._book.own is not None and record.sequence > self._book.own.sequence:
+                # This node has signed that record with a fast clock, and has lost its book since.
+                self._sign_own_record(record.sequence + 1)

@@ -12,6 +12,8 @@ from typing import Final, Literal, TypeAlias
 StreamName: TypeAlias = Literal["votes", "data", "open"]
 TopicName: TypeAlias = Literal["items", "verdicts"]
 
+OTHER_NETWORK_PROTOCOL_ID: Final = "/sequencer/peers/1"
+"""The protocol on which nodes of different networks exchange greetings without records."""
 MIN_GENESIS_HASH_BYTES: Final = 8
 """The length of the genesis hash prefix that appears in protocol ids."""
 PARTIAL_MESSAGE_SECONDS: Final = 20.0

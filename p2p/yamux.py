@@ -56,7 +56,9 @@ WAKEUP_SECONDS: Final = 0.000_1
 _STREAM_SECONDS: Final = 0.000_5
 """The estimated CPU time for libp2p's setup and teardown of a stream."""
 
-CloseReason: TypeAlias = Literal["connection_lost", "violation", "silent", "evicted"]
+CloseReason: TypeAlias = Literal["connection_lost", "violation", "silent", "evicted", "key_in_use"]
+KEY_IN_USE_CODE: Final = 0x4001
+"""The code in the GoAway frame with which a host refuses a second process that has the key of a connected peer."""
 
 
 class Stream:
@@ -200,6 +202,9 @@ class Muxer:
         self._has_sent = True
         self._has_received = True
         self._silent_intervals = 0
+        self._last_ping_id = 0
+        self._pings: dict[int, trio.Event] = {}
+        """The calls of `ping` that wait, by id. Heartbeats have the id 0."""
 
     @property
     def is_untrusted(self) -> bool:
@@ -265,6 +270,26 @@ class Muxer:
             self._queue_control(PING, SYN, 0, 0)
             self.flush()
 
+    async def ping(self) -> bool:
+        """Wait until the peer answers a new ping, and return True. Return False if the connection ends first."""
+        if self.close_reason:
+            return False
+        self._last_ping_id += 1
+        ping_id = self._last_ping_id
+        self._pings[ping_id] = trio.Event()
+        try:
+            self._queue_control(PING, SYN, 0, ping_id)
+            self.flush()
+            await self._pings[ping_id].wait()
+        finally:
+            del self._pings[ping_id]
+        return not self.close_reason
+
+    def go_away(self, code: int) -> None:
+        """Tell the peer why the connection is about to close."""
+        self._queue_control(GO_AWAY, 0, 0, code)
+        self.flush()
+
     def abort(self, reason: CloseReason = "connection_lost") -> None:
         """Close the socket immediately, discarding queued data. Only the first call has an effect."""
         if self.close_reason:
@@ -275,6 +300,8 @@ class Muxer:
         self._inbound_send.close()
         for stream in tuple(self._streams.values()):
             stream._discard()
+        for answered in self._pings.values():
+            answered.set()
         self.closed.set()
 
     async def run(self) -> None:
@@ -347,10 +374,14 @@ class Muxer:
         if version != 0 or kind > GO_AWAY:
             raise ProtocolViolation(f"frame: unknown version {version} or type {kind}")
         if kind == GO_AWAY:
+            if value == KEY_IN_USE_CODE:
+                self.abort("key_in_use")
             raise ConnectionLost(f"read: the peer has closed the connection with code {value}")
         if kind == PING:
             if flags & SYN:
                 self._queue_control(PING, ACK, 0, value)
+            elif value in self._pings:
+                self._pings[value].set()
             return
         if flags & SYN:
             self._accept(stream_id)

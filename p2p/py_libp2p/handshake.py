@@ -103,8 +103,15 @@ class Libp2pHost:
             await self._swarm.auto_connector.stop()
             yield
 
-    async def upgrade(self, stream: trio.SocketStream, dialed_peer_id: str | None) -> tuple[str, Muxer]:
+    async def upgrade(
+        self,
+        stream: trio.SocketStream,
+        dialed_peer_id: str | None,
+        check: Callable[[str, Muxer], Awaitable[None]] | None = None,
+    ) -> tuple[str, Muxer]:
         """Run the handshake, and return the authenticated peer id and a muxer that the caller must run and `release`.
+
+        `check` gets both before libp2p learns of the connection, and can refuse it by raising `ConnectionLost`.
 
         Raises:
             ConnectionLost: The handshake failed, or the peer is not the dialed one. The socket is then closed.
@@ -112,6 +119,8 @@ class Libp2pHost:
         try:
             peer_id, muxer = await self._handshake(stream, dialed_peer_id)
             try:
+                if check is not None:
+                    await check(str(peer_id), muxer)
                 direction = "outbound" if muxer.is_initiator else "inbound"
                 self._connections[muxer] = await self._swarm.add_conn(_MuxedConn(muxer, peer_id), direction)
             except BaseException:

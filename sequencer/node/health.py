@@ -15,6 +15,7 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 from structlog.typing import FilteringBoundLogger
 
+from p2p.errors import KEY_IN_USE
 from sequencer.api.health import Problem
 from sequencer.protocol.chain.epoch_change import Membership
 from sequencer.protocol.chain.genesis import Genesis
@@ -97,6 +98,9 @@ class HealthMonitor(Collector):
     def get_warnings(self) -> dict[str, str]:
         """Return a description of each current warning by its code."""
         warnings = dict(self._get_other_warnings())
+        # This is no problem, because any peer can claim it.
+        if peers := [name for name, reason in self._get_dial_errors().items() if reason == KEY_IN_USE]:
+            warnings["key_in_use"] = f"cannot connect to {', '.join(peers)}: {KEY_IN_USE}"
         skew_ms = self.get_clock_skew_ms()
         if skew_ms is not None and skew_ms < -CLOCK_SKEW_WARNING_MS:
             warnings["block_time_ahead"] = (

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import random
+import shutil
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -22,15 +23,15 @@ from p2p.py_libp2p.records import sign_record
 from sequencer.api.health import is_ready
 from sequencer.node.home.address_file import ADDRESS_BOOK_FILE
 from sequencer.node.home.config_file import override
-from sequencer.node.home.home import compute_peer_ids, get_peer_address, read_home, write_config
+from sequencer.node.home.home import compute_peer_ids, get_key_path, get_peer_address, read_home, write_config
 from sequencer.node.home.identity import make_network_config
 from sequencer.protocol.items.outcome import Status
 from sequencer.testing.devnet.fault_types import NodeFaults
 from sequencer.testing.devnet.virtual.scheduler import MACHINE, Machine
 from sequencer.testing.devnet.virtual.world import World
 from tests.support.homes import NAMES, Homes
-from tests.support.node_calls import get_height, send_transfer
-from tests.support.waiting import pass_virtual_time
+from tests.support.node_calls import get_height, read_log, send_transfer
+from tests.support.waiting import pass_virtual_time, wait_until
 
 FULL_NODES = int(os.environ.get("SEQUENCER_TEST_FULL_NODES", "4"))
 MAX_SECONDS = 90
@@ -114,6 +115,34 @@ async def test_nodes_outlive_their_seed_and_restart_from_the_saved_book(world: W
     await network.start("restarted", "damaged")
     await network.assert_served("running", "restarted")
     assert "refused" in (await network.wait_for_problems("damaged", "no_peers", "starting"))["no_peers"]
+
+
+async def test_node_outlives_a_seed_that_stops_two_seconds_after_their_first_start(
+    world: World, tmp_path: Path
+) -> None:
+    network = Internet(tmp_path, world, validators=1)
+    await network.start()
+    # The delay lets the node greet the seed before that has the validator's record.
+    network.get_virtual_node("val0").send_faults(NodeFaults(delay_seconds=0.15))
+    await network.join("seed", "val0")
+    await network.join("full", "seed")
+    await pass_virtual_time(2)
+    await network.kill("seed")
+    await network.assert_served("full")
+
+
+async def test_second_node_with_a_key_warns_and_the_first_is_still_served(world: World, tmp_path: Path) -> None:
+    network = Internet(tmp_path, world, validators=1)
+    await network.start()
+    await network.join("first", "val0")
+    await network.join("second", "val0")
+    await network.wait_for_problems("first")
+    await network.kill("second")
+    shutil.copy(get_key_path(network.get_home("first"), "open"), get_key_path(network.get_home("second"), "open"))
+    await network.start("second")
+
+    await wait_until(lambda: any(line.get("code") == "key_in_use" for line in read_log(network, "second")))
+    await network.assert_served("first")
 
 
 @pytest.mark.parametrize("validators", [1, 2, 4])

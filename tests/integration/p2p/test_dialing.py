@@ -121,8 +121,11 @@ async def test_name_is_resolved_at_each_dial(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.parametrize(("stream", "number"), [("votes", 0), ("open", 0), ("open", 4)])
-async def test_second_connection_of_a_peer_closes_both(stream: StreamName, number: int) -> None:
-    """Peer 0 is a validator, and peer 4 is untrusted."""
+async def test_second_connection_of_a_peer_closes_both(
+    stream: StreamName, number: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first connection does not answer in time. Peer 0 is a validator, and peer 4 is untrusted."""
+    monkeypatch.setattr("p2p.host.PING_SECONDS", 0)
     async with (
         run_node(replace(make_config(1, 2, {}), silence_seconds=1_000)) as node,
         run_raw_host(SEEDS[stream][number], stream) as first,

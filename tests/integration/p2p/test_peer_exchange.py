@@ -10,6 +10,7 @@ import trio
 
 from p2p.address_book import MAX_SHARED_PINNED, AddressBook, PeerRecord
 from p2p.addresses import Scope
+from p2p.errors import KEY_IN_USE
 from p2p.limits import PeerLimits
 from p2p.network import NetworkConfig
 from p2p.protocols import LIMITS
@@ -50,12 +51,36 @@ async def wait_for_reason(client: RunningNetwork, reason: str) -> None:
             {"genesis_hash": b"upgraded", "network_id": NETWORK_ID, "peers": make_config(1, 2, {}).peers},
             b"upgraded".hex(),
         ),
-        ({"genesis_hash": b"stranger"}, "protocols of this network"),
+        ({"genesis_hash": b"stranger"}, b"stranger".hex()),
     ],
 )
 async def test_refused_node_reports_the_actual_reason(changes: dict[str, Any], reason: str) -> None:
     async with run_node(make_server(**changes)) as server, run_node(make_client(server)) as client:
         await wait_for_reason(client, reason)
+
+
+async def test_distant_node_whose_key_is_in_use_is_told_so_and_leaves_the_first_connected() -> None:
+    async with run_node(make_server()) as server, run_node(make_client(server, votes=None, data=None)) as first:
+        await wait_until(lambda: first.network.get_statistics().peers_up)
+        async with run_node(make_client(server, votes=None, data=None)) as second:
+            await wait_for_reason(second, KEY_IN_USE)
+            await pass_virtual_time(15)
+            assert first.count("open_connection_lost") == 0
+
+            await first.stop()
+            await wait_until(lambda: second.network.get_statistics().peers_up)
+
+
+async def test_node_that_has_lost_a_record_from_the_future_replaces_it_at_its_peer() -> None:
+    new_address = "/ip4/11.0.0.2/tcp/1"
+    book = AddressBook()
+    book.add(sign_record(make_config(0, 2, {}).open.seed, "/ip4/11.0.0.1/tcp/1", 2**63), "", Scope.PUBLIC)
+    book.record_probe(book.entries[CLIENT_ID], is_reached=True, now=trio.current_time())
+    async with (
+        run_node(make_server(address_book=book)) as server,
+        run_node(make_client(server, votes=None, data=None, advertised_address=new_address)),
+    ):
+        await wait_until(lambda: book.entries[CLIENT_ID].record.address == new_address)
 
 
 async def test_node_backs_off_from_a_full_host() -> None:
