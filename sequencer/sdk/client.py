@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 from weakref import WeakValueDictionary
 
 import anyio
@@ -23,6 +23,7 @@ from sequencer.api.claims import ClaimsParams
 from sequencer.api.encoding import from_json, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.genesis_condition import SUBMITTING_METHODS, add_genesis_condition
+from sequencer.api.min_height import add_min_height, is_read
 from sequencer.api.results.blocks import BlocksResponse
 from sequencer.api.results.bridge import BridgeStatusResponse
 from sequencer.api.results.rollups import DirectoryResponse
@@ -47,7 +48,7 @@ from sequencer.protocol.chain.directory import (
     make_rollup_name_key,
 )
 from sequencer.protocol.chain.evidence import Equivocation, decode_evidence
-from sequencer.protocol.chain.genesis import Genesis
+from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.chain.staking import Registration
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError, LocalError, VerificationError
@@ -61,8 +62,11 @@ from sequencer.protocol.light import (
     FileVerifier,
     LightClient,
     TrustedEpoch,
+    VerifiedAbsence,
     VerifiedCertificate,
+    VerifiedEffects,
     VerifiedFile,
+    VerifiedList,
     VerifiedReceipt,
     VerifiedState,
     verify_certificate,
@@ -99,6 +103,7 @@ from sequencer.sdk.errors import (
     UnreachableError,
 )
 from sequencer.sdk.finality import FinalBlock, FinalityVerifier
+from sequencer.sdk.freshness import MinHeights, find_first_attestation, is_attested_through, retry_while_behind
 from sequencer.sdk.proof_requests import check_matches_request
 from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
 from sequencer.sdk.routing import SILENCE_SECONDS, Router
@@ -113,6 +118,8 @@ DEFAULT_WAIT_SECONDS = 60.0
 """Longer than a bundle's default deadline, so that a sender learns which rollup has given no verdict."""
 MAX_UNVERIFIED_LEAD_MS = 60_000
 """How far ahead of the local clock a node can claim block time to be without proving it."""
+_METHODS_WITHOUT_MIN_HEIGHT = (methods.STATUS.name, methods.GENESIS.name, methods.GET_EPOCH_CHANGES.name)
+"""The reads with which a client learns about a node and its chain, even if that node is behind."""
 _Verified = TypeVar("_Verified", bound=VerifiedFile)
 _Result = TypeVar("_Result")
 
@@ -122,12 +129,20 @@ def _check_signed(transaction: object) -> None:
         raise LocalError("signed: the bundle has no signatures; use `sign_bundle`, or pass its builder to `transact`")
 
 
+def _make_stale_error(min_height: Height) -> VerificationError:
+    remedy = "use another node, or let its proxy pass on the URL's query"
+    return VerificationError(f"the proof lacks outcomes up to height {min_height}; {remedy}", check="state.min_height")
+
+
 class Client(RpcCaller):
     """A client for one or more nodes of a network. It sends each call to a node that can answer it.
 
     The client stays with one node until that node is dead, paused, cut off or behind the others. It reads the state of
     an external rollup from one of its executors, and asks a second node before it believes a rejection. It verifies
     planned upgrades, and continues under their genesis.
+
+    A read includes every outcome that this client has verified, on whichever node. It waits up to 15 seconds for nodes
+    and executors that are behind, and then raises `ResponseError`.
 
     Any call raises `UnreachableError` if no node answers, and `ResponseError` if a node returns an error. A result
     whose type starts with `Verified` is proven against the genesis, so its method can also raise `TrustExpiredError`,
@@ -169,6 +184,8 @@ class Client(RpcCaller):
         self.router = Router(urls, max_response_bytes)
         self.endpoints = self.router.endpoints
         self.max_age_seconds = max_age_seconds
+        self.min_heights = MinHeights()
+        """What reads must include. Call `min_heights.include(height)` for an outcome that another client has seen."""
         self._trust = trust
         self._pin_genesis = pin_genesis
         self._upgrades: UpgradeFollower | None = None
@@ -182,6 +199,8 @@ class Client(RpcCaller):
 
     def _start_from(self, genesis: Genesis, *, is_expiring: bool) -> None:
         light = LightClient(genesis, verify_ed25519, self._trust, is_expiring=is_expiring)
+        if self._upgrades is not None and self.genesis.network_id != genesis.network_id:
+            self.min_heights = MinHeights()
         self._upgrades = UpgradeFollower(light, self.endpoints, pin_genesis=self._pin_genesis)
 
     async def aclose(self) -> None:
@@ -276,18 +295,46 @@ class Client(RpcCaller):
         def verify_now() -> _Verified:
             return verify_trusted(verify, data, self.light, get_time_ms())
 
-        return await self.upgrades.verify(lambda: verify_with_sync(self.light, self, verify_now))
+        proven = await self.upgrades.verify(lambda: verify_with_sync(self.light, self, verify_now))
+        if isinstance(proven, VerifiedReceipt):
+            self.min_heights.include(proven.decided_height, proven.rollups)
+        elif isinstance(proven, VerifiedEffects):
+            self.min_heights.include(proven.height)
+        return proven
 
     async def call(self, method: str, parameters: Params, path: str = "", *, rollup: str | None = None) -> Any:
         """Call a JSON-RPC method on a node that can answer it, and return its result.
 
         Pass `rollup` if every node answers the call, but only the executors of that external rollup answer it fully.
         """
+        if is_read(method) and method not in _METHODS_WITHOUT_MIN_HEIGHT:
+            min_height = self._choose_min_height(method, parameters, rollup)
+            return await self._read(method, parameters, path, rollup=rollup, min_height=min_height)
         is_submission = method.startswith(SUBMITTING_METHODS)
         send = self._submit if is_submission and self._upgrades is not None else self.router.call
         attempt = partial(send, method, parameters, path, rollup=rollup)
         with use_connections_for([] if rollup is None else [rollup]):
             return await retry_during_restart(self.router, attempt, is_submission=is_submission)
+
+    async def _read(self, method: str, parameters: Params, path: str, *, rollup: str | None, min_height: Height) -> Any:
+        attempt = partial(self.router.call, method, parameters, add_min_height(path, min_height), rollup=rollup)
+        with use_connections_for([] if rollup is None else [rollup]):
+            return await retry_while_behind(partial(retry_during_restart, self.router, attempt))
+
+    def _choose_min_height(self, method: str, parameters: Params, rollup: str | None) -> Height:
+        """Return the minimum height of a read, which is that of an external rollup if it reads nothing else."""
+        if not method.startswith("seq_"):
+            external = self._find_external(rollup)
+        elif isinstance(parameters, Mapping):
+            external = self._find_external(parameters.get("rollup"))
+        else:
+            external = self._find_external(getattr(parameters, "rollup", None))
+        return self.min_heights.get(None if external is None else external.id)
+
+    def _find_external(self, name: object) -> Rollup | None:
+        if self._upgrades is None:
+            return None
+        return next((rollup for rollup in self.genesis.rollups if rollup.name == name and rollup.is_external), None)
 
     async def _submit(self, method: str, parameters: Params, path: str, *, rollup: str | None) -> Any:
         """Submit to a node that has the client's genesis, after following any upgrade that a refusal reveals."""
@@ -411,7 +458,10 @@ class Client(RpcCaller):
         Args:
             kind: `state` for a key of a rollup, `fee_balance` for a payer's balance, or `sequence` for its next number.
             **parameters: `rollup` and `key` for `state`, and otherwise `address`. `sequence` also takes `nonce_key`.
-                Without a `height`, the value can be up to `max_age_seconds` old.
+                Without a `height`, the value includes all outcomes that this client has verified, and is at most
+                `max_age_seconds` old. With one, it includes the bundles that were decided up to that height. On an
+                external rollup it is then from the first such state that the executors have attested, which may
+                also include later bundles.
 
         Raises:
             DecodeError: A parameter or the response is malformed.
@@ -437,17 +487,54 @@ class Client(RpcCaller):
         return await self._fetch_proof(verify_file, request)
 
     async def _fetch_proof(self, verify: FileVerifier[_Verified], request: methods.ProofParams) -> _Verified:
-        proof = (await self.request(methods.GET_PROOF, request)).proof
-        known_names = {SYSTEM_NAME, *(rollup.name for rollup in self.genesis.rollups)}
+        """Fetch and verify a proof that includes the requested height, or by default the known outcomes (E11)."""
+        name = getattr(request, "rollup", SYSTEM_NAME)
         if isinstance(request, methods.VerdictProofParams):
             await self.sync_rollups(self.max_age_seconds)
-        elif getattr(request, "rollup", SYSTEM_NAME) not in known_names:
+        elif name not in (SYSTEM_NAME, *(rollup.name for rollup in self.genesis.rollups)):
             await self.sync_rollups()
-        proven = await self.verify(verify, proof)
-        check_matches_request(proven, request, self.genesis)
+        if isinstance(request, methods.StateProofParams) and (external := self._find_external(name)):
+            proven = cast(_Verified, await self._prove_external_state(request, external))
+        else:
+            min_height = self.min_heights.get()
+            if (height := getattr(request, "height", None)) is not None:
+                min_height = min(min_height, height)
+            proven = await self._request_proof(verify, request, min_height)
         if isinstance(proven, VerifiedState) and getattr(request, "height", None) is None:
             self.light.check_current(proven, get_time_ms(), self.max_age_seconds)
+            self.min_heights.include(proven.resolved_height, [proven.namespace])
         return proven
+
+    async def _request_proof(
+        self,
+        verify: FileVerifier[_Verified],
+        request: methods.ProofParams,
+        min_height: Height,
+        rollup: str | None = None,
+    ) -> _Verified:
+        result = await self._read(methods.GET_PROOF.name, request, "", rollup=rollup, min_height=min_height)
+        proven = await self.verify(verify, from_json(result, methods.GET_PROOF.result).proof)
+        check_matches_request(proven, request, self.genesis)
+        if isinstance(proven, VerifiedState | VerifiedList | VerifiedAbsence) and proven.height < min_height:
+            raise _make_stale_error(min_height)
+        return proven
+
+    async def _prove_external_state(self, request: methods.StateProofParams, rollup: Rollup) -> VerifiedState:
+        """Prove a value in the latest attested state, or in the first one that includes the requested height."""
+        prove = partial(self._request_proof, verify_state_proof, rollup=rollup.name)
+
+        async def read_system(key: str, height: Height) -> int:
+            proven = await prove(methods.StateProofParams(rollup=SYSTEM_NAME, key=key, height=height), height)
+            return int(proven.value or 0)
+
+        min_height = self.min_heights.get(rollup.id) if request.height is None else request.height
+        latest = await prove(structs.replace(request, height=None), min_height)
+        if not await is_attested_through(latest, min_height, read_system):
+            raise _make_stale_error(min_height)
+        if request.height is None:
+            return latest
+        height = await find_first_attestation(rollup.id, request.height, latest.height, read_system)
+        return await prove(structs.replace(request, height=height), height)
 
     async def get_evidence(self, start: int = 0) -> tuple[EvidenceSummary | VerifiedCertificate, ...]:
         """Fetch and verify a page of evidence, from index `start`. An empty page marks the end.
@@ -863,7 +950,13 @@ class Client(RpcCaller):
             VerificationError, DecodeError: The reachable nodes sent invalid data.
         """
         verifier = FinalityVerifier(self.light, max(start, 1), namespace or SYSTEM_NAMESPACE)
-        return follow_blocks(self.router, self.upgrades, verifier, self.failover_seconds)
+        return self._follow_blocks(verifier)
+
+    async def _follow_blocks(self, verifier: FinalityVerifier) -> AsyncGenerator[FinalBlock, None]:
+        async with aclosing(follow_blocks(self.router, self.upgrades, verifier, self.failover_seconds)) as blocks:
+            async for block in blocks:
+                self.min_heights.include(block.height)
+                yield block
 
     def follow_data(self, rollup: str, start: Height) -> AsyncGenerator[FinalBlock, None]:
         """Like `follow_final`, with a data rollup's committed entries in each block's `publications` (A23).

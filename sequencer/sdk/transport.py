@@ -9,7 +9,7 @@ import re
 import ssl
 from abc import abstractmethod
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing, contextmanager
 from contextvars import ContextVar
 from functools import cache, lru_cache
@@ -26,6 +26,7 @@ from wsproto import ConnectionType, WSConnection, events
 from sequencer.api.encoding import encode_json, from_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.methods import STATUS, Method, ParamsT, ResultT
+from sequencer.api.min_height import is_read
 from sequencer.api.stream import BlockMessage, ErrorMessage, SubmitRequest, SubmitResponse
 from sequencer.api.websocket import STREAM_ERRORS, DisconnectedError, WebSocket
 from sequencer.protocol.codec import decode, encode
@@ -47,6 +48,8 @@ _ERROR_PREFIX = encode(ErrorMessage(b""))[:2]
 _NO_TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 """The context for plain HTTP. It loads no certificates and so trusts no server."""
 _HTTP_ERRORS = httpcore.NetworkError, httpcore.ProtocolError, httpcore.TimeoutException
+_BROKEN_CONNECTION = "connection.broken"
+"""The `check` of a failure on a connection from the pool. After a power cut, it looks open until it is used."""
 _needed_rollups: ContextVar[frozenset[str]] = ContextVar("needed_rollups", default=frozenset())
 
 
@@ -226,6 +229,8 @@ class Connection(AsyncResource):
 class Endpoint(RpcCaller):
     """A pool of keep-alive connections to one node. Calls may run concurrently.
 
+    A read that fails on an old connection is repeated on another. Other calls are sent only once.
+
     Example:
         async with Endpoint("http://127.0.0.1:8600") as node:
             state = await node.request(methods.GET_STATE, methods.StateParams(rollup="alpha", key="kv/color"))
@@ -259,6 +264,7 @@ class Endpoint(RpcCaller):
         certificate_file = os.environ.get("SSL_CERT_FILE")
         certificate_directory = os.environ.get("SSL_CERT_DIR")
         self._tls = _load_tls_context(certificate_file, certificate_directory) if self._is_tls else _NO_TLS
+        self._is_node = name is None
         self._make_token = make_token
         self._parse = parse
         self._timeouts = httpx.Timeout(timeout_seconds, connect=CONNECT_TIMEOUT_SECONDS).as_dict()
@@ -284,7 +290,16 @@ class Endpoint(RpcCaller):
         request = {"jsonrpc": "2.0", "id": self._next_id, "method": method, "params": parameters}
         # A router asks for the status to learn whether a node with unanswered calls is alive.
         rollups = frozenset[str]() if method == STATUS.name else _needed_rollups.get()
-        status, body = await self._exchange_in_turn(request, path, rollups)
+        # Each failure removes one connection from the pool, so the last attempt opens a new one.
+        retries = len(self._pool.connections) if self._is_node and is_read(method) else 0
+        while True:
+            try:
+                status, body = await self._exchange_in_turn(request, path, rollups)
+                break
+            except UnreachableError as error:
+                if error.check != _BROKEN_CONNECTION or retries == 0:
+                    raise
+            retries -= 1
         response = _parse_response(body, self._parse)
         if "result" in response and response.get("id") == request["id"]:
             return response["result"]
@@ -321,12 +336,23 @@ class Endpoint(RpcCaller):
     async def _exchange(self, request: object, path: str) -> tuple[int, bytearray]:
         if self._is_closed:  # Another task may close the endpoint at any time.
             raise UnreachableError(f"{self.url}: the endpoint has been closed", check="connect")
+        is_new_connection = False
+
+        async def trace(event: str, details: Mapping[str, Any]) -> None:
+            nonlocal is_new_connection
+            if event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+                is_new_connection = True
+                await self._on_connected(details["return_value"])
+
         try:
-            response = await self._post(encode_json(request).encode(), path)
+            response = await self._post(encode_json(request).encode(), path, trace)
         except (httpcore.ConnectError, httpcore.ConnectTimeout, httpx.InvalidURL) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
         except httpcore.TimeoutException as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="timeout") from None
+        except (httpcore.NetworkError, httpcore.RemoteProtocolError) as error:
+            check = "" if is_new_connection else _BROKEN_CONNECTION
+            raise UnreachableError(f"{self.url}: {_describe(error)}", check=check) from None
         except (*_HTTP_ERRORS, ValueError, RecursionError) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}") from None
         self.has_responded = True
@@ -358,14 +384,14 @@ class Endpoint(RpcCaller):
         except (ValueError, httpx.InvalidURL, DisconnectedError, anyio.EndOfStream, *STREAM_ERRORS) as error:
             raise UnreachableError(f"{self.url}: {_describe(error)}", check="connect") from None
 
-    async def _trace(self, event: str, details: Mapping[str, Any]) -> None:
+    async def _on_connected(self, stream: httpcore.AsyncNetworkStream) -> None:
         """Close a connection that was still being opened during `aclose`, which the pool forgets."""
-        if self._is_closed and event in ("connection.connect_tcp.complete", "connection.start_tls.complete"):
+        if self._is_closed:
             with anyio.CancelScope(shield=True):
-                await details["return_value"].aclose()
+                await stream.aclose()
             raise httpcore.ConnectError("the endpoint has been closed")
 
-    async def _post(self, body: bytes, path: str) -> tuple[int, bytearray]:
+    async def _post(self, body: bytes, path: str, trace: Callable[..., Awaitable[None]]) -> tuple[int, bytearray]:
         """Send an HTTP POST request, and return the response's status and body.
 
         The body is never decompressed, because that would bypass the size limit.
@@ -384,7 +410,7 @@ class Endpoint(RpcCaller):
             httpcore.URL(scheme=url.raw_scheme, host=url.raw_host, port=url.port, target=url.raw_path),
             headers=headers,
             content=_Body(body),
-            extensions={"timeout": self._timeouts, "trace": self._trace},
+            extensions={"timeout": self._timeouts, "trace": trace},
         )
         data = bytearray()
         async with aclosing(await self._pool.handle_async_request(request)) as response:

@@ -14,12 +14,17 @@ from sequencer.execution.atomicity.audit import Auditor
 from sequencer.execution.atomicity.config import ExecutionConfig
 from sequencer.execution.atomicity.pending_item import Participant, PendingItem
 from sequencer.execution.atomicity.runner import TentativeRun
-from sequencer.execution.atomicity.system_state import make_changed_key
 from sequencer.execution.security import bonds
 from sequencer.execution.security.step_log import LoggedStep
 from sequencer.execution.security.supervisor import Supervisor
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
-from sequencer.protocol.items.attestation import BundleVerdict, ExecutorCertificate, RootAttestation, Verdict
+from sequencer.protocol.items.attestation import (
+    BundleVerdict,
+    ExecutorCertificate,
+    RootAttestation,
+    Verdict,
+    make_changed_key,
+)
 from sequencer.protocol.items.bundle import Bundle
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.lazy_map import LazyMap

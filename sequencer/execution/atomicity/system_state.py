@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from sequencer.execution.atomicity.origin import Origin
 from sequencer.protocol.items.assets import BURNED_KEY, SYSTEM_SIZE_KEY, make_fee_balance_key, make_sequence_key
+from sequencer.protocol.items.attestation import make_certified_key
 from sequencer.protocol.items.bundle import Bundle, BundleHeader
 from sequencer.protocol.items.fees import NONCE_KEY_BYTES
 from sequencer.protocol.items.outcome import Reason, Rejection
@@ -110,13 +111,3 @@ def get_certified_height(system: Journal, rollup: RollupId) -> Height:
 def set_certified_height(system: Journal, rollup: RollupId, height: Height) -> None:
     """Record the height of an accepted root certificate."""
     system.set(make_certified_key(rollup), height)
-
-
-def make_certified_key(rollup: RollupId) -> str:
-    """Return the key of a rollup's latest certified height."""
-    return f"certified/{rollup}"
-
-
-def make_changed_key(rollup: RollupId) -> str:
-    """Return the key of the latest height at which an external rollup's state may have changed (A49)."""
-    return f"changed/{rollup}"

@@ -7,6 +7,7 @@ enforces the per-address rate limit and the limits on body size and concurrency.
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -26,6 +27,7 @@ from sequencer.api.encoding import to_hex
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.genesis_condition import GENESIS_PARAMETER
 from sequencer.api.health import is_ready
+from sequencer.api.min_height import MIN_HEIGHT_PARAMETER
 from sequencer.api.results.status import StatusResponse
 from sequencer.api.stream import BLOCKS_PATH, MAX_REQUEST_BYTES, SUBMIT_PATH, ErrorMessage
 from sequencer.api.websocket import DisconnectedError, WebSocket
@@ -45,10 +47,11 @@ from sequencer.node.rpc.eth.service import EthereumService
 from sequencer.node.rpc.eth.websocket import WebSocketSession
 from sequencer.node.rpc.events import read_start_height, stream_events
 from sequencer.node.rpc.methods import HANDLERS
+from sequencer.node.rpc.min_height import use_min_height
 from sequencer.node.rpc.request_slots import RequestSlots, Reservation
 from sequencer.protocol.codec import encode
 from sequencer.protocol.errors import DecodeError
-from sequencer.protocol.primitives import SYSTEM_NAMESPACE, RollupId
+from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Height, RollupId
 
 RouteHandler: TypeAlias = Callable[[Request, Send], Awaitable[Response | None]]
 """Returns a response, or None if it has streamed one itself."""
@@ -143,7 +146,9 @@ class RpcApplication:
             raise HttpError(405, f"{path} accepts only {allow['allow']}", headers=allow)
         else:
             self._check_genesis(request)
-            if response := await handlers[request.method](request, send):
+            with use_min_height(_read_min_height(request)):
+                response = await handlers[request.method](request, send)
+            if response:
                 await response(scope, receive, send)
 
     def _check_genesis(self, request: Request) -> None:
@@ -297,6 +302,14 @@ class RpcApplication:
 
     async def _handle_metrics(self, request: Request, send: Send) -> Response:
         return Response(generate_latest(self._metrics.registry), media_type=CONTENT_TYPE_PLAIN_0_0_4)
+
+
+def _read_min_height(request: Request) -> Height:
+    """Return the minimum height in the URL, or 0 if it has none. Raise `HttpError` if it is malformed."""
+    text = request.query_params.get(MIN_HEIGHT_PARAMETER, "0")
+    if not re.fullmatch("[0-9]{1,20}", text):
+        raise HttpError(400, f"{MIN_HEIGHT_PARAMETER}: must be a height in decimal digits")
+    return int(text)
 
 
 def _read_handshake(request: Request, max_message_bytes: int) -> WebSocket:

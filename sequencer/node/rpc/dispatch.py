@@ -19,6 +19,7 @@ from sequencer.node.http.jsonrpc import Params
 from sequencer.node.http.limits import RpcLimits
 from sequencer.node.http.metrics import RpcMetrics
 from sequencer.node.rpc.backend import NotExecutedError, RpcBackend, UnavailableError, check_alarm
+from sequencer.node.rpc.min_height import wait_for_min_height
 from sequencer.protocol.errors import DamagedStateError, DecodeError, InvariantViolation, LocalError
 
 _LOG = logging.getLogger(__name__)
@@ -107,6 +108,7 @@ class RpcDispatcher:
         try:
             with self._metrics.call_seconds.labels(method).time():
                 self._check_alarm(handler.method)
+                await wait_for_min_height(self._backend)
                 try:
                     result = await handler.run(call, handler.method.read_params(params))
                 except RpcError:

@@ -326,3 +326,13 @@ def compute_assumption(ancestors: Iterable[AncestorOutcome], inputs: Iterable[Le
     """
     # mutant: inputs_unbound
     return hash_tagged(Tag.ASSUMPTION, encode((sorted(ancestors), sorted(inputs))))
+
+
+def make_certified_key(rollup: RollupId) -> str:
+    """Return the system key of the height of an external rollup's latest certified roots (A11)."""
+    return f"certified/{rollup}"
+
+
+def make_changed_key(rollup: RollupId) -> str:
+    """Return the system key of the latest height at which an external rollup's state may have changed (A49)."""
+    return f"changed/{rollup}"

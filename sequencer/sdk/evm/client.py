@@ -118,7 +118,6 @@ class EvmClient(AsyncResource):
         self.client = urls if isinstance(urls, Client) else Client(urls, genesis)
         self._has_genesis = genesis is not None or isinstance(urls, Client)
         self._sender_locks: WeakValueDictionary[_Sender, anyio.Lock] = WeakValueDictionary()
-        self._newest_outcome_height = 0
 
     async def __aenter__(self) -> Self:
         try:
@@ -409,7 +408,6 @@ class EvmClient(AsyncResource):
     async def _fetch_outcome(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
         if receipt.index is not None or receipt.bundle_id != item.id:  # The id also covers the transactions.
             check_covers(receipt, item.hashes)
-        self._newest_outcome_height = max(self._newest_outcome_height, receipt.height)
         report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id, [])
         legs: tuple[LegResult, ...]
         if report is None:
@@ -673,12 +671,10 @@ class EvmClient(AsyncResource):
                 if self.get_rollup(rollup).id in self.client.genesis.pins:  # No proof covers an upstream (A56).
                     nonce = int(await self.request(rollup, "eth_getTransactionCount", call.sender, "latest"), 16)
                     accounts[sender] = EvmAccount(nonce, await self.get_balance(rollup, call.sender))
-                    is_recent = True
                 else:
                     proof = await self.client.get_state_proof("state", rollup=rollup, key=key)
                     accounts[sender] = read_account({key: proof.value}, call.sender)
-                    is_recent = proof.height >= self._newest_outcome_height
-                if accounts[sender].nonce >= pending and is_recent:
+                if accounts[sender].nonce >= pending:
                     break
                 if anyio.current_time() > deadline:
                     problem = f"{to_hex(call.sender)} has pending transactions on {rollup}, or the node is behind"

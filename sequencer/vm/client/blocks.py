@@ -120,6 +120,25 @@ def find_last_commit(state: State) -> int:
     return last
 
 
+def find_covering_block(state: State, height: Height) -> int | None:
+    """Return the number of a block after which the chain has every committed item that was ordered up to `height`.
+
+    Return None if such an item still waits for a block.
+    """
+
+    def is_needed(item: Item | None) -> bool:
+        return item is not None and item.status is Status.COMMIT and item.height <= height
+
+    cursor = read_cursor(state)
+    if any(is_needed(_read_item(state, number)) for number in range(cursor.last_taken + 1, cursor.last_item + 1)):
+        return None
+    for number in range(cursor.sealed + 1, cursor.certified, -1):
+        block = read_block(state, number)
+        if block is not None and any(is_needed(item) for _, item in list_items(state, block)):
+            return number
+    return cursor.certified
+
+
 def is_at_rest(state: State) -> bool:
     """Return whether the state stays as it is until another item is admitted."""
     cursor = read_cursor(state)

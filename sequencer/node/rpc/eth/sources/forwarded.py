@@ -17,6 +17,7 @@ from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.http.jsonrpc import SharedJson, encode_result, measure_objects
 from sequencer.node.rpc.eth.logs import LogMatcher
 from sequencer.node.rpc.eth.objects import Json
+from sequencer.node.rpc.min_height import get_min_height
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.primitives import Digest
@@ -76,7 +77,7 @@ class ForwardedSource(ABC):
         return None if result is None else Raw(await encode_result(result))
 
     async def get_head_number(self) -> int:
-        key = (self.identify_server(), "head", self._head_requests)
+        key = (self.identify_server(), "head", self._head_requests, get_min_height())
         return await self._shared.fetch(key, self._fetch_head_number, None)
 
     async def _fetch_head_number(self) -> int:

@@ -13,17 +13,19 @@ from sequencer.api import ethereum as api
 from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.genesis_condition import SUBMITTING_METHODS, add_genesis_condition
+from sequencer.api.min_height import BEHIND_REASON, add_min_height
 from sequencer.node.http.cpu_budget import run_metered
 from sequencer.node.http.guard import EVM_PATH_PREFIX
 from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
 from sequencer.node.rpc.eth.sources.batching import Batcher
 from sequencer.node.rpc.eth.sources.forwarded import ForwardedSource, convert_error, format_call
 from sequencer.node.rpc.eth.sources.interface import ChainSource
+from sequencer.node.rpc.min_height import get_min_height, use_min_height
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum.state import EvmAccount
-from sequencer.protocol.primitives import Digest
+from sequencer.protocol.primitives import Digest, Height
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.routing import Router
 from sequencer.sdk.transport import use_connections_for
@@ -44,6 +46,11 @@ _LOG_BYTES = 400
 class _UnparsedResponse(msgspec.Struct):
     id: int
     result: msgspec.Raw
+
+
+class _Simulation(msgspec.Struct):
+    legs: Sequence[api.LegCall]
+    min_height: Height
 
 
 def parse_response(body: bytes | bytearray) -> object:
@@ -77,7 +84,7 @@ class RelaySource(ForwardedSource):
     async def call(self, method: str, params: list[Any]) -> Any:
         if self._router is None:
             raise NotExecutedError(self.rollup, "rpc.executors has no URL for it")
-        path = EVM_PATH_PREFIX + self.rollup.name
+        path = add_min_height(EVM_PATH_PREFIX + self.rollup.name, get_min_height())
         if method.startswith(SUBMITTING_METHODS):
             # The sender may rely on this node's genesis, which the executor can have left.
             path = add_genesis_condition(path, self._genesis_hash)
@@ -92,7 +99,7 @@ class RelaySource(ForwardedSource):
                 problem = "it has another genesis than this node"
             elif error.code == ErrorCode.NOT_EXECUTED:
                 problem = f"it does not execute {error.data.get('rollup')}, and its rpc.executors has no URL for it"
-            elif error.code == ErrorCode.UNAVAILABLE:
+            elif error.code == ErrorCode.UNAVAILABLE and error.data.get("reason") != BEHIND_REASON:
                 problem = error.message
             else:
                 raise convert_error(error) from None
@@ -110,11 +117,12 @@ class RelaySource(ForwardedSource):
         return api.read_quantity(await self.call("eth_baseFee", []), "result")
 
     async def simulate_legs(self, legs: Sequence[api.LegCall]) -> api.LegCallResult:
-        return await self._simulations.call(legs)
+        return await self._simulations.call(_Simulation(legs, get_min_height()))
 
-    async def _simulate_bundles(self, bundles: Sequence[Sequence[api.LegCall]]) -> list[api.LegCallResult]:
-        encoded = [list(map(_format_leg, legs)) for legs in bundles]
-        results = from_json(await self.call(SIMULATE_LEGS, [encoded]), list[api.LegCallResult], "result")
+    async def _simulate_bundles(self, bundles: Sequence[_Simulation]) -> list[api.LegCallResult]:
+        encoded = [list(map(_format_leg, bundle.legs)) for bundle in bundles]
+        with use_min_height(max(bundle.min_height for bundle in bundles)):
+            results = from_json(await self.call(SIMULATE_LEGS, [encoded]), list[api.LegCallResult], "result")
         if len(results) != len(bundles):
             raise DecodeError("result", f"must have {len(bundles)} elements, one for each bundle")
         return results

@@ -27,6 +27,7 @@ from sequencer.node.rpc.eth.sources.geth.calls import GethCalls, format_block_id
 from sequencer.node.rpc.eth.sources.geth.next_block import CallResult, NextBlock, NextBlocks
 from sequencer.node.rpc.eth.sources.geth.port import GethPort
 from sequencer.node.rpc.eth.sources.geth.traces import trace
+from sequencer.node.rpc.min_height import get_min_height
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.ethereum import admission
@@ -82,6 +83,8 @@ READ_METHODS = (
     "eth_getRawTransactionByHash",
     "eth_getTransactionReceipt",
 )
+_NEXT_BLOCK_METHODS = ("eth_call", "eth_estimateGas", "eth_fillTransaction", "eth_baseFee")
+"""These methods see committed transactions before geth has imported them."""
 MAX_LOG_BLOCKS = 10_000
 _HEAD_TAGS = ("pending", "safe", "finalized")
 
@@ -137,6 +140,10 @@ class GethSource(ForwardedSource):
     async def read(self, method: str, params: list[Any]) -> Any:
         """Answer one of `READ_METHODS` for a user."""
         self._check_not_frozen()
+        if method == "eth_getTransactionReceipt" and get_min_height() and (receipt := await self.call(method, params)):
+            return receipt  # Later blocks cannot change it.
+        if method not in _NEXT_BLOCK_METHODS and (method, params[1:]) != ("eth_getTransactionCount", ["pending"]):
+            await self._next_blocks.wait_for_min_height()
         if method in self._own_methods:
             params_type, answer = self._own_methods[method]
             return await answer(Method(method, params_type, object).read_params(params))
@@ -217,6 +224,7 @@ class GethSource(ForwardedSource):
         return await self.call(method, [subject, options])
 
     async def get_logs(self, criteria: api.LogCriteria) -> list[Json]:
+        await self._next_blocks.wait_for_min_height()
         if criteria.block_hash is None:
             head = await self.get_head_number()
             first = _resolve_bound(criteria.from_block, head)

@@ -1,0 +1,62 @@
+"""Delay a call until the node has reached the minimum height in the request's URL (`sequencer.api.min_height`).
+
+The dispatcher waits for that block before it runs any handler. A handler has more to do only if it reads something that
+follows the blocks later, such as a certificate, an execution client or another node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from contextvars import ContextVar
+
+import trio
+
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.min_height import BEHIND_REASON, MIN_HEIGHT_PARAMETER
+from sequencer.node.http.cpu_budget import wait_for_cpu
+from sequencer.node.rpc.backend import RpcBackend
+from sequencer.protocol.primitives import Height
+
+CATCH_UP_SECONDS = 2.0
+"""How long a call waits. The client then tries its other nodes before it asks again."""
+
+_min_height: ContextVar[Height] = ContextVar("min_height", default=0)
+
+
+def get_min_height() -> Height:
+    """Return the minimum height of the current request, or 0 if it has none."""
+    return _min_height.get()
+
+
+@contextmanager
+def use_min_height(height: Height) -> Iterator[None]:
+    """Set the minimum height of the enclosed calls."""
+    token = _min_height.set(height)
+    try:
+        yield
+    finally:
+        _min_height.reset(token)
+
+
+@asynccontextmanager
+async def limit_catch_up(subject: str) -> AsyncIterator[None]:
+    """End the enclosed wait after `CATCH_UP_SECONDS` with an `RpcError` which says that `subject` is behind."""
+    with trio.move_on_after(CATCH_UP_SECONDS) as scope:
+        yield
+    if scope.cancelled_caught:
+        problem = f"{subject} has not reached height {get_min_height()}"
+        message = f"{MIN_HEIGHT_PARAMETER}: {problem}; retry later or use another node"
+        raise RpcError(ErrorCode.UNAVAILABLE, message, {"reason": BEHIND_REASON})
+
+
+async def wait_for_min_height(backend: RpcBackend) -> None:
+    """Wait until the node has stored the block at the minimum height, or raise `RpcError`."""
+    min_height = get_min_height()
+    if min_height == 0:
+        return
+    update_count = 0
+    async with limit_catch_up("this node"):
+        while backend.stored_height < min_height:
+            update_count = await backend.wait_for_update(update_count)
+            await wait_for_cpu()
