@@ -83,6 +83,7 @@ from sequencer.protocol.primitives import Address, Digest, Height, RollupId
 from sequencer.protocol.private_keys import PrivateKeys
 from sequencer.protocol.security.records import StepStatus
 from sequencer.protocol.version import ProtocolVersionError
+from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.blocking import SyncClient
 from sequencer.sdk.builder import (
     DEFAULT_DECIDE_WITHIN,
@@ -207,6 +208,7 @@ __all__ = [
     "make_executor_key",
     "make_registration",
     "make_reserve_key",
+    "may_have_been_processed",
     "open_sender",
     "operation",
     "pack_entries",

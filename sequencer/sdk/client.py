@@ -82,6 +82,7 @@ from sequencer.protocol.light.receipts import get_transaction_hashes
 from sequencer.protocol.primitives import SYSTEM_NAME, SYSTEM_NAMESPACE, Address, Digest, Height, RollupId
 from sequencer.protocol.results.claims import ClaimProof
 from sequencer.protocol.security.records import StepStatus
+from sequencer.sdk.attempts import is_already_known
 from sequencer.sdk.block_stream import follow_blocks
 from sequencer.sdk.builder import (
     Account,
@@ -361,6 +362,10 @@ class Client(RpcCaller):
         """Return the status of the current node."""
         return await self.request(methods.STATUS, methods.NoParams())
 
+    async def describe_problems(self) -> list[str]:
+        """Return a phrase for each health problem that any node reports, and one for the nodes that report nothing."""
+        return await self.router.describe_problems()
+
     async def get_account(self, address: Account | Address) -> AccountResponse:
         """Return a payer's fee balance, its next sequence numbers and the block time, unverified.
 
@@ -422,14 +427,19 @@ class Client(RpcCaller):
         return None
 
     async def send(self, signed: SignedBundle) -> TransactionStatus:
-        """Submit a transaction without waiting for finality.
+        """Submit a transaction without waiting for finality. Sending it again is safe, even after it has run.
 
         Raises:
             RejectedError: Two nodes refused the transaction, or the only one that responds did.
             UnreachableError: No node answered, although one may have received the transaction.
         """
         _check_signed(signed)
-        return await self.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(signed.item_bytes)))
+        try:
+            return await self.request(methods.SEND_TRANSACTION, methods.SendParams(RawTransaction(signed.item_bytes)))
+        except ResponseError as error:
+            if not is_already_known(error):
+                raise
+        return TransactionStatus(signed.id, "accepted", already_known=True)
 
     async def send_many(self, transactions: Sequence[SignedBundle]) -> tuple[SubmissionResponse, ...]:
         """Submit up to 1,000 transactions and return one result for each, in order."""
@@ -868,7 +878,7 @@ class Client(RpcCaller):
                     return await self._poll_receipt(bundle_id)
                 await self.upgrades.finish_update()
                 self.switch_endpoint()
-        raise make_timeout(bundle_id, seconds)
+        raise await make_timeout(self.router, bundle_id, seconds)
 
     async def wait_for_plaintext(self, item: EncryptedItem, seconds: float = DEFAULT_WAIT_SECONDS) -> VerifiedReceipt:
         """Like `wait_for_final` for the plaintext of a submitted encrypted bundle. May raise `DecryptionError`."""

@@ -11,9 +11,10 @@ from typing import TypeVar
 import anyio
 
 from sequencer.api.errors import ErrorCode
-from sequencer.protocol.errors import LocalError
-from sequencer.sdk.errors import ClientError, ResponseError, UnreachableError
-from sequencer.sdk.routing import Router, may_have_been_processed
+from sequencer.protocol.errors import SequencerError
+from sequencer.sdk.attempts import choose_submission_error
+from sequencer.sdk.errors import ResponseError, UnreachableError
+from sequencer.sdk.routing import Router
 from sequencer.sdk.transport import Backoff
 
 _deadline: ContextVar[float] = ContextVar("restart_deadline", default=-math.inf)
@@ -30,9 +31,14 @@ def tolerate_restarts(seconds: float) -> Iterator[None]:
         _deadline.reset(token)
 
 
-def _is_temporary(error: UnreachableError | ResponseError) -> bool:
-    if isinstance(error, UnreachableError):
-        return True
+def get_remaining_seconds() -> float:
+    """Return how much longer the enclosing `tolerate_restarts` repeats calls."""
+    return max(0.0, _deadline.get() - anyio.current_time())
+
+
+def _is_temporary(error: SequencerError) -> bool:
+    if not isinstance(error, ResponseError):
+        return isinstance(error, UnreachableError)
     # A new genesis has no certified height until enough validators have switched.
     return error.code in (ErrorCode.UNAVAILABLE, ErrorCode.OTHER_GENESIS) or error.data.get("reason") == "future"
 
@@ -43,23 +49,16 @@ async def retry_during_restart(router: Router, call: Callable[[], Awaitable[_T]]
     It fails at once if no node has ever responded, because the URLs are then probably wrong.
     """
     backoff = Backoff()
-    unanswered: ClientError | None = None
+    earlier: list[Exception] = []
     while True:
         try:
             return await call()
-        except LocalError as error:
-            if unanswered is not None:  # An error such as `OutdatedGenesisError` would imply that nothing runs.
-                raise unanswered from error
-            raise
-        except (UnreachableError, ResponseError) as error:
+        except SequencerError as error:
+            failure = choose_submission_error(error, earlier) if is_submission else error
+            earlier = [failure]
             delay = backoff.next_delay()
-            if not (
-                _is_temporary(error) and router.has_reached_a_node and anyio.current_time() + delay < _deadline.get()
-            ):
-                # A node may have taken an unanswered copy, so a later rejection proves nothing.
-                if unanswered is not None and not str(error).startswith("already known"):
-                    raise unanswered from error
-                raise
-            if is_submission and may_have_been_processed(error):
-                unanswered = error
+            if not (_is_temporary(error) and router.has_reached_a_node and delay < get_remaining_seconds()):
+                if failure is error:
+                    raise
+                raise failure from error
         await anyio.sleep(delay)

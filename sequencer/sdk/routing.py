@@ -25,6 +25,7 @@ from sequencer.api.health import is_ready
 from sequencer.api.results.status import StatusResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError
+from sequencer.sdk.attempts import choose_submission_error, is_already_known
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import (
     MAX_RESPONSE_BYTES,
@@ -174,6 +175,29 @@ class Router(RpcCaller):
         unhealthy = [endpoint for endpoint in self.endpoints if not route.is_ready(endpoint)]
         return unhealthy if len(unhealthy) < len(self.endpoints) else []
 
+    async def describe_problems(self) -> list[str]:
+        """Ask all nodes for their health, and return a phrase for each distinct problem within `PATIENCE_SECONDS`."""
+        statuses: dict[Endpoint, StatusResponse] = {}
+
+        async def ask(endpoint: Endpoint) -> None:
+            with anyio.move_on_after(PATIENCE_SECONDS), suppress(UnreachableError, ResponseError, DecodeError):
+                statuses[endpoint] = await endpoint.request(methods.STATUS, methods.NoParams())
+
+        async with anyio.create_task_group() as tasks:
+            for endpoint in self.endpoints:
+                tasks.start_soon(ask, endpoint)
+        reporters: dict[str, list[StatusResponse]] = {}
+        for status in filter(None, map(statuses.get, self.endpoints)):
+            for code in status.problems:
+                reporters.setdefault(code, []).append(status)
+        phrases = [
+            f"{code} on {', '.join(node.name for node in nodes)} ({nodes[0].problems[code]})"
+            for code, nodes in reporters.items()
+        ]
+        if silent := [endpoint.url for endpoint in self.endpoints if endpoint not in statuses]:
+            phrases.append(f"no status from {', '.join(silent)}")
+        return phrases
+
     def use(self, endpoint: Endpoint) -> None:
         """Prefer this node from now on, because it has served the client where another has not."""
         route = self._get_route(None)
@@ -204,6 +228,23 @@ class Router(RpcCaller):
         if len(self.endpoints) == 1:
             return await self.endpoints[0].call(method, parameters, path)
         errors: dict[Endpoint, ResponseError | UnreachableError] = {}
+        try:
+            return await self._call_in_turn(method, parameters, path, rollup=rollup, errors=errors)
+        except (ResponseError, UnreachableError) as error:
+            if method.startswith(SUBMITTING_METHODS):
+                raise choose_submission_error(error, errors.values()) from None
+            raise
+
+    async def _call_in_turn(
+        self,
+        method: str,
+        parameters: Params,
+        path: str,
+        *,
+        rollup: str | None,
+        errors: dict[Endpoint, ResponseError | UnreachableError],
+    ) -> Any:
+        """Try the nodes as `call` describes, and add the failure of each to `errors`."""
         rejections: list[ResponseError] = []
         endpoint: Endpoint | None = (await self.rank(rollup))[0]
         while endpoint is not None:
@@ -214,6 +255,9 @@ class Router(RpcCaller):
                 self._on_silent(self._get_route(rollup), endpoint)
             except ResponseError as error:
                 errors[endpoint] = error
+                if method.startswith(SUBMITTING_METHODS) and is_already_known(error):
+                    self._follow_submission(endpoint, rollup)
+                    raise
                 if _is_rejection(method, error):
                     rejections.append(error)
                 elif error.code not in _ERRORS_OF_ONE_NODE:
@@ -232,10 +276,6 @@ class Router(RpcCaller):
                 endpoint = await self._find_next(errors, rollup)
         if not rejections:
             raise self._choose_error(errors, rollup)
-        for failure in errors.values():
-            # A node that has not responded may have taken the transaction, so it must not count as rejected.
-            if isinstance(failure, UnreachableError) and failure.check != "connect":
-                raise failure
         raise rejections[-1]
 
     def _follow_submission(self, endpoint: Endpoint, rollup: str | None) -> None:
@@ -263,8 +303,7 @@ class Router(RpcCaller):
             return next(iter(errors.values()))
         for response in responses:
             if response.code == ErrorCode.OTHER_GENESIS:
-                # This refusal says that nothing was submitted, which must then hold for every node.
-                return next(filter(may_have_been_processed, errors.values()), response)
+                return response
         for response in responses:
             if response.code != ErrorCode.NOT_EXECUTED:
                 return response
@@ -407,13 +446,6 @@ async def _is_responding(endpoint: Endpoint) -> bool:
             await endpoint.call(methods.STATUS.name, {})
         return True
     return False
-
-
-def may_have_been_processed(error: ResponseError | UnreachableError) -> bool:
-    """Return whether a node may have taken a transaction although its submission has failed with this error."""
-    if isinstance(error, UnreachableError):
-        return error.check != "connect"
-    return error.code in (ErrorCode.UNAVAILABLE, ErrorCode.INTERNAL_ERROR)
 
 
 def _is_rejection(method: str, error: ResponseError) -> bool:

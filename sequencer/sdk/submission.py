@@ -21,6 +21,7 @@ from sequencer.protocol.light import (
     VerifiedReceipt,
 )
 from sequencer.protocol.primitives import Digest, Height
+from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.encryption import EncryptedItem
 from sequencer.sdk.epoch_sync import get_time_ms
 from sequencer.sdk.errors import (
@@ -64,10 +65,10 @@ class FailoverClient(Protocol):
     async def wait_for_final(self, bundle_id: Digest, seconds: float) -> VerifiedReceipt: ...
 
 
-def make_timeout(bundle_id: Digest, seconds: float, refusal: ResponseError | None = None) -> NotFinalError:
-    """Return the error for a transaction that is not final after `seconds`, with a node's last refusal of it."""
-    detail = "" if refusal is None else f" (a node has answered: {refusal.message})"
-    return NotFinalError(bundle_id, f"is not final after {seconds:g} s; it may still become final{detail}")
+async def make_timeout(router: Router, bundle_id: Digest, seconds: float, *details: str) -> NotFinalError:
+    """Return the error for a transaction that is not final after `seconds`, with the problems that the nodes report."""
+    summary = f"is not final after {seconds:g} s; it may still become final"
+    return NotFinalError(bundle_id, "; ".join([summary, *details, *await router.describe_problems()]))
 
 
 async def follow_plaintext(
@@ -82,7 +83,8 @@ async def follow_plaintext(
         raise DecryptionError(encrypted)
     with anyio.CancelScope(deadline=deadline):
         return await client.wait_for_final(item.plaintext.id, math.inf)
-    raise NotFinalError(item.plaintext.id, "was decrypted and admitted, but its outcome is not proven yet")
+    summary = "was decrypted and admitted, but its outcome is not proven yet"
+    raise NotFinalError(item.plaintext.id, "; ".join([summary, *await client.router.describe_problems()]))
 
 
 class Submission:
@@ -121,6 +123,7 @@ class Submission:
             if self._outage is not None:
                 raise self._outage
             message = f"no node had capacity for 0x{self._signed.id.hex()} in {self._seconds:g} s; send it again later"
+            message = "; ".join([message, *await self._router.describe_problems()])
             raise RejectedError(ErrorCode.LIMIT_EXCEEDED, message, {"reason": DEADLINE})
 
     async def finish(self) -> VerifiedReceipt:
@@ -154,7 +157,8 @@ class Submission:
             if self._endpoint is not self._first:
                 self._router.use(self._endpoint)
             return receipt
-        raise make_timeout(self._signed.id, self._seconds, self._refusal)
+        details = [] if self._refusal is None else [f"a node has answered: {self._refusal.message}"]
+        raise await make_timeout(self._router, self._signed.id, self._seconds, *details)
 
     def _on_dropped(self, status: str, detail: str | None) -> None:
         """Try the next node, so that one node cannot censor the transaction. Raise `DroppedError` after the last."""
@@ -221,8 +225,8 @@ class Submission:
                 self._may_be_pruned |= isinstance(oldest_height, int) and oldest_height > self._signed.valid_from
                 self._on_dropped(_STATUS_BY_REJECTION[error.reason], error.reason)
             except UnreachableError as error:
-                self.is_exposed = was_exposed or error.check != "connect"
-                self._has_given_up.setdefault(self._endpoint, error.check == "connect")
+                self.is_exposed = was_exposed or may_have_been_processed(error)
+                self._has_given_up.setdefault(self._endpoint, not may_have_been_processed(error))
                 unreachable.add(self._endpoint)
                 if not self.is_exposed and len(unreachable) == len(self._router.endpoints):
                     if not self._router.has_reached_a_node:
@@ -241,8 +245,7 @@ class Submission:
                 if has_other_genesis:
                     self._outage = error
                     self._client.upgrades.on_refusal()
-                is_discarded = has_other_genesis or error.code == ErrorCode.LIMIT_EXCEEDED or "limit" in error.data
-                self.is_exposed = was_exposed or not is_discarded
+                self.is_exposed = was_exposed or may_have_been_processed(error)
                 if has_failed or has_other_genesis or anyio.current_time() >= failover_at:
                     failover_at = anyio.current_time() + self._client.failover_seconds
                     self._fail_over()

@@ -12,8 +12,7 @@ import {
   type Committee,
   type EncryptedBundle,
 } from "./encryption.js";
-import { DecryptionError, DroppedError, ensure, MalformedError, NotFinalError } from "./errors.js";
-import { OutdatedGenesisError, VerificationError } from "./errors.js";
+import { DecryptionError, DroppedError, ensure, MalformedError, VerificationError } from "./errors.js";
 import { signEvmBundle, signTransactions, type EvmBundle } from "./evm.js";
 import { identifyWrapper, sendToGateway } from "./gateway.js";
 import { SYSTEM, type Genesis } from "./genesis.js";
@@ -24,8 +23,8 @@ import { verifyReceipt, type Receipt } from "./receipts.js";
 import { describeOutcome, findReplacement, type BundleOutcome } from "./reports.js";
 import { verifyProof, type ProofKind, type ProofRequest, type Proven } from "./requests.js";
 import { amendGenesis, type ProvenState, type StateQuery } from "./state.js";
-import { DROPPED_STATUSES, isTransient, mayHaveBeenProcessed, parseBytes } from "./transport.js";
-import { POLL_INTERVAL_MS, Poller, post } from "./transport.js";
+import { DROPPED_STATUSES, isUnavailable, mayHaveBeenProcessed, parseBytes } from "./transport.js";
+import { POLL_INTERVAL_MS, Poller, post, throwIfConclusive } from "./transport.js";
 import { fetchGenesis, UpgradeFollower, type Request } from "./upgrades.js";
 import { buildWrapper, isTransaction } from "./wrapper.js";
 
@@ -149,7 +148,7 @@ export class Client {
       try {
         return await read();
       } catch (error) {
-        if (!mayHaveBeenProcessed(error) || !this.#hasReachedNode || poller.remainingMs === 0) throw error;
+        if (!isUnavailable(error) || !this.#hasReachedNode || poller.remainingMs === 0) throw error;
         await poller.pause(error);
       }
     }
@@ -318,7 +317,7 @@ export class Client {
     this.light.checkTrust();
     const poller = new Poller(this.url, timeoutMs);
     const getStatus = ({ id }: ItemIdentity) => poller.call<StatusReport>("seq_getTransactionReceipt", { id });
-    let [needsSending, mayBeInFlight] = [true, false];
+    let [needsSending, mayBeInFlight] = [true, item === null];
     while (poller.remainingMs > 0) {
       let sendError: unknown;
       try {
@@ -341,15 +340,11 @@ export class Client {
         if (isDropped) throw new DroppedError(bundle.id, status, reason ?? "");
         await poller.pause();
       } catch (error) {
-        if (error instanceof OutdatedGenesisError && (mayBeInFlight || item === null)) {
-          throw new NotFinalError(bundle.id, { cause: error });
-        }
-        // An earlier copy may still be ordered although the node rejects this one.
-        if (!isTransient(error) && !(error === sendError && mayBeInFlight)) throw error;
+        throwIfConclusive(error, bundle.id, mayBeInFlight);
         await poller.pause(error);
       }
     }
-    throw new NotFinalError(bundle.id, { cause: poller.lastError });
+    throw await poller.makeTimeout(bundle.id);
   }
 
   /** Fetches a proof of any kind and returns what it proves. Without a height, a value is at most two minutes old. */

@@ -90,8 +90,9 @@ export class NotFinalError extends Error {
   constructor(
     readonly id: Hex,
     options?: ErrorOptions,
+    details: string[] = [],
   ) {
-    super(`bundle ${id} is not final yet and may still commit`, options);
+    super([`bundle ${id} is not final yet and may still commit`, ...details].join("; "), options);
   }
 }
 

@@ -2,13 +2,13 @@
 import { keccak256, parseTransaction, toHex, type Hex } from "viem";
 import { bundleCodec, bundleId, legDigest } from "./bundle.js";
 import { deserialize } from "./codec.js";
-import { DroppedError, ensure, NotFinalError, OutdatedGenesisError, RpcError, SimulationError } from "./errors.js";
+import { DroppedError, ensure, RpcError, SimulationError } from "./errors.js";
 import { bundleHash, type SignedLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
 import { ItemKind } from "./item.js";
 import type { Simulation } from "./preparation.js";
 import { findReport } from "./reports.js";
-import { DROPPED_STATUSES, isTransient, mayHaveBeenProcessed, parseBytes, type Poller } from "./transport.js";
+import { DROPPED_STATUSES, mayHaveBeenProcessed, parseBytes, throwIfConclusive, type Poller } from "./transport.js";
 import type { UpgradeFollower } from "./upgrades.js";
 
 /** Returns the bundle's hash and its decided wrapper, whose receipt the caller has to verify. Throws like `sendBundle`. */
@@ -24,24 +24,21 @@ export async function sendToGateway(poller: Poller, upgrades: UpgradeFollower, l
         sendError = await upgrades.submit(poller, "seq_sendRawBundle", [bundle]);
         mayBeInFlight ||= sendError === undefined || mayHaveBeenProcessed(sendError);
       }
-      // A gateway also refuses a bundle that has already run, so only the report tells whether a refusal is final.
+      // Another gateway may have sent the bundle, so only the report tells whether a refusal is final.
       const report = await findReport(poller, hashes, chainIds);
       needsSending = !report;
-      if (!report && sendError) throw sendError;
+      if (!report && sendError) throw mayBeInFlight ? sendError : await explain(poller, bundle, sendError);
       if (report && DROPPED_STATUSES.includes(report.status)) {
         throw new DroppedError(bundleHash(hashes), report.status, report.reason);
       }
       if (report?.wrapper && report.status !== "pending") return openWrapper(report.wrapper, legs, validUntil);
       await poller.pause();
     } catch (error) {
-      if (error instanceof OutdatedGenesisError && mayBeInFlight) {
-        throw new NotFinalError(bundleHash(hashes), { cause: error });
-      }
-      if (!isTransient(error) && !(error === sendError && mayBeInFlight)) throw await explain(poller, bundle, error);
+      throwIfConclusive(error, bundleHash(hashes), mayBeInFlight);
       await poller.pause(error);
     }
   }
-  throw new NotFinalError(bundleHash(hashes), { cause: poller.lastError });
+  throw await poller.makeTimeout(bundleHash(hashes));
 }
 
 /** Returns a SimulationError in place of a gateway's refusal to pay for an abort, and any other error unchanged. */

@@ -1,14 +1,17 @@
 /** Sends JSON-RPC requests, and decides which failures are worth another attempt. */
 import type { Hex } from "viem";
 import { anyBytes } from "./codec.js";
-import { MalformedError, RpcError, TransportError } from "./errors.js";
+import { MalformedError, NotFinalError, OutdatedGenesisError, RpcError, TransportError } from "./errors.js";
 
+const NOT_FINAL = 4;
+const INTERNAL_ERROR = -32603;
 const UNAVAILABLE = -32002;
 const LIMIT_EXCEEDED = -32005;
 const OTHER_GENESIS = -32008;
 const MAX_BACKOFF_MS = 2000;
 export const DROPPED_STATUSES = ["replaced", "expired", "evicted", "inadmissible"];
 const REQUEST_TIMEOUT_MS = 15_000;
+const STATUS_TIMEOUT_MS = 1000;
 export const POLL_INTERVAL_MS = 100;
 
 export async function post<T>(url: string, method: string, params: object, signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS)) {
@@ -27,10 +30,27 @@ export async function post<T>(url: string, method: string, params: object, signa
 
 export const parseBytes = (hex: Hex, path: string) => anyBytes.write(hex, path) as Uint8Array;
 const hasCode = (error: unknown, code: number): error is RpcError => error instanceof RpcError && error.code === code;
-export const mayHaveBeenProcessed = (error: unknown) => error instanceof TransportError || hasCode(error, UNAVAILABLE);
+export const isUnavailable = (error: unknown) => error instanceof TransportError || hasCode(error, UNAVAILABLE);
 export const isOtherGenesis = (error: unknown): error is RpcError => hasCode(error, OTHER_GENESIS);
 export const isTransient = (error: unknown) =>
-  mayHaveBeenProcessed(error) || hasCode(error, LIMIT_EXCEEDED) || isOtherGenesis(error);
+  isUnavailable(error) || hasCode(error, LIMIT_EXCEEDED) || isOtherGenesis(error);
+
+/** Returns whether a submission that has failed with this error may nevertheless have worked (specs/rpc.md). */
+export function mayHaveBeenProcessed(error: unknown): boolean {
+  // A node applies its limits before it runs a request.
+  if (hasCode(error, UNAVAILABLE)) return (error.data as { limit?: string } | undefined)?.limit === undefined;
+  return error instanceof TransportError || hasCode(error, INTERNAL_ERROR) || hasCode(error, NOT_FINAL);
+}
+
+/**
+ * Throws unless the wait for a bundle can go on after this error.
+ *
+ * A refusal concerns only its own request, so it does not end the wait while an earlier copy `mayBeInFlight`.
+ */
+export function throwIfConclusive(error: unknown, id: Hex, mayBeInFlight: boolean): void {
+  if (mayBeInFlight && error instanceof OutdatedGenesisError) throw new NotFinalError(id, { cause: error });
+  if (!isTransient(error) && !(mayBeInFlight && error instanceof RpcError)) throw error;
+}
 
 function suggestedDelayMs(error: unknown): number {
   if (!hasCode(error, LIMIT_EXCEEDED)) return 0;
@@ -63,6 +83,20 @@ export class Poller {
     const separator = this.url.includes("?") ? "&" : "?";
     const url = genesisHash === undefined ? this.url : `${this.url}${separator}genesis_hash=${genesisHash}`;
     return post<T>(url, method, params, AbortSignal.timeout(Math.min(this.remainingMs, REQUEST_TIMEOUT_MS)));
+  }
+
+  /** Returns the error for a bundle that is not final at the deadline, with the problems that the node reports. */
+  async makeTimeout(id: Hex): Promise<NotFinalError> {
+    let details: string[];
+    try {
+      const signal = AbortSignal.timeout(STATUS_TIMEOUT_MS);
+      const { problems = {} } = await post<{ problems?: Record<string, string> }>(this.url, "seq_status", {}, signal);
+      details = Object.entries(problems).map(([code, text]) => `the node reports ${code} (${text})`);
+    } catch {
+      details = ["the node does not report its status"];
+    }
+    if (this.lastError instanceof RpcError) details.push(`the node has answered: ${this.lastError.message}`);
+    return new NotFinalError(id, { cause: this.lastError }, details);
   }
 
   /** Waits until the next attempt is due. The pause grows while attempts end with an `error`. */

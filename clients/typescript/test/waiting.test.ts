@@ -12,7 +12,7 @@ const failure = (code: number) => ({ error: { code, message: "failed", data: { r
 /** Answers the n-th call of a method with the n-th entry of its script, and then repeats the last. */
 function sendTo(t: TestContext, sends: object[], statuses: object[], timeoutMs = 30_000) {
   t.mock.method(globalThis, "fetch", async (_: string, { body }: { body: string }) => {
-    if (JSON.parse(body).method === "seq_status") return Response.json({ result: {} });
+    if (JSON.parse(body).method === "seq_status") return Response.json({ result: { problems: { no_quorum: "2 of 4" } } });
     const script = JSON.parse(body).method === "seq_sendTransaction" ? sends : statuses;
     const response = script.length > 1 ? script.shift() : script[0];
     if (response === LOST) throw LOST;
@@ -39,10 +39,17 @@ test("an overloaded node gets the bundle again, and may then reject it", (t) =>
     code: -32003,
   }));
 
-for (const [name, first] of Object.entries({ accepted, unanswered: LOST, "timed out": failure(-32002) })) {
+const firstAttempts = { accepted, unanswered: LOST, "timed out": failure(-32002), "an internal error": failure(-32603) };
+for (const [name, first] of Object.entries(firstAttempts)) {
   test(`a rejection is not final after an attempt that was ${name}`, (t) =>
     assert.rejects(sendTo(t, [first, failure(-32003)], [status("unknown")], 500), { name: "NotFinalError" }));
 }
+
+test("a failed poll after an acceptance is not reported as a refusal", (t) =>
+  assert.rejects(sendTo(t, [accepted], [failure(-32603)], 200), { name: "NotFinalError" }));
+
+test("a timeout names the node's problems", (t) =>
+  assert.rejects(sendTo(t, [accepted], [status("pending")], 200), /no_quorum/));
 
 test("the wait survives a broken connection", (t) =>
   assert.rejects(sendTo(t, [accepted], [LOST, status("expired")]), { name: "DroppedError" }));

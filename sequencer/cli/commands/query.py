@@ -30,7 +30,11 @@ def status(
         if any(rollup["security"] == "optimistic" for rollup in response["rollups"]):
             clock = client.call("seq_getSecurity", {})[0]["window_clock"]
             response["window_clock"] = clock if as_json else describe_window_clock(clock)
-    print_result(response if as_json else describe_status(response), as_json)
+        fields = response if as_json else describe_status(response)
+        # The client prefers a healthy node, which may be the last one to notice that the network has stopped.
+        if not as_json and not response["problems"] and (problems := client.describe_problems()):
+            fields["health"] = f"ok on this node, but {'; '.join(problems)}"
+    print_result(fields, as_json)
 
 
 def describe_status(response: Mapping[str, Any]) -> dict[str, object]:

@@ -33,6 +33,7 @@ from sequencer.api.results.submissions import TransactionInfo, TransactionStatus
 from sequencer.api.transactions import RawTransaction, make_transaction_object, read_bundle, read_item
 from sequencer.cli import keyring
 from sequencer.cli.common import CommandError, find_devnet, get_node_urls, list_urls
+from sequencer.cli.output import print_diagnostic
 from sequencer.protocol.codec import U64_MAX, decode
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.errors import DecodeError
@@ -40,6 +41,7 @@ from sequencer.protocol.items.bundle import EXECUTE
 from sequencer.protocol.items.item import SignedBundle, check_item, compute_item_id
 from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.primitives import Address, Digest
+from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.builder import (
     DEFAULT_DECIDE_WITHIN,
     Account,
@@ -59,6 +61,7 @@ from sequencer.vm.discovery import find_standard_operations
 
 LOCK_SECONDS = 30
 """How long a command waits for other commands of the same payer."""
+UNUSUAL_WAIT_SECONDS = 8.0
 OVERLOAD_SECONDS = 10
 """How long a command retries a node that has no capacity."""
 
@@ -118,7 +121,7 @@ class Wallet:
             parameters = methods.SendParams(RawTransaction(item), preflight=preflight)
             submitted = await self._send_with_backoff(parameters, rollup)
         except (UnreachableError, ResponseError) as error:
-            if isinstance(error, ResponseError) and error.code not in (ErrorCode.UNAVAILABLE, ErrorCode.INTERNAL_ERROR):
+            if not may_have_been_processed(error):
                 raise
             raise NotFinalError(
                 compute_item_id(item, checked), f"may or may not have been submitted: {error}"
@@ -145,7 +148,27 @@ class Wallet:
                 await trio.sleep(backoff.next_delay(error.retry_after_ms))
 
     async def wait(self, sent: Digest | EncryptedItem, seconds: float) -> TransactionInfo:
-        """Return the verified outcome of a submitted transaction, with its total fee if the node reports it."""
+        """Return the verified outcome of a submitted transaction, with its total fee if the node reports it.
+
+        If that takes unusually long, the problems that the nodes report are printed meanwhile.
+        """
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._explain_delay)
+                outcome = await self._fetch_outcome(sent, seconds)
+                nursery.cancel_scope.cancel()
+        except BaseExceptionGroup as group:
+            raise group.exceptions[0] from None
+        return outcome
+
+    async def _explain_delay(self) -> None:
+        while True:
+            await trio.sleep(UNUSUAL_WAIT_SECONDS)
+            if problems := await self.client.describe_problems():
+                print_diagnostic(f"Still waiting: {'; '.join(problems)}")
+                return
+
+    async def _fetch_outcome(self, sent: Digest | EncryptedItem, seconds: float) -> TransactionInfo:
         if isinstance(sent, EncryptedItem):
             receipt = await self.client.wait_and_resend(sent, seconds)
             bundle_id = sent.plaintext.id

@@ -107,10 +107,17 @@ class JsonRpc:
         try:
             result = await _run(request, invoke, deadline)
         except RpcError as error:
-            return self._reject(error, request_id) if "id" in call else None
-        if "id" not in call:
-            return None
-        return f'{{"jsonrpc":"2.0","id":{encode_json(request_id)},"result":{await encode_result(result)}}}'
+            return await self._encode_response(error, request_id) if "id" in call else None
+        return await self._encode_response(result, request_id) if "id" in call else None
+
+    async def _encode_response(self, result: object, request_id: object) -> str:
+        """Return the response for a result or an `RpcError`. Either can hold values from another server."""
+        try:
+            if isinstance(result, RpcError):
+                return self._reject(result, request_id)
+            return f'{{"jsonrpc":"2.0","id":{encode_json(request_id)},"result":{await encode_result(result)}}}'
+        except (ValueError, RecursionError):
+            return self._reject(RpcError(ErrorCode.INTERNAL_ERROR, "the answer cannot be encoded as JSON"), request_id)
 
     def _reject(self, error: RpcError, request_id: object = None) -> str:
         self.metrics.errors.labels(int(error.code)).inc()

@@ -10,7 +10,7 @@ from typing import Self, TypeAlias, TypeVar
 
 import anyio
 
-from sequencer.api.errors import ErrorCode, describe_rejection, explain_abort
+from sequencer.api.errors import describe_rejection, explain_abort
 from sequencer.api.results.state import AccountResponse
 from sequencer.api.results.submissions import DROPPED_STATUSES
 from sequencer.protocol.chain.genesis import Rollup
@@ -25,6 +25,7 @@ from sequencer.protocol.items.wrapper import make_plain_leg
 from sequencer.protocol.light import VerifiedReceipt
 from sequencer.protocol.primitives import SYSTEM_NAME, Address, Digest, Epoch, Height
 from sequencer.protocol.results.claims import EXIT_PREFIX, ClaimKind, ClaimProof
+from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.bridge.contract import InboxRecord, SettlementContract
 from sequencer.sdk.bridge.journal import PaymentJournal, Signed
 from sequencer.sdk.bridge.l1 import L1Client, L1Error, Poller
@@ -357,7 +358,7 @@ class Bridge:
             elif not is_resumed or await evm.request(rollup, "eth_getTransactionReceipt", item.id) is None:
                 await self._send_escape(self._get_rollup(rollup), item.transactions[0], payer)
         except ResponseError as error:
-            if error.is_retryable or error.code == ErrorCode.INTERNAL_ERROR:  # The node may have it nevertheless.
+            if error.is_retryable or may_have_been_processed(error):
                 raise
             if self._get_rollup(rollup).is_secured:  # Only its executors know a transaction by its hash.
                 is_known = (report := await evm.find_report(item)) is not None and report.status not in DROPPED_STATUSES

@@ -44,6 +44,7 @@ from sequencer.protocol.items.outcome import Status
 from sequencer.protocol.items.steps import MIN_WITHDRAWAL_GWEI
 from sequencer.protocol.light import VerifiedReceipt, verify_receipt
 from sequencer.sdk.abi import decode_result, encode_call
+from sequencer.sdk.attempts import is_already_known, may_have_been_processed
 from sequencer.sdk.blocking import BlockingProxy
 from sequencer.sdk.builder import (
     Account,
@@ -74,7 +75,8 @@ from sequencer.sdk.evm.types import (
     SignedItem,
 )
 from sequencer.sdk.evm.wrappers import draft_wrapper, list_messages, open_wrapper
-from sequencer.sdk.restarts import retry_during_restart, tolerate_restarts
+from sequencer.sdk.restarts import get_remaining_seconds, retry_during_restart, tolerate_restarts
+from sequencer.sdk.submission import make_timeout
 from sequencer.sdk.transport import Backoff, use_connections_for
 
 DEFAULT_VALID_SECONDS = 120
@@ -332,7 +334,19 @@ class EvmClient(AsyncResource):
         return bool(self._list_external(rollups))
 
     async def submit(self, item: SignedItem) -> None:
-        """Hand an item to a node without waiting for its outcome. Raise `ResponseError` if the node refuses it."""
+        """Hand an item to a node without waiting for its outcome. Submitting it again is safe, even after it has run.
+
+        Raises:
+            ResponseError, UnreachableError: No node has acknowledged the item. One can still have it if
+                `may_have_been_processed` holds for the error.
+        """
+        try:
+            await self._send(item)
+        except ResponseError as error:
+            if not await self._has_run(item, error):
+                raise
+
+    async def _send(self, item: SignedItem) -> None:
         chain_id = item.transactions[0].chain_id or 0
         raws = [transaction.raw for transaction in item.transactions]
         try:
@@ -345,8 +359,43 @@ class EvmClient(AsyncResource):
             else:
                 await self.request(chain_id, "eth_sendRawTransaction", raws[0])
         except ResponseError as error:
-            if not error.message.startswith("already known"):  # A call that failed over may arrive twice.
+            if not is_already_known(error):
                 raise
+
+    async def _has_run(self, item: SignedItem, refusal: ResponseError) -> bool:
+        """Return whether a plain transaction has used its nonce itself, which Ethereum's error does not tell."""
+        if item.valid_until or not refusal.message.startswith("nonce too low"):
+            return False
+        return await self.request(item.chain_ids[0], "eth_getTransactionReceipt", item.id) is not None
+
+    async def _submit_unless_refused(self, item: SignedItem) -> ClientError | None:
+        """Submit a new item, and raise only if no node can have it. Return the error of an inconclusive attempt."""
+        try:
+            # An identical transaction that ran before this one was signed is another payment, so it does not count.
+            await self._send(item)
+        except ClientError as error:
+            if may_have_been_processed(error):
+                return error
+            raise
+        return None
+
+    async def _wait_for_commit(self, item: SignedItem, seconds: float, failure: ClientError | None) -> Outcome:
+        """Wait for an item that a node may have, and raise no error that a caller could mistake for a refusal.
+
+        `failure` is the error of its submission, if that was inconclusive.
+        """
+        try:
+            outcome = await self.wait(item, seconds if failure is None else get_remaining_seconds())
+        except (UnreachableError, ResponseError, LocalError) as error:
+            raise NotFinalError(item.id, f"may still become final, but the wait has failed: {error}") from error
+        except NotFinalError as error:
+            if failure is None:
+                raise
+            details = [f"no node has acknowledged it: {failure}"]
+            if failure.__cause__ is not None:
+                details.append(f"a later attempt got: {failure.__cause__}")
+            raise await make_timeout(self.client.router, item.id, seconds, *details) from error
+        return outcome.require_commit()
 
     async def wait(self, item: SignedItem, seconds: float = DEFAULT_WAIT_SECONDS) -> Outcome:
         """Return the verified outcome of a submitted item, which may be an abort.
@@ -382,7 +431,7 @@ class EvmClient(AsyncResource):
                     return await self._fetch_version(item, report)
                 self.client.switch_endpoint()
                 await anyio.sleep(GATEWAY_POLL_SECONDS)
-        raise NotFinalError(item.id, f"is not final after {seconds:g} s; it may still commit")
+        raise await make_timeout(self.client.router, item.id, seconds)
 
     async def _find_any_version(self, item: SignedItem) -> BundleReport | None:
         """Return the report on a pending or committed bundle with one of the item's legs, or else on a failed one."""
@@ -408,12 +457,12 @@ class EvmClient(AsyncResource):
     async def _fetch_outcome(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
         if receipt.index is not None or receipt.bundle_id != item.id:  # The id also covers the transactions.
             check_covers(receipt, item.hashes)
-        report = await self.request(item.transactions[0].chain_id or 0, "seq_getRawBundle", item.id, [])
-        legs: tuple[LegResult, ...]
-        if report is None:
-            legs = ()
-        else:
-            legs = tuple(map(LegReport.to_result, from_json(report, BundleReport).legs))
+        legs: tuple[LegResult, ...] = ()
+        # The outcome is proven, and an error could make the caller pay again.
+        with anyio.move_on_after(EXECUTOR_BLOCK_SECONDS), suppress(*_NODE_FAULTS):
+            report = await self.request(item.chain_ids[0], "seq_getRawBundle", item.id, [])
+            if report is not None:
+                legs = tuple(map(LegReport.to_result, from_json(report, BundleReport).legs))
         return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
 
     async def _describe_wrapper(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
@@ -423,8 +472,10 @@ class EvmClient(AsyncResource):
         chain_ids = list(map(hex, item.chain_ids))
         with anyio.move_on_after(EXECUTOR_BLOCK_SECONDS), use_connections_for(self._list_external(item.chain_ids)):
             while True:
-                found = await self.client.call("seq_getRawBundle", [receipt.bundle_id, chain_ids])
-                report = None if found is None else from_json(found, BundleReport)
+                report = None
+                with suppress(*_NODE_FAULTS):  # An error would hide the proven outcome.
+                    found = await self.client.call("seq_getRawBundle", [receipt.bundle_id, chain_ids])
+                    report = None if found is None else from_json(found, BundleReport)
                 legs = report.legs if report else []
                 if report and report.wrapper and (not is_committed or all(leg.block_number for leg in legs)):
                     break
@@ -454,10 +505,10 @@ class EvmClient(AsyncResource):
             is_committed &= bool(item.valid_until) or report.status == "committed"
             legs = tuple(map(LegReport.to_result, report.legs))
             return Outcome(is_committed, receipt.reason, legs, item, receipt.height, wrapper_id=receipt.bundle_id)
-        state = "no executor has reported it, but it may still execute; send it again only with the same nonces"
+        state = "no executor has reported it, so send it again only with the same nonces"
         if report is not None:
             state = f"its gateway reports it as {report.status}"
-        raise NotFinalError(item.id, f"is not final after {seconds:g} s; {state}")
+        raise await make_timeout(self.client.router, item.id, seconds, state)
 
     async def find_report(self, item: SignedItem, digest: bytes | None = None) -> BundleReport | None:
         """Ask the executors for the status of an item, or of its leg `digest`, and return the most relevant report.
@@ -508,8 +559,8 @@ class EvmClient(AsyncResource):
                 return await self._send_encrypted([call], payer, seconds, is_bundle=False)
             async with self._lock_senders([call]):
                 item = await self.sign_transaction(call)
-                await self.submit(item)
-            return (await self.wait(item, seconds)).require_commit()
+                failure = await self._submit_unless_refused(item)
+            return await self._wait_for_commit(item, seconds, failure)
 
     async def send_bundle(
         self,
@@ -538,8 +589,8 @@ class EvmClient(AsyncResource):
         Raises:
             RevertedError: The bundle or its simulation aborted.
             LocalError: A rollup is unknown, or the options do not suit the rollups.
-            ResponseError: The node refused the bundle.
-            NotFinalError: The outcome is unknown after `seconds`, and the bundle may still commit.
+            ResponseError, UnreachableError: No node has taken the bundle.
+            NotFinalError: The outcome is unknown, and the bundle may still commit. Do not sign it with new nonces.
         """
         with tolerate_restarts(seconds):
             calls = [part for part in parts if isinstance(part, Call)]
@@ -559,14 +610,14 @@ class EvmClient(AsyncResource):
             async with self._lock_senders(calls):
                 item = await self.sign_bundle(calls, valid_until=valid_until, conditions=conditions)
                 try:
-                    await self.submit(item)
+                    failure = await self._submit_unless_refused(item)
                 except ResponseError as error:
                     if str(error.data.get("reason")).startswith("NO:"):  # The gateway's simulation has aborted.
                         (await self.simulate(calls)).require_commit()
                     raise
                 if is_external:  # An abort uses no nonce, so the sender's next one is unknown until the outcome.
-                    return (await self.wait(item, seconds)).require_commit()
-            return (await self.wait(item, seconds)).require_commit()
+                    return await self._wait_for_commit(item, seconds, failure)
+            return await self._wait_for_commit(item, seconds, failure)
 
     async def _send_wrapper(
         self,

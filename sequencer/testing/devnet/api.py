@@ -762,8 +762,16 @@ class Devnet:
     def wait_for_upgrade(self, max_seconds: float = 120.0) -> float:
         """Wait until all running nodes have completed the scheduled upgrade, and return the elapsed seconds."""
         self._get_upgrade()
-        running = {name for name, state in self.states.items() if state == "running"}
-        return wait_until(lambda: running.isdisjoint(self.list_upgrading_nodes()), max_seconds, "the upgrade")
+        awaited = {name for name, state in self.states.items() if state == "running"}
+
+        def is_complete() -> bool:
+            awaited.intersection_update(self.list_upgrading_nodes())
+            return not awaited
+
+        try:
+            return wait_until(is_complete, max_seconds, "the upgrade")
+        except TimeoutError as error:
+            raise TimeoutError(f"{error} of {', '.join(sorted(awaited))}") from None
 
     def wait_for_upgrade_stage(self, stage: str, max_seconds: float = 120.0) -> float:
         """Wait until the first node reaches a stage of the scheduled upgrade, and return the elapsed seconds.

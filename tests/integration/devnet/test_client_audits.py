@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -113,7 +114,7 @@ def test_audits_report_bugs_in_the_archive_the_ethereum_methods_and_the_sdk(
     monkeypatch.setattr(transactions, "_to_bundle", lambda *given: structs.replace(to_bundle(*given), max_price=99))
     monkeypatch.setattr(ArchivedState, "list_entries", lambda state, prefix: ())
     monkeypatch.setattr(FinalityVerifier, "reset", skip_a_block)
-    monkeypatch.setattr(submission, "make_timeout", lambda *_: UnreachableError("nothing was sent"))
+    monkeypatch.setattr(submission, "make_timeout", AsyncMock(return_value=UnreachableError("nothing was sent")))
     checker = Checker(devnet, rate=2)
     details: list[str] = []
     monkeypatch.setattr(checker, "fail", lambda invariant, detail: details.append(detail))

@@ -58,6 +58,5 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_getProvenBalances": -32602,
         "seq_subscribe": -32004,
         "seq_bridgeStatus": -32004,
-        "seq_sendRawBundle": -32000,
         "seq_simulateRawBundle": -32000,
     }

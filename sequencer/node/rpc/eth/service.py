@@ -13,7 +13,7 @@ import trio
 from sequencer.api import ethereum as api
 from sequencer.api import methods
 from sequencer.api.encoding import Hex32, from_json
-from sequencer.api.errors import RpcError
+from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.methods import GET_RAW_BUNDLE, NETWORK_ID, SEND_RAW_BUNDLE, SIMULATE_RAW_BUNDLE, NoParams
 from sequencer.api.mnemonic import derive_accounts
 from sequencer.api.results.submissions import BundleStatus
@@ -46,6 +46,9 @@ from sequencer.node.runtime.transaction_journal import OpenJournal
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.crypto.signatures import Signer
 from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.protocol.ethereum.hashing import keccak
+from sequencer.protocol.items.evm_bundle import compute_evm_bundle_id
+from sequencer.protocol.parameters import MAX_ITEM_BYTES
 from sequencer.protocol.primitives import Digest
 from sequencer.sdk.routing import Router
 from sequencer.sdk.transport import use_connections_for
@@ -274,15 +277,39 @@ class EthereumService:
     async def _send_bundle(self, params: api.BundleParams) -> Any:
         bundle = params.bundle
         gateway = self._gateway
-        if not (sources := self._list_external(bundle)):
+        sources = self._list_external(bundle)
+        if sources and (gateway is None or gateway.source not in sources):
+            first = sources[0]
+            assert isinstance(first, relay.RelaySource)
+            with use_connections_for(source.rollup.name for source in sources):
+                return await first.call(SEND_RAW_BUNDLE.name, [{"txs": bundle.txs, "validUntil": bundle.valid_until}])
+        try:
+            if sources and gateway is not None:
+                return {"bundleHash": await gateway.send_bundle(bundle)}
             self._get_embedded_chain()  # This raises a clear error if there is none.
             return await submission.send_bundle(self._submit, params)
-        if gateway is not None and gateway.source in sources:
-            return {"bundleHash": await gateway.send_bundle(bundle)}
-        first = sources[0]
-        assert isinstance(first, relay.RelaySource)
-        with use_connections_for(source.rollup.name for source in sources):
-            return await first.call(SEND_RAW_BUNDLE.name, [{"txs": bundle.txs, "validUntil": bundle.valid_until}])
+        except RpcError as error:
+            # A bundle that has run fails the checks, because it has used its own nonces.
+            is_refusal = error.code in (ErrorCode.SERVER_ERROR, ErrorCode.REJECTED)
+            if is_refusal and (bundle_hash := await self._find_known_hash(bundle, sources)):
+                return {"bundleHash": bundle_hash}
+            raise
+
+    async def _find_known_hash(self, bundle: api.RawBundle, external: Collection[ChainSource]) -> Digest | None:
+        """Return a bundle's hash if it has used its nonces, or if a gateway of its `external` rollups has sent it."""
+        try:
+            bundle_hash = compute_evm_bundle_id([keccak(api.read_data(raw, "$", MAX_ITEM_BYTES)) for raw in bundle.txs])
+        except DecodeError:
+            return None
+        if external:
+            report = await self._find_report(bundle_hash, [source.rollup.chain_id for source in external])
+            is_known = (
+                report and "wrapperId" in report and report["status"] in (BundleStatus.PENDING, BundleStatus.COMMITTED)
+            )
+        else:
+            report = await self._get_bundle(api.BundleQueryParams(bundle_hash, ()))
+            is_known = report and report["status"] in (BundleStatus.COMMITTED, BundleStatus.ABORTED)
+        return bundle_hash if is_known else None
 
     async def _simulate_bundle(self, params: api.BundleParams) -> api.SimulatedBundle:
         if not (needs_wrapper := bool(self._list_external(params.bundle))):

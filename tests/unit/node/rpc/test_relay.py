@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import json
+import math
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec import Raw
 
-from sequencer.api.errors import ErrorCode
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.node.http.jsonrpc import JsonRpc
+from sequencer.node.http.limits import RpcLimits
+from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.sources.relay import MAX_PARSED_ELEMENTS, RelaySource, parse_response
-from sequencer.sdk.errors import ResponseError
+from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.routing import Router
 from sequencer.sdk.transport import Endpoint
 from tests.support.core.executors import GAMMA
@@ -38,3 +43,29 @@ def test_response_with_too_many_elements_is_not_parsed() -> None:
     assert parse_response(b'{"id":1,"result":%b}' % large) == {"id": 1, "result": Raw(large)}
     with pytest.raises(ValueError, match="result"):
         parse_response(b'{"id":1,"error":%b}' % large)
+
+
+@pytest.mark.parametrize("number", [b"NaN", b"-Infinity", b"1e999"])
+def test_response_with_a_number_that_is_not_finite_is_refused(number: bytes) -> None:
+    with pytest.raises(ValueError, match=r"malformed|out of range"):
+        parse_response(b'{"id":1,"result":[%b]}' % number)
+
+
+@pytest.mark.parametrize("answer", [math.nan, Raw(b'"\xff"'), RpcError(ErrorCode.SERVER_ERROR, "", {"gas": math.nan})])
+async def test_answer_that_cannot_be_encoded_becomes_an_error_response(answer: object) -> None:
+    request = b'{"jsonrpc":"2.0","id":1,"method":"eth_call"}'
+    response = await JsonRpc(RpcLimits(), Mock()).respond(request, AsyncMock(side_effect=[answer]))
+    assert json.loads(response or "")["error"]["code"] == ErrorCode.INTERNAL_ERROR
+
+
+@pytest.mark.parametrize("first", [UnreachableError("lost"), ResponseError(ErrorCode.UNAVAILABLE, "timed out", {})])
+@pytest.mark.parametrize("code", [ErrorCode.SERVER_ERROR, ErrorCode.LIMIT_EXCEEDED, ErrorCode.METHOD_NOT_FOUND])
+async def test_refusal_by_a_second_gateway_does_not_hide_an_attempt_that_may_have_worked(
+    first: Exception, code: ErrorCode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Router, "_survey", AsyncMock())
+    monkeypatch.setattr(Endpoint, "call", AsyncMock(side_effect=[first, ResponseError(code, "refused", {})]))
+    async with Router(["http://first", "http://second"], rejections_to_believe=1) as router:
+        source = RelaySource(GENESIS.get_rollup(GAMMA), router, Mock(), GENESIS.hash)
+        with pytest.raises(UnavailableError):
+            await source.call("eth_sendRawTransaction", ["0x"])

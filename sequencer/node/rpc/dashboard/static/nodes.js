@@ -96,6 +96,10 @@ function summarize(chain, nodes) {
     const quorum = `A block needs ${committee.quorum_power} of ${committee.total_power} units of voting power.`;
     return ["unhealthy", "Stalled", `${hasControls ? "No node is beyond" : `${status.name} is at`} height ${status.height}. ${quorum} ${details}`];
   }
+  const voters = nodes.filter((node) => node.member && node.state === "running" && node.status);
+  if (voters.length && voters.every((node) => "no_quorum" in node.status.problems)) {
+    return ["unhealthy", "No quorum", `${voters[0].name} reports that ${voters[0].status.problems.no_quorum}. ${details}`];
+  }
   if (isWaiting) return ["slow", "Waiting", `No block has been certified for more than ${SLOW_SECONDS} s. ${details}`];
   return [details ? "slow" : "healthy", "Live", details || "Blocks are being finalized and certified."];
 }

@@ -144,9 +144,11 @@ class Gateway:
         try:
             digest = await self._add(params.data)
         except RpcError:
-            if keccak(params.data) in self._pool.entries:  # Clients take "already known" as an acknowledgement.
-                await self._record(params.data)
-            raise
+            if keccak(params.data) not in self._pool.entries:
+                raise
+            # The pooled copy can still run, whatever is wrong with this one. Clients take this as an acknowledgement.
+            await self._record(params.data)
+            raise make_error("already known") from None
         await self._record(params.data)
         return digest
 

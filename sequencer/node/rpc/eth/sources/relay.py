@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Hashable, Sequence
 from typing import Any
 
@@ -58,9 +57,9 @@ def parse_response(body: bytes | bytearray) -> object:
 
     Building millions of objects would stop the event loop, and with it consensus, for many seconds.
     """
-    if len(body) <= MAX_PARSED_BYTES and sum(map(body.count, b"[{,:")) <= MAX_PARSED_ELEMENTS:
-        return json.loads(body)
     try:
+        if len(body) <= MAX_PARSED_BYTES and sum(map(body.count, b"[{,:")) <= MAX_PARSED_ELEMENTS:
+            return msgspec.json.decode(body)  # Unlike the standard parser, this refuses NaN and infinite numbers.
         return msgspec.structs.asdict(msgspec.json.decode(body, type=_UnparsedResponse))
     except msgspec.DecodeError as error:
         raise ValueError(str(error)) from None

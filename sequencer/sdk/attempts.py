@@ -1,0 +1,42 @@
+"""Decide what the failed attempts to submit a transaction say about it (`specs/rpc.md`).
+
+A refusal concerns only its own attempt. If an earlier attempt may have worked, that copy can still execute, and may be
+the very reason for the refusal. Code that repeats a submission must then report the earlier, inconclusive error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from sequencer.api.errors import ErrorCode
+from sequencer.api.results.submissions import DROPPED_STATUSES
+from sequencer.sdk.errors import ResponseError, UnreachableError
+
+
+def may_have_been_processed(error: Exception) -> bool:
+    """Return whether a submission that has failed with this error may nevertheless have worked."""
+    if isinstance(error, UnreachableError):
+        return error.check != "connect"
+    if not isinstance(error, ResponseError):
+        return False
+    if error.code == ErrorCode.UNAVAILABLE:
+        return "limit" not in error.data  # A node applies its limits before it runs a request.
+    return error.code in (ErrorCode.INTERNAL_ERROR, ErrorCode.NOT_FINAL)
+
+
+def is_already_known(error: Exception) -> bool:
+    """Return whether a node has refused a transaction because it holds or has executed that same transaction."""
+    match error:
+        case ResponseError(data={"reason": "DUPLICATE" | "SEQUENCE_USED", "record": {"status": str(status)}}):
+            return status not in DROPPED_STATUSES
+        case ResponseError(message=message):
+            return message.startswith("already known")
+        case _:
+            return False
+
+
+def choose_submission_error(last: Exception, earlier: Iterable[Exception]) -> Exception:
+    """Return the error to report for several failed attempts. It is a refusal only if none of them can have worked."""
+    if is_already_known(last):
+        return last
+    return next(filter(may_have_been_processed, (last, *earlier)), last)
