@@ -39,7 +39,6 @@ async def trade(session: ExampleSession, fill: Route | Quote, bob: SolverClient)
         receipt = await session.client.wait_for_final(bundle.id)
     else:
         receipt = await session.client.send_and_wait(sign_bundle(bundle, [alice]))
-    session.height = receipt.decided_height
     session.report(BundleResult(receipt, ()))
     after = [await session.get_balance(each.rollup, each.asset, alice) for each in holdings]
     paid, received = before[0] - after[0], after[1] - before[1]
@@ -64,9 +63,8 @@ async def sell(session: ExampleSession, order: Order, solver: Solver, bob: Solve
     client, pair = session.client, (order.source, order.target)
 
     async def choose() -> Route | Quote:
-        height = session.height or None
         quote = await bob.quote(order)
-        fill = find_best_fill(order, await fetch_pools(client, ASSETS, height), [quote] if quote else [])
+        fill = find_best_fill(order, await fetch_pools(client, ASSETS), [quote] if quote else [])
         if fill is None:
             raise LocalError("this example needs the pools of a new devnet; run: sequencer devnet")
         return fill

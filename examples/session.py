@@ -19,7 +19,6 @@ from sequencer.sdk import (
     Account,
     BundleBuilder,
     Client,
-    Height,
     LocalError,
     ResponseError,
     RollupKind,
@@ -32,7 +31,7 @@ from sequencer.sdk import (
     sign_bundle,
 )
 from sequencer.sdk.evm import Call, EvmClient, RevertedError
-from sequencer.sdk.rpc import Endpoint, ErrorCode, StateResponse, methods
+from sequencer.sdk.rpc import ErrorCode, methods
 
 ACCOUNT_NAMES = ("alice", "bob")
 DEVNET_OPTIONS = "--rollups alpha,beta,delta:transfer:executors=3"
@@ -88,8 +87,6 @@ class ExampleSession:
     log: Callable[[str], object]
     executors: Mapping[str, str] = field(default_factory=dict)
     """Maps an external rollup to the URL of one of its executors, because validators do not have its state."""
-    height: Height = 0
-    """The height that decided the latest bundle. Reads wait for this height, so that they see earlier writes."""
 
     @property
     def alice(self) -> Account:
@@ -122,27 +119,20 @@ class ExampleSession:
         return int(await self.get_value(rollup, key) or 0)
 
     async def get_value(self, rollup: str, key: str) -> str | None:
-        """Return the JSON form of a key's value, from a node that has reached `self.height`.
+        """Return the JSON form of a key's value, which includes the session's bundles.
 
         Raises:
-            ResponseError: The node does not execute the rollup, and no executor is known.
-            trio.TooSlowError: The node did not catch up in time.
+            ResponseError: The node is behind, or it does not execute the rollup and no executor is known.
         """
-        with trio.fail_after(MAX_WAIT_SECONDS):
-            while True:
-                state = await self._read(methods.StateParams(rollup, key))
-                if state.height >= self.height:
-                    return state.value
-                await trio.sleep(POLL_SECONDS)
-
-    async def _read(self, params: methods.StateParams) -> StateResponse:
+        params = methods.StateParams(rollup, key)
         try:
-            return await self.client.request(methods.GET_STATE, params)
+            return (await self.client.request(methods.GET_STATE, params)).value
         except ResponseError as error:
-            if error.code != ErrorCode.NOT_EXECUTED or params.rollup not in self.executors:
+            if error.code != ErrorCode.NOT_EXECUTED or rollup not in self.executors:
                 raise
-        async with Endpoint(self.executors[params.rollup]) as executor:
-            return await executor.request(methods.GET_STATE, params)
+        async with Client(self.executors[rollup]) as executor:
+            executor.min_heights = self.client.min_heights
+            return (await executor.request(methods.GET_STATE, params)).value
 
     async def get_balance(self, rollup: str, asset: str, account: Account) -> int:
         return await self.get_amount(rollup, make_balance_key(asset, account.address))
@@ -164,7 +154,7 @@ class ExampleSession:
             receipt = await client.send_and_wait(sign_bundle(bundle, [self.alice, *signers]))
             details = await client.get_receipt(receipt.bundle_id)
         failures = [f"{leg.rollup}: expected {leg.expected}, actual {leg.actual}" for leg in details.failures]
-        self.height = receipt.decided_height
+        self.client.min_heights.include(receipt.decided_height, receipt.rollups)
         return BundleResult(receipt, tuple(failures))
 
     async def wait_until(self, condition: Callable[[], Awaitable[bool]]) -> None:

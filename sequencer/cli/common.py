@@ -20,6 +20,7 @@ from sequencer.protocol.errors import InvariantViolation, LocalError, SequencerE
 
 if TYPE_CHECKING:
     from sequencer.sdk.blocking import SyncClient
+    from sequencer.sdk.client import Client
 
 DEFAULT_RPC_URL = "http://127.0.0.1:8600"
 
@@ -273,6 +274,15 @@ def connect(url: str | None) -> SyncClient:
     from sequencer.sdk.blocking import SyncClient
 
     return SyncClient(list_urls(url))
+
+
+async def include_earlier_commands(client: Client) -> None:
+    """Make a command's reads include the outcomes that earlier commands can have received from the same node.
+
+    Commands share no memory, so the node's latest certified height stands for those outcomes.
+    """
+    status = await client.get_status()
+    client.min_heights.include(status.certified_height)
 
 
 def require_known(client: SyncClient, item_id: str, status: str) -> None:

@@ -3,6 +3,7 @@ import type { Hex } from "viem";
 import { buildBundle, chooseValidUntil, suggestMaxPrice } from "./builder.js";
 import type { BundleRequest, LegRequest, Prices } from "./builder.js";
 import { signBundle, type Bundle } from "./bundle.js";
+import type { ProvenBlock } from "./chain.js";
 import { checkFields } from "./codec.js";
 import type { Account } from "./crypto.js";
 import {
@@ -14,6 +15,7 @@ import {
 } from "./encryption.js";
 import { DecryptionError, DroppedError, ensure, MalformedError, VerificationError } from "./errors.js";
 import { signEvmBundle, signTransactions, type EvmBundle } from "./evm.js";
+import { findFirstAttestation, isAttestedThrough, MinHeights, postWithMinHeight } from "./freshness.js";
 import { identifyWrapper, sendToGateway } from "./gateway.js";
 import { SYSTEM, type Genesis } from "./genesis.js";
 import { ItemKind, type ItemIdentity, type SignedBundle } from "./item.js";
@@ -33,6 +35,7 @@ const DIRECTORY_ATTEMPTS = 30;
 const VALUE_KINDS: ProofKind[] = ["state", "sequence", "fee_balance"];
 /** How far ahead of the local clock a node can claim block time to be without proving it. */
 const MAX_UNVERIFIED_LEAD_MS = 60_000;
+const STALE_PROOF = "the proof lacks a known outcome; use another node, or let its proxy pass on the URL's query";
 
 type Optional<T, Keys extends keyof T> = Omit<T, Keys> & Partial<Pick<T, Keys>>;
 
@@ -57,6 +60,8 @@ export interface ClientOptions extends LightClientOptions {
 export class Client {
   /** Knows the committees against which proofs are verified. */
   readonly light: LightClient;
+  /** What reads must include. Call `minHeights.include(height)` for an outcome that another client has seen. */
+  readonly minHeights = new MinHeights();
   readonly #upgrades: UpgradeFollower;
   #hasReachedNode = false;
   /** The latest unfinished `sendBundle` of each payer, and of each sender on each rollup. */
@@ -136,7 +141,30 @@ export class Client {
 
   /** Calls any method and returns its unverified result. Throws an RpcError or a TransportError. */
   async request<T>(method: string, params: object = {}): Promise<T> {
-    const result = await post<T>(this.url, method, params);
+    const { rollup } = params as { rollup?: string };
+    return this.#post<T>(this.url, method, params, this.minHeights.get(this.#findExternal(rollup)));
+  }
+
+  /** Like `request`, for an Ethereum method of a rollup. */
+  async requestChain<T = Hex>(rollup: string, method: string, ...params: unknown[]): Promise<T> {
+    const url = this.url.replace(/\/?(\?|$)/, `/evm/${rollup}$1`);
+    return this.#post<T>(url, method, params, this.minHeights.get(this.#findExternal(rollup)));
+  }
+
+  /** Returns the id of the external rollup with this name, if there is one. */
+  #findExternal(name?: string): number | undefined {
+    if (name === undefined) return undefined;
+    return this.genesis.rollups.find((rollup) => rollup.name === name && rollup.executors.length > 0)?.id;
+  }
+
+  /** Makes later reads include the outcome of a verified receipt. */
+  #includeOutcome({ decidedHeight, legs }: Receipt): void {
+    const rollups = legs.map(({ rollup }) => rollup);
+    this.minHeights.include(decidedHeight, rollups);
+  }
+
+  async #post<T>(url: string, method: string, params: object, minHeight: bigint): Promise<T> {
+    const result = await postWithMinHeight<T>(url, method, params, minHeight);
     this.#hasReachedNode = true;
     return result;
   }
@@ -333,7 +361,11 @@ export class Client {
         if (replacement) report = await getStatus(replacement);
         const { status, reason, proof } = report;
         const version = replacement || bundle;
-        if (proof) return await this.#verify(() => verifyReceipt(this.light, parseBytes(proof, "proof"), version));
+        if (proof) {
+          const receipt = await this.#verify(() => verifyReceipt(this.light, parseBytes(proof, "proof"), version));
+          this.#includeOutcome(receipt);
+          return receipt;
+        }
         const isDropped = DROPPED_STATUSES.includes(status);
         needsSending = isDropped || status === "unknown";
         if (needsSending && sendError) throw sendError;
@@ -351,14 +383,48 @@ export class Client {
   async getProof<Kind extends ProofKind>(request: ProofRequest<Kind>): Promise<Proven<Kind>> {
     const { id } = request as { id?: Hex };
     if (id !== undefined) request = { ...request, id: await this.#findOrderedId(id) };
+    const { rollup, height } = request as Partial<StateQuery>;
+    const external = request.kind === "state" ? this.#findExternal(rollup) : undefined;
+    let proven: unknown;
+    if (external === undefined) {
+      const minHeight = this.minHeights.get();
+      proven = await this.#requestProof(request, height !== undefined && height < minHeight ? height : minHeight);
+    } else {
+      proven = await this.#proveExternalState(request as StateQuery, external);
+    }
+    if (request.kind === "outcome") this.#includeOutcome(proven as Receipt);
+    if (request.kind === "effects") this.minHeights.include((proven as ProvenBlock).height);
+    if (VALUE_KINDS.includes(request.kind) && height === undefined) {
+      const { timeMs, resolvedHeight, namespace } = proven as ProvenState;
+      this.light.checkCurrent(timeMs);
+      this.minHeights.include(resolvedHeight, [namespace]);
+    }
+    return proven as Proven<Kind>;
+  }
+
+  /** Proves a value in the latest attested state, or in the first one that includes the requested height. */
+  async #proveExternalState({ rollup, key, height }: StateQuery, id: number): Promise<ProvenState> {
+    const prove = (query: StateQuery, minHeight: bigint) => this.#requestProof({ kind: "state", ...query }, minHeight);
+    const readSystem = async (key: string, height: bigint) =>
+      BigInt((await prove({ rollup: SYSTEM, key, height }, height)).value ?? 0n);
+    const minHeight = height ?? this.minHeights.get(id);
+    const latest = await prove({ rollup, key }, minHeight);
+    ensure(await isAttestedThrough(latest, minHeight, readSystem), STALE_PROOF);
+    if (height === undefined) return latest;
+    const first = await findFirstAttestation(id, height, latest.height, readSystem);
+    return prove({ rollup, key, height: first }, first);
+  }
+
+  async #requestProof<Kind extends ProofKind>(request: ProofRequest<Kind>, minHeight: bigint): Promise<Proven<Kind>> {
     const params = Object.entries(request).map(([name, value]) => [
       name,
       typeof value === "bigint" ? Number(value) : value,
     ]);
-    const { proof } = await this.request<{ proof: Hex }>("seq_getProof", Object.fromEntries(params));
+    const { proof } = await this.#post<{ proof: Hex }>(this.url, "seq_getProof", Object.fromEntries(params), minHeight);
     const proven = await this.#verify(() => verifyProof<Kind>(this.light, parseBytes(proof, "proof"), request));
-    const isLatestValue = VALUE_KINDS.includes(request.kind) && (request as Partial<StateQuery>).height === undefined;
-    if (isLatestValue) this.light.checkCurrent((proven as ProvenState).timeMs);
+    if (VALUE_KINDS.includes(request.kind) || request.kind === "list") {
+      ensure((proven as ProvenBlock).height >= minHeight, STALE_PROOF);
+    }
     return proven;
   }
 
@@ -370,7 +436,12 @@ export class Client {
     return isWrapped ? identifyWrapper(this.genesis, report.wrapper!, id) : id;
   }
 
-  /** Returns the verified value of a state key. Without a height, it is at most two minutes old. */
+  /**
+   * Returns the verified value of a state key, which includes this client's outcomes and is at most two minutes old.
+   *
+   * With a height, it includes the bundles that were decided up to that height instead. On an external rollup it is
+   * then from the first such state that the executors have attested, which may also include later bundles.
+   */
   getState({ rollup, key, height }: StateQuery): Promise<ProvenState> {
     return this.getProof({ kind: "state", rollup, key, height });
   }

@@ -7,7 +7,6 @@ import { MAX_U64 } from "./encoding.js";
 import { SimulationError } from "./errors.js";
 import { checkLeg, getEvmRollup, type EvmCondition, type EvmLeg } from "./evm.js";
 import type { Genesis } from "./genesis.js";
-import { post } from "./transport.js";
 import { isTransaction, readMessages, type WrappedLeg } from "./wrapper.js";
 
 const VALID_SECONDS = 120n;
@@ -34,6 +33,8 @@ type Route = "embedded" | "gateway" | "payer";
 export interface Connection {
   url: string;
   genesis: Genesis;
+  request<T>(method: string, params?: object): Promise<T>;
+  requestChain<T = Hex>(rollup: string, method: string, ...params: unknown[]): Promise<T>;
 }
 
 /** The result of `seq_simulateRawBundle`. */
@@ -42,9 +43,6 @@ export interface Simulation {
   reason: string;
   legs: { gasEstimate: Hex; error?: string; revertData?: Hex; logs: Parameters<typeof readMessages>[0] }[];
 }
-
-const callChain = <T = Hex>({ url }: Connection, rollup: string, method: string, ...params: unknown[]) =>
-  post<T>(`${url.replace(/\/$/, "")}/evm/${rollup}`, method, params);
 
 /** Returns the route of a bundle. Throws a MalformedError if a field is unknown or cannot be honoured on that route. */
 export function chooseRoute(genesis: Genesis, legs: (TransactionRequest | LegRequest)[], options: SendOptions): Route {
@@ -89,12 +87,12 @@ export async function completeLegs(node: Connection, requests: TransactionReques
   });
 }
 
-function simulate({ url, genesis }: Connection, requests: TransactionRequest[]): Promise<Simulation> {
+function simulate(node: Connection, requests: TransactionRequest[]): Promise<Simulation> {
   const txs = requests.map(({ rollup, account, to, data, value = 0n, gas }) => {
-    const chainId = toHex(getEvmRollup(genesis, rollup, "bundle.legs", true).evmChainId);
+    const chainId = toHex(getEvmRollup(node.genesis, rollup, "bundle.legs", true).evmChainId);
     return { chainId, from: account.address, to, data, value: toHex(value), gas: gas === undefined ? gas : toHex(gas) };
   });
-  return post(url, "seq_simulateRawBundle", [{ txs }]);
+  return node.request("seq_simulateRawBundle", [{ txs }]);
 }
 
 async function chooseNonces(node: Connection, requests: TransactionRequest[]): Promise<number[]> {
@@ -102,7 +100,7 @@ async function chooseNonces(node: Connection, requests: TransactionRequest[]): P
   const following = new Map<string, number>();
   for (const { rollup, account, nonce: given } of requests) {
     const sender = `${rollup}/${account.address.toLowerCase()}`;
-    const count = () => callChain(node, rollup, "eth_getTransactionCount", account.address, "pending");
+    const count = () => node.requestChain(rollup, "eth_getTransactionCount", account.address, "pending");
     const nonce = given ?? following.get(sender) ?? Number(await count());
     following.set(sender, nonce + 1);
     nonces.push(nonce);
@@ -113,19 +111,19 @@ async function chooseNonces(node: Connection, requests: TransactionRequest[]): P
 async function chooseFees(node: Connection, leg: TransactionRequest, route: Route) {
   if (leg.maxFeePerGas !== undefined) return {};
   // A payer pays for a raised price, so its transactions need no tip.
-  const suggestTip = () => (route === "payer" ? 0n : callChain(node, leg.rollup, "eth_maxPriorityFeePerGas"));
+  const suggestTip = () => (route === "payer" ? 0n : node.requestChain(leg.rollup, "eth_maxPriorityFeePerGas"));
   const tip = BigInt(leg.maxPriorityFeePerGas ?? (await suggestTip()));
-  const price = BigInt(await callChain(node, leg.rollup, "eth_gasPrice"));
+  const price = BigInt(await node.requestChain(leg.rollup, "eth_gasPrice"));
   return { maxFeePerGas: FEE_HEADROOM * price + tip, maxPriorityFeePerGas: tip };
 }
 
 /** Returns the default deadline, counted from the latest of the local clock, block time and an embedded chain's clock. */
 export async function chooseDeadline(node: Connection, requests: TransactionRequest[]): Promise<bigint> {
-  const timesMs = [Date.now(), (await post<{ time_ms: number }>(node.url, "seq_getBlock", {})).time_ms];
+  const timesMs = [Date.now(), (await node.request<{ time_ms: number }>("seq_getBlock")).time_ms];
   const leg = requests.find(({ rollup }) => getEvmRollup(node.genesis, rollup, "bundle.legs", true).kind === "embedded");
   if (leg) {
     // A test control can have moved this clock.
-    const block = await callChain<{ timestamp: Hex }>(node, leg.rollup, "eth_getBlockByNumber", "latest", false);
+    const block = await node.requestChain<{ timestamp: Hex }>(leg.rollup, "eth_getBlockByNumber", "latest", false);
     timesMs.push(1000 * Number(block.timestamp));
   }
   return BigInt(Math.max(...timesMs)) / 1000n + VALID_SECONDS;

@@ -1,4 +1,4 @@
-/** Needs RPC, the URL of a devnet with the rollups that tests/integration/applications/test_typescript_client.py names. */
+/** Needs RPC and GAMMA_RPC, a validator and an executor of the devnet in tests/integration/applications/test_typescript_client.py. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createPublicClient, encodeFunctionData, http, parseAbi, parseEther, toHex, zeroHash, type Hex } from "viem";
@@ -63,6 +63,29 @@ test("a bundle with two signers, conditions and a reference commits on both roll
   );
   assert.equal(receipt.status, "committed");
   assert.deepEqual([await goldAfter(receipt, "alpha", carol), await goldAfter(receipt, "beta", carol)], [7n, 7n]);
+});
+
+test("a proof from an external rollup includes the last commit, and at a receipt's height that bundle", async () => {
+  const executor = new Client(process.env.GAMMA_RPC!, genesis);
+  const carol = newAddress();
+  const query = { rollup: "gamma", key: balanceKey("gold", carol) };
+  const heights = [];
+  for (const count of [1n, 2n, 3n]) {
+    heights.push((await executor.sendAndWait(await sign(pay("gamma", carol, 1n)))).decidedHeight);
+    assert.equal((await executor.getState(query)).value, count);
+    client.minHeights.include(executor.minHeights.get());
+  }
+  for (const [index, height] of heights.entries()) {
+    assert.equal((await executor.getState({ ...query, height })).value, BigInt(index + 1));
+  }
+});
+
+test("a valid proof from before the last commit is refused", async (t) => {
+  const query = { rollup: "alpha", key: balanceKey("gold", bob.address) };
+  const result = await client.request("seq_getProof", { kind: "state", ...query });
+  await send(pay("alpha", bob.address, 1n));
+  t.mock.method(globalThis, "fetch", async () => Response.json({ result }));
+  await assert.rejects(client.getState(query), /lacks a known outcome/);
 });
 
 test("a false condition aborts every leg", async () => {

@@ -1,5 +1,8 @@
 /** Runs `sendAndWait` against scripted responses, for the failures that a healthy devnet does not produce. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { test, type TestContext } from "node:test";
 import { zeroHash } from "viem";
 import { Client, type Genesis } from "sequencer-client";
@@ -68,4 +71,24 @@ test("a node that has upgraded unnoticed takes nothing from a pinned client", as
   const client = new Client("http://node.invalid/?key=secret", genesis, { pinGenesis: true });
   const bundle = { id: zeroHash, kind: 1, legs: [], item: "0x" as const };
   await assert.rejects(client.sendAndWait(bundle), { name: "OutdatedGenesisError" });
+});
+
+test("a read gets past a reset connection and a node that is behind, but a submission is sent only once", async (t) => {
+  const behind = { error: { code: -32002, message: "behind", data: { reason: "behind" } } };
+  const script = [LOST, behind, { result: "0x1" }, LOST];
+  const targets: unknown[] = [];
+  const server = createServer((request, response) => {
+    targets.push(request.url);
+    const answer = script.shift();
+    if (answer === LOST) request.socket.resetAndDestroy();
+    else response.end(JSON.stringify(answer));
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  const { port } = server.address() as AddressInfo;
+  const client = new Client(`http://127.0.0.1:${port}/?key=1`, { rollups: [] } as unknown as Genesis);
+  client.minHeights.include(7n);
+  assert.equal(await client.requestChain("a", "eth_blockNumber"), "0x1");
+  await assert.rejects(client.request("seq_sendTransaction"), { name: "TransportError" });
+  assert.deepEqual(targets, [...Array(3).fill("/evm/a?key=1&min_height=7"), "/?key=1"]);
 });

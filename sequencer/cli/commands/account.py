@@ -25,7 +25,14 @@ from sequencer.cli.commands.bundle import (
     make_draft,
     submit_draft,
 )
-from sequencer.cli.common import CommandError, JsonFlag, PassphraseFile, RpcUrl, reject_options
+from sequencer.cli.common import (
+    CommandError,
+    JsonFlag,
+    PassphraseFile,
+    RpcUrl,
+    include_earlier_commands,
+    reject_options,
+)
 from sequencer.cli.keyring import is_ethereum_address
 from sequencer.cli.output import print_diagnostic, print_json, print_result
 from sequencer.cli.sending import evm
@@ -70,6 +77,7 @@ def balance(
     async def query(wallet: Wallet) -> dict[str, object]:
         client = wallet.client
         address = wallet.get_address(account)
+        await include_earlier_commands(client)
         fee_balance = (await client.get_account(address)).fee_balance
         result: dict[str, object] = {"address": "0x" + address.hex(), "fee_balance": str(fee_balance)}
         names = [rollup] if rollup else [each.name for each in client.genesis.rollups if each.has_operations]

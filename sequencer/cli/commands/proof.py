@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from typer import Argument, Exit, Option, Typer
 
@@ -16,6 +16,7 @@ from sequencer.cli.common import (
     JsonFlag,
     RpcUrl,
     connect,
+    include_earlier_commands,
     require_known,
 )
 from sequencer.cli.light import PinGenesis, Trust, TrustedGenesis, follow_node, sync
@@ -23,6 +24,9 @@ from sequencer.cli.output import print_json, print_line, print_result
 from sequencer.cli.tracing.bundle_trace import explain_reason
 from sequencer.cli.tracing.ids import complete_id, find_wrapper_id
 from sequencer.protocol.errors import DecodeError, VerificationError
+
+if TYPE_CHECKING:
+    from sequencer.sdk.client import Client
 
 PROOF_OPTIONS: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
     "outcome": (("id",), ()),
@@ -151,6 +155,10 @@ def get(
             raise CommandError(f"`proof get {kind}` does not accept --{name}")
     request = {"kind": kind} | {name: value for name, value in options.items() if value is not None}
     with connect(url) as client:
+        if kind == "state" and height is None:
+            client.run(include_earlier_commands)
+        elif kind == "state" and height is not None:
+            request["height"] = client.run(_find_state_height, str(rollup), str(key), height)
         if item_id is not None and kind != "effects":
             request["id"] = find_wrapper_id(client, item_id) or item_id
         try:
@@ -167,6 +175,30 @@ def get(
     shown = (*response, *{"solvency": ("epoch", "balances", "total"), "effects": ("effects",)}.get(kind, ()))
     result = {"kind": kind, **{name: proven[name] for name in shown if name in proven}, **saved}
     print_result(result if as_json else explain_reason(result), as_json)
+
+
+async def _find_state_height(client: Client, name: str, key: str, height: int) -> int:
+    """Return the first height whose commitment has a state of the rollup with the bundles decided up to `height`.
+
+    On an external rollup, the result is the node's report.
+    """
+    from sequencer.api import methods
+    from sequencer.protocol.chain.genesis import RollupKind
+    from sequencer.protocol.primitives import SYSTEM_NAME
+    from sequencer.sdk.freshness import find_first_attestation
+
+    async def read_system(system_key: str, at_height: int) -> int:
+        state = await client.request(methods.GET_STATE, methods.StateParams(SYSTEM_NAME, system_key, at_height))
+        return int(state.value or 0)
+
+    for rollup in await client.request(methods.ROLLUPS, methods.NoParams()):
+        if rollup.name == name and rollup.kind == RollupKind.EXTERNAL:
+            client.min_heights.include(height)
+            latest = await client.request(methods.GET_PROOF, methods.StateProofParams(rollup=name, key=key))
+            latest_height = latest.height or height
+            client.min_heights.include(latest_height)
+            return await find_first_attestation(rollup.id, height, latest_height, read_system)
+    return height
 
 
 def _verify_and_save(

@@ -15,6 +15,7 @@ from typer import Option
 from sequencer.cli.common import (
     CommandError,
     ExitCode,
+    include_earlier_commands,
     list_urls,
     read_file,
 )
@@ -414,6 +415,7 @@ def fetch_balances(url: str | None, address: bytes, rollup: str | None, token: s
             chains = [client.get_rollup(_parse_rollup(rollup))]
         if not chains:
             raise CommandError(_NO_CHAINS)
+        await include_earlier_commands(client.client)
         balances: dict[str, str] = {}
         for chain in chains:
             try:

@@ -16,7 +16,6 @@ import trio
 
 from sequencer.api import methods
 from sequencer.api.errors import ErrorCode
-from sequencer.api.results.state import StateResponse
 from sequencer.protocol.chain.genesis import Genesis, Rollup
 from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -40,8 +39,6 @@ ACCEPT_SECONDS = 10.0
 """How long a transaction is retried. It allows for failover, because users kill validators during a run."""
 CONCURRENT_CHECKS = 8
 """Number of bundles whose markers are read concurrently."""
-CATCH_UP_SECONDS = 10.0
-POLL_SECONDS = 0.1
 
 
 class TxKind(enum.Enum):
@@ -281,14 +278,15 @@ async def read_markers(client: Client, markers: Sequence[tuple[str, str]], min_h
     Markers on rollups that the node does not execute are omitted.
 
     Raises:
-        ResponseError: The node rejected a request.
-        UnreachableError: The node is unreachable or does not reach `min_height` in time.
+        ResponseError: The node rejected a request or does not reach `min_height` in time.
+        UnreachableError: The node is unreachable.
     """
     present: list[bool] = []
     height = None
     for rollup, key in markers:
+        client.min_heights.include(height or min_height)
         try:
-            state = await _wait_for_state(client, methods.StateParams(rollup, key, height=height), min_height)
+            state = await client.request(methods.GET_STATE, methods.StateParams(rollup, key, height=height))
         except ResponseError as error:
             if error.code == ErrorCode.NOT_EXECUTED:
                 continue
@@ -296,21 +294,3 @@ async def read_markers(client: Client, markers: Sequence[tuple[str, str]], min_h
         height = state.height
         present.append(state.value is not None)
     return present
-
-
-async def _wait_for_state(client: Client, parameters: methods.StateParams, min_height: int) -> StateResponse:
-    """Read a key once its node has caught up. Each rollup can be served by another node, which may lag."""
-    with trio.move_on_after(CATCH_UP_SECONDS):
-        while True:
-            try:
-                state = await client.request(methods.GET_STATE, parameters)
-            except ResponseError as error:
-                if error.data.get("reason") != "future":
-                    raise
-            else:
-                if state.height >= min_height:
-                    return state
-            await trio.sleep(POLL_SECONDS)
-    raise UnreachableError(
-        f"no node of {parameters.rollup} has reached height {parameters.height or min_height} in time"
-    )

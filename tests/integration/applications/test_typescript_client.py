@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -38,10 +39,15 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def rpc_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+def ready(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Any]]:
     options = ["--validators", "1", "--rollups", f"{ROLLUPS},{CLIENT_ROLLUP}", "--client", f"book={ledger.COMMAND}"]
     with start_devnet(tmp_path_factory.mktemp("devnet"), *options) as devnet:
-        yield devnet.ready["validators"][0]["rpc"]
+        yield devnet.ready
+
+
+@pytest.fixture(scope="module")
+def rpc_url(ready: dict[str, Any]) -> str:
+    return str(ready["validators"][0]["rpc"])
 
 
 def test_library_type_checks_with_only_the_apis_of_a_browser(package: Path) -> None:
@@ -91,8 +97,11 @@ def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
     run_node(package, "dist/test/waiting.test.js")
 
 
-def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(package: Path, rpc_url: str) -> None:
-    run_node(package, "--experimental-websocket", "dist/test/devnet.test.js", RPC=rpc_url)
+def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(
+    package: Path, rpc_url: str, ready: dict[str, Any]
+) -> None:
+    gamma_url = next(executor["rpc"] for executor in ready["executors"] if executor["name"] == "gamma-0")
+    run_node(package, "--experimental-websocket", "dist/test/devnet.test.js", RPC=rpc_url, GAMMA_RPC=gamma_url)
 
 
 @pytest.mark.release

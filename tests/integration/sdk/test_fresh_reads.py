@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+from pathlib import Path
+
 import pytest
 import trio
 from msgspec import structs
@@ -12,10 +15,11 @@ from sequencer.api.errors import ErrorCode
 from sequencer.protocol.errors import VerificationError
 from sequencer.protocol.items.assets import make_balance_key
 from sequencer.sdk import Transfer, freshness
-from sequencer.sdk.evm import Call, EvmClient, derive_key
+from sequencer.sdk.evm import Call, EvmClient, SyncEvmClient, derive_key
 from sequencer.sdk.routing import Router
 from sequencer.sdk.transport import Params
 from sequencer.testing import Devnet
+from tests.support.devnet import run_cli
 from tests.support.geth import needs_geth
 from tests.support.tools import needs_engine
 
@@ -120,6 +124,30 @@ def test_E11_valid_proof_without_the_last_commit_is_refused(
             with pytest.raises(VerificationError) as caught:
                 read(client, rollup)
         assert caught.value.check == "state.min_height"
+
+
+def test_E11_command_proves_a_commit_that_another_client_has_just_made(tmp_path: Path) -> None:
+    with make_devnet() as devnet, devnet.client() as client:
+        for count, has_height in enumerate((False, True), start=1):
+            height = add_one(client, "gamma").decided_height
+            options = ["--rollup", "gamma", "--key", "kv/n", "--out", str(tmp_path / f"{count}.proof"), "--json"]
+            if has_height:
+                options += ["--height", str(height)]
+            result = run_cli(devnet, "proof", "get", "state", *options)
+            assert json.loads(result.stdout)["value"] == str(count)
+
+
+@needs_engine
+def test_E11_read_after_a_revert_shows_the_reverted_state() -> None:
+    with (
+        Devnet(1, "inner:evm", profile="development", time="virtual", seed=1) as devnet,
+        SyncEvmClient(devnet.list_urls()) as client,
+    ):
+        snapshot = client.request("inner", "evm_snapshot")
+        client.transact(Call("inner", RECIPIENT, value=1, key=derive_key(0)))
+        assert client.get_balance("inner", RECIPIENT) == 1
+        client.request("inner", "evm_revert", snapshot)
+        assert client.get_balance("inner", RECIPIENT) == 0
 
 
 def test_first_read_after_a_power_cut_gets_past_the_broken_connection() -> None:
