@@ -49,7 +49,7 @@ def sync(
 ) -> None:
     """Follow committee changes and upgrades, and save them for `verify`.
 
-    Run it at least once in each trusting period, which is two thirds of the network's unbonding period. Others can pass
+    With open staking, run it once in each trusting period, which is two thirds of the unbonding period. Others can pass
     the `trust` that it prints to --trust.
     """
     from sequencer.protocol.light import TrustedEpoch

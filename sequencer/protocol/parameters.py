@@ -37,6 +37,7 @@ _MINUTE_MS = 60_000
 _HOUR_MS = 60 * _MINUTE_MS
 MAX_PERIOD_MS = 2**48
 """Limit on the length of an epoch and of the unbonding period. An epoch of this length never ends in practice."""
+MIN_UNBONDING_EPOCHS = 3
 
 
 class Parameters(WireStruct, frozen=True):
@@ -116,7 +117,7 @@ class Parameters(WireStruct, frozen=True):
     stake_unit: Annotated[int, Meta(ge=1, le=MAX_STAKE_UNIT)] = 1_000_000
     """The least stake that gets a seat, and the stake behind each unit of power in the genesis, in fee units (K1)."""
     unbonding_ms: Annotated[int, Meta(ge=1, le=MAX_PERIOD_MS)] = 21 * 24 * _HOUR_MS
-    """How long stake can still be slashed after its validator's last epoch (K4)."""
+    """How long stake can still be slashed after its validator's last epoch. See `unbonding_epochs` (K4)."""
     jail_min_views: Annotated[int, Meta(ge=1, le=10**9)] = 32
     """A validator is jailed only on the evidence of at least this many views that it led (K5)."""
     registration_fee: U64 = 5_000_000_000
@@ -127,6 +128,11 @@ class Parameters(WireStruct, frozen=True):
     """How long an assertion on an optimistic rollup stays open to challenges, on the window clock (W11)."""
     upload_deposit: Annotated[int, Meta(ge=1, le=MAX_STAKE_UNIT)] = 50_000_000
     """The fee units that are held for an upload, and burned if it proves nothing (W8)."""
+
+    @property
+    def unbonding_epochs(self) -> int:
+        """The unbonding period in epochs, of which a halt or a jump of the clocks can end only one (K4)."""
+        return max(MIN_UNBONDING_EPOCHS, -(-self.unbonding_ms // self.epoch_ms))
 
     @property
     def evm_block_gas_limit(self) -> int:

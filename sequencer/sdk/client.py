@@ -175,7 +175,7 @@ class Client(RpcCaller):
         Args:
             urls: The RPC URLs, in order of preference.
             genesis: The trust root for proofs. If it is omitted, call `fetch_genesis` before verifying anything.
-            trust: A recent starting point, which is needed once the genesis is older than the trusting period (E9).
+            trust: A recent starting point, which open staking needs after the trusting period of the genesis (E9).
             pin_genesis: Raise `OutdatedGenesisError` instead of following a planned upgrade (U6).
             max_age_seconds: How old a proof of the current state may be.
             failover_seconds: How long to wait for finality on one node before trying the next.

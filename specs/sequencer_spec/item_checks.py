@@ -185,7 +185,10 @@ def _check_offence(offence: Offence, genesis: Genesis) -> None:
     """Check that an offence concerns this network, and that the accused key made both signatures (K3)."""
     if isinstance(offence, L1Offence):
         check(offence.is_for(genesis.l1), Reason.WRONG_CHAIN)
-    _check_verifies(lambda: offence.verify(genesis.hash))
+    genesis_hash = genesis.hash
+    if genesis.predecessor is not None and genesis.is_upgrade and offence.epoch < genesis.first_epoch:
+        genesis_hash = genesis.predecessor.commitment.genesis_hash
+    _check_verifies(lambda: offence.verify(genesis_hash))
 
 
 def _check_verifies(verify_signatures: Callable[[], None]) -> None:

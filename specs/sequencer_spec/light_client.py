@@ -13,6 +13,11 @@ DEVELOPMENT_TIME_MS = 1_767_225_600_000
 """A genesis time up to this one, 2026-01-01 00:00 UTC, makes the trusting period infinite (E9)."""
 
 
+def has_trusting_period(genesis: Genesis) -> bool:
+    """Return whether trust expires, which it does with open staking unless the keys derive from a seed (E9)."""
+    return genesis.allowed_validators is None and genesis.founding_time_ms > DEVELOPMENT_TIME_MS
+
+
 def _get_halt(successor: Genesis) -> Commitment:
     """Return the closing commitment that a planned upgrade continues (U6)."""
     predecessor = successor.predecessor
@@ -106,7 +111,7 @@ class LightClient:
         parameters = genesis.parameters
         start = self._closing.get(epoch - 1)
         end = self._closing.get(epoch)
-        if self.now_ms is None or genesis.founding_time_ms <= DEVELOPMENT_TIME_MS:
+        if self.now_ms is None or not has_trusting_period(genesis):
             return
 
         if end is not None:

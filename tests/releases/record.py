@@ -1,8 +1,8 @@
 """Record the files that every later release must be able to continue: `python -m tests.releases.record`.
 
 A validator and an executor run a small network until it halts for an upgrade. Its state has a transfer on the
-executor's rollup, ether on an EVM rollup, and a bundle that still waits for a rollup without executors. All keys come
-from a seed.
+executor's rollup, ether on an EVM rollup, stake that is unbonding, and a bundle that still waits for a rollup without
+executors. All keys come from a seed.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from sequencer.node.store.disk import Disk
 from sequencer.node.store.node_store import FORMAT_FILE, STORE_FORMAT
 from sequencer.node.upgrade.plan_file import PlanFile
 from sequencer.node.upgrade.preparation import prepare_start
-from sequencer.protocol.chain.block import BlockHeader
+from sequencer.protocol.chain.block import FLAG_CLOSING, BlockHeader
 from sequencer.protocol.crypto.signatures import verify_ed25519
 from sequencer.protocol.items.item import check_item
 from sequencer.protocol.results.executed import ExecutedBlock
@@ -48,7 +48,7 @@ ROLLUPS = "alpha:executors=1,beta,chain:evm,silent:executors=1"
 NODES = ("val0", "alpha-0")
 PAYEE = b"\x59" * 20
 AMOUNT = 5
-"""The gold that alice has sent to bob on alpha, and the wei that the payee has received."""
+"""The gold that alice has sent to bob on alpha, the wei that the payee has received, and the unbonding stake."""
 
 
 class ContinuedNode:
@@ -75,9 +75,9 @@ class ContinuedNode:
         """Close the store, from which the engine reads large states."""
         self._store.close()
 
-    def run_block(self, *items: bytes) -> ExecutedBlock:
+    def run_block(self, *items: bytes, is_closing: bool = False) -> ExecutedBlock:
         """Execute a block one second after the latest one."""
-        parent = self.engine.header
+        parent = self.engine.header.get_base(lanes=1)
         header = BlockHeader(
             epoch=parent.epoch,
             view=parent.view + 1,
@@ -85,7 +85,7 @@ class ContinuedNode:
             parent_view=parent.view,
             parent_digest=parent.digest,
             time_ms=parent.time_ms + 1_000,
-            flags=0,
+            flags=FLAG_CLOSING if is_closing else 0,
             cut=parent.cut,
         )
         rules = self.engine.amended_genesis.item_rules
@@ -109,6 +109,9 @@ async def record(release: Path, scratch: Path) -> None:
         await homes.start(*NODES)
         await commit_transfer(homes, AMOUNT)
         async with homes.client("val0") as client:
+            owner = homes.stake_accounts["val0"]
+            await client.bond(owner, AMOUNT)
+            await client.unbond(owner, AMOUNT)
             await EvmClient(client).transact(Call("chain", PAYEE, value=AMOUNT, key=derive_key(0)))
             carol = homes.accounts["carol"]
             builder = BundleBuilder(homes.genesis).add_leg(

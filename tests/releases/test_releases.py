@@ -11,6 +11,7 @@ import pytest
 
 from sequencer import __version__
 from sequencer.api.mnemonic import derive_key
+from sequencer.execution.staking.ledger import make_stake_key, read_stake
 from sequencer.node.genesis.accounts import USER_BALANCE
 from sequencer.protocol.ethereum.state import read_account
 from sequencer.protocol.ethereum.transaction import Transaction, get_address, sign_transaction
@@ -58,6 +59,23 @@ def test_U4_recorded_network_continues_with_its_balances_and_its_waiting_bundle(
     (waiting,) = validator.engine.pending
     decisions = [decision for _ in range(256) for decision in validator.run_block().decisions]
     assert [(decision.item_id, decision.status) for decision in decisions] == [(waiting.id, Status.ABORT)]
+
+
+def test_K4_stake_that_was_unbonding_under_0_4_0_is_released_after_its_epochs(continue_node: ContinueNode) -> None:
+    node = continue_node(DIRECTORY / "0.4.0/unbonding", "val0")
+    engine = node.engine
+    account = engine.amended_genesis.committee.validators[0].account
+    record = engine.get_system_value(make_stake_key(account))
+    assert isinstance(record, bytes)
+    assert any(record[24:32]), "0.4.0 had recorded the time from which the period ran"
+    stake = read_stake(engine.get_system_value, account)
+    balance = engine.get_fee_balance(account)
+
+    for _ in range(engine.header.epoch, stake.end_epoch + engine.amended_genesis.parameters.unbonding_epochs):
+        assert read_stake(engine.get_system_value, account).unbonding == AMOUNT
+        node.run_block(is_closing=True)
+    assert read_stake(engine.get_system_value, account).unbonding == 0
+    assert engine.get_fee_balance(account) == balance + AMOUNT
 
 
 @needs_engine

@@ -18,7 +18,7 @@ const DEFAULT_MAX_AGE_MS = 120_000;
 export interface LightClientOptions {
   /** A recent starting point, `EPOCH:0xDIGEST`, as `sequencer proof sync` or `LightClient.trust` gives it. */
   trust?: string;
-  /** Whether signatures stop counting after the trusting period. The default is true. */
+  /** Whether signatures stop counting after the trusting period of open staking. The default is true. */
   isExpiring?: boolean;
   /** Returns the Unix time in milliseconds. */
   now?: () => number;
@@ -186,6 +186,7 @@ export class LightClient {
   #isExpired(epoch: bigint): boolean {
     if (!this.#isExpiring) return false;
     const genesis = this.getGenesis(epoch);
+    if (genesis.allowedValidators !== null) return false; // With closed staking, trust does not rest on stake.
     const { epochMs, unbondingMs } = genesis.parameters;
     const earliestMs = genesis.timeMs + (epoch - genesis.firstEpoch) * BigInt(epochMs);
     const startMs = this.#ends.get(epoch - 1n)?.closing.timeMs ?? earliestMs;

@@ -68,6 +68,7 @@ export const MUTANTS: [module: string, handlers: string, ...Mutant[]][] = [
   ["light", "light_client",
     ["lets an epoch include the previous closing height", "height > (start?.closing.height", "height >= (start?.closing.height"],
     ["lets a committee sign after its epoch", " && height <= (end?.closing.height ?? height)", ""],
+    ["lets trust expire with closed staking", "genesis.allowedValidators !== null", "false"],
     ["trusts a committee for the whole unbonding period", "(BigInt(unbondingMs) * 2n) / 3n", "BigInt(unbondingMs)"],
     ["starts the trusting period from an estimate although the end is known", "this.#ends.get(epoch)?.closing.timeMs ?? startMs", "startMs"],
     ["does not tie a trusted epoch to the genesis", "closing.genesisHash === this.genesis.genesisHash", "true"],

@@ -73,8 +73,6 @@ class StakeInfo(Struct, frozen=True):
     """The power in the next epoch. A change of stake shows here only after the current epoch has ended (E1)."""
     release_epoch: int | None
     """The unbonding stake is released no earlier than at the start of this epoch (K4)."""
-    release_time_ms: int | None
-    """The earliest block time at which the stake is released, or None until its last epoch has ended."""
 
 
 class StakesResponse(Struct, frozen=True):

@@ -21,7 +21,7 @@ def take_over(amended_genesis: Genesis, block: OpenBlock, header: BlockHeader) -
     system = block.system
     if amended_genesis.predecessor.is_recovery:
         current, following = amended_genesis.predecessor.committees
-        retire_validators(system, current + following, amended_genesis.first_epoch, header.time_ms)
+        retire_validators(system, current + following, amended_genesis.first_epoch)
         register_validators(system, amended_genesis)
     convert_registrations(system, amended_genesis)
     reset_prices(amended_genesis, system)

@@ -20,7 +20,7 @@ from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.staking import KeyRole
 from sequencer.protocol.codec import U32_MAX
 from sequencer.protocol.committee import Committee, Validator
-from sequencer.protocol.primitives import Address
+from sequencer.protocol.primitives import Address, Epoch
 from sequencer.protocol.state.journal import Journal
 
 MIN_COMMITTEE_SIZE = 4
@@ -33,7 +33,7 @@ def elect(system: Journal, genesis: Genesis, closing: BlockHeader) -> tuple[Vali
     """Return the validators of the epoch after the next one in order of id, and record their service."""
     ended, sitting = (read_committee(system.get, genesis, closing.epoch + offset) for offset in (0, 1))
     validators = _Election(system, genesis, ended, sitting).run(closing)
-    _record_service(system, validators, ended, closing)
+    _record_service(system, validators, closing.epoch + 2)
     system.set(ledger.EPOCH_KEY, closing.epoch + 1)
     return validators
 
@@ -142,7 +142,7 @@ class _Election:
         leavers.sort(key=lambda account: -self._stakes[account].bonded - self._stakes[account].unbonding)
         for account in leavers[: max(self._min_size - len(full) + len(leavers), 0)]:
             proven[account] = self._services[account].proven
-            held = self._stakes[account]._replace(end_epoch=self._sitting.epoch + 2, ended_ms=0)
+            held = self._stakes[account]._replace(end_epoch=self._sitting.epoch + 2)
             self._system.set(ledger.make_stake_key(account), held.to_bytes())
         return proven
 
@@ -209,12 +209,8 @@ class _Election:
         return {account: counted[account] for account in largest[: self._max_size]}
 
 
-def _record_service(system: Journal, elected: Collection[Validator], ended: Committee, closing: BlockHeader) -> None:
-    """Extend the service of the elected keys, and start the unbonding period of the keys that have now retired."""
-    epoch = closing.epoch + 2
+def _record_service(system: Journal, elected: Collection[Validator], epoch: Epoch) -> None:
+    """Extend the service of the keys that are elected for an epoch."""
     for key, record in ledger.read_signing_keys(system.get, elected):
         first_epoch = record.first_epoch if record.end_epoch else epoch
         system.set(key, ledger.KeyRecord(record.account, first_epoch, epoch + 1).to_bytes())
-    for key, record in ledger.read_signing_keys(system.get, ended.validators):
-        if record.end_epoch == closing.epoch + 1:
-            system.set(key, record._replace(ended_ms=closing.time_ms).to_bytes())

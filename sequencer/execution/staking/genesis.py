@@ -62,10 +62,10 @@ def register_validators(system: Journal, genesis: Genesis) -> None:
     write_candidates(system, bonded, genesis.parameters.stake_unit)
 
 
-def retire_validators(system: Journal, validators: Sequence[Validator], epoch: Epoch, time_ms: int) -> None:
+def retire_validators(system: Journal, validators: Sequence[Validator], epoch: Epoch) -> None:
     """End the service of a predecessor's validators and candidates before `epoch`. Their stakes stay bonded (U4)."""
     for account in (*read_candidates(system.get), *(validator.account for validator in validators)):
         system.set(ledger.make_validator_key(account), None)
         system.set(make_service_key(account), None)
     for key, record in ledger.read_signing_keys(system.get, validators):
-        system.set(key, record._replace(end_epoch=epoch, ended_ms=time_ms).to_bytes())
+        system.set(key, record._replace(end_epoch=epoch).to_bytes())

@@ -29,8 +29,9 @@ VALIDATOR_IDS_KEY = "validator_ids"
 SIGNING_ROLES = (KeyRole.CONSENSUS, KeyRole.L1)
 """The roles of the keys whose signatures can be evidence."""
 
-_STAKE = struct.Struct(">QQQQ?")
-_KEY_RECORD = struct.Struct(">32sQQQ")
+# The padding held a time before protocol version 20. Keeping it makes the records of those versions readable.
+_STAKE = struct.Struct(">QQQ8x?")
+_KEY_RECORD = struct.Struct(">32sQQ8x")
 
 
 class Stake(NamedTuple):
@@ -40,8 +41,6 @@ class Stake(NamedTuple):
     unbonding: int = 0
     end_epoch: Epoch = 0
     """The first epoch whose committee does not rely on the unbonding stake."""
-    ended_ms: int = 0
-    """A block time at or after the start of `end_epoch`, from which the unbonding period runs. 0 until it is known."""
     is_slashed: bool = False
 
     def to_bytes(self) -> bytes:
@@ -55,8 +54,6 @@ class KeyRecord(NamedTuple):
     first_epoch: Epoch = 0
     end_epoch: Epoch = 0
     """The first epoch after the range, or 0 if the key was never elected."""
-    ended_ms: int = 0
-    """The block time at which `end_epoch` started, or 0 if it has not."""
 
     def to_bytes(self) -> bytes:
         return _KEY_RECORD.pack(*self)

@@ -43,13 +43,13 @@ class Slashing(WireStruct, frozen=True):
         return 0 if self.accuser is None else self.amount // REWARD_DIVISOR
 
 
-def find_offender(read: ReadState, offence: Offence, time_ms: int, rules: StakingRules) -> Address | Rejection:
-    """Return the account that an accusation would slash in a block with this time, or why it would have no effect."""
+def find_offender(read: ReadState, offence: Offence, rules: StakingRules) -> Address | Rejection:
+    """Return the account that an accusation would slash, or why it would have no effect."""
     role = KeyRole.CONSENSUS if isinstance(offence, ConsensusOffence) else KeyRole.L1
     record = ledger.read_key_record(read, ledger.make_record_key(role, offence.key))
     if record is None or not record.first_epoch <= offence.epoch < record.end_epoch:
         return Rejection(Reason.STALE, "offence.key", f"did not serve in epoch {offence.epoch}")
-    if is_liability_over(read, record, time_ms, rules):
+    if is_liability_over(read, record, rules):
         return Rejection(Reason.STALE, "offence.key", "retired more than an unbonding period ago")
     if ledger.read_stake(read, record.account).is_slashed:
         return Rejection(Reason.DUPLICATE, "offence.key", "belongs to an account that is already slashed")
@@ -59,7 +59,7 @@ def find_offender(read: ReadState, offence: Offence, time_ms: int, rules: Stakin
 def slash(system: Journal, accusation: Accusation, block: BlockContext, rules: StakingRules) -> Rejection | None:
     """Take the stake of an accused validator, or only return a rejection. `check_item` has verified the signatures."""
     offence = accusation.offence
-    account = find_offender(system.get, offence, block.time_ms, rules)
+    account = find_offender(system.get, offence, rules)
     if isinstance(account, Rejection):
         return account
     take_stake(

@@ -27,8 +27,6 @@ from sequencer.protocol.state.journal import Journal, measure_entry
 from sequencer.vm.builtin.context import Revert
 from sequencer.vm.interface import BlockContext
 
-UNBONDING_EPOCHS = 3
-"""Stake is held for this many epochs after its last service, so that a halt cannot use up the period."""
 MAX_VISITS_PER_EPOCH = 256
 _HEAD_KEY = "unbonding_head"
 _TAIL_KEY = "unbonding_tail"
@@ -38,7 +36,7 @@ class StakingRules(NamedTuple):
     """The part of the genesis that staking operations need."""
 
     stake_unit: int
-    unbonding_ms: int
+    unbonding_epochs: int
     has_l1: bool
     allowed_accounts: frozenset[Address] | None = None
     """The accounts that may bond stake and register keys, or None if all may."""
@@ -52,7 +50,7 @@ def get_staking_rules(amended_genesis: Genesis) -> StakingRules:
     secured = tuple(amended_genesis.item_rules.secured_kinds)
     return StakingRules(
         stake_unit=parameters.stake_unit,
-        unbonding_ms=parameters.unbonding_ms,
+        unbonding_epochs=parameters.unbonding_epochs,
         has_l1=amended_genesis.l1 is not None,
         allowed_accounts=amended_genesis.allowed_accounts,
         secured_rollups=secured,
@@ -69,15 +67,13 @@ class Release(NamedTuple):
     freed_bytes: int
 
 
-def is_liability_over(read: ReadState, service: Stake | KeyRecord, time_ms: int, rules: StakingRules) -> bool:
+def is_liability_over(read: ReadState, service: Stake | KeyRecord, rules: StakingRules) -> bool:
     """Return whether the unbonding period after a stake's or key's last epoch of service has passed."""
     # The contract trusts the committee of an epoch until it has accepted that epoch's checkpoint.
     is_bridge_live = rules.has_l1 and not read(BRIDGE_FROZEN_KEY)
-    return (
-        0 < service.ended_ms <= time_ms - rules.unbonding_ms
-        and read_amount(read, EPOCH_KEY) >= service.end_epoch + UNBONDING_EPOCHS
-        and not (is_bridge_live and read_amount(read, ANCHORED_EPOCHS_KEY) < service.end_epoch)
-    )
+    if is_bridge_live and read_amount(read, ANCHORED_EPOCHS_KEY) < service.end_epoch:
+        return False
+    return read_amount(read, EPOCH_KEY) >= service.end_epoch + rules.unbonding_epochs
 
 
 def start_unbonding(system: Journal, account: Address, amount: int) -> None:
@@ -99,7 +95,6 @@ def release_stakes(
     `liabilities` caches the rollup that holds an account's stake, which an abandoned rollup does for ever.
     """
     head = system.get_amount(_HEAD_KEY)
-    epoch = system.get_amount(EPOCH_KEY)
     releases = []
     end = min(system.get_amount(_TAIL_KEY), head + MAX_VISITS_PER_EPOCH)
     for key in map(_make_queue_key, range(head, end)):
@@ -107,19 +102,16 @@ def release_stakes(
         assert isinstance(account, bytes)
         system.set(key, None)
         stake = read_stake(system.get, account)
-        is_due = is_liability_over(system.get, stake, block.time_ms, rules)
+        is_due = is_liability_over(system.get, stake, rules)
         # mutant: liable_bond_released
         has_open_steps = is_due and _has_open_steps(system.get, account, block, rules, liabilities)
         if stake.is_slashed or (is_due and not has_open_steps):
             liabilities.pop(account, None)
             releases.append(Release(account, stake.unbonding, measure_entry(key, account)))
             system.add(STAKED_KEY, -stake.unbonding)
-            stake = Stake(stake.bonded, is_slashed=stake.is_slashed)
+            system.set(make_stake_key(account), Stake(stake.bonded, is_slashed=stake.is_slashed).to_bytes())
         else:
             _enqueue(system, account)
-            if not stake.ended_ms and epoch >= stake.end_epoch:
-                stake = stake._replace(ended_ms=block.time_ms)
-        system.set(make_stake_key(account), stake.to_bytes())
     system.set(_HEAD_KEY, end)
     return releases
 

@@ -78,8 +78,8 @@ class SyncConfig:
     """The `[sync]` table, which says whom the node believes when it catches up (E13, U7)."""
 
     trust: str = ""
-    """A recent "EPOCH:0xDIGEST", from `sequencer proof sync`. A new node needs it in order to sync once the
-    genesis is older than the trusting period of two weeks, and so does a node that was offline for that long.
+    """A recent "EPOCH:0xDIGEST", from `sequencer proof sync`. Only open staking needs it: on a new node once the
+    genesis is older than the trusting period of two weeks, and on a node that the network has left that far behind.
     """
     pin_genesis: bool = False
     """Whether the node upgrades only by a plan in its home. Otherwise it follows every upgrade that peers prove."""

@@ -59,8 +59,9 @@ class ConsensusOffence(WireStruct, frozen=True, tag=1, tag_field="type"):
 
     def check(self, path: str, rules: ItemRules, verifier: Verifier) -> Rejection | None:
         """Return a rejection unless `key` made both signatures on this network."""
+        genesis_hash = rules.get_signed_genesis_hash(self.epoch)
         for kind, signed in zip(SIGNATURE_KINDS[EvidenceKind(self.kind)], (self.first, self.second), strict=True):
-            message = compute_signing_bytes(rules.genesis_hash, self.epoch, kind, self.number, signed.digest)
+            message = compute_signing_bytes(genesis_hash, self.epoch, kind, self.number, signed.digest)
             if not verifier(self.key, message, signed.signature):
                 return Rejection(Reason.BAD_SIGNATURE, path, f"has a signature that is not valid for {self.key.hex()}")
         return None

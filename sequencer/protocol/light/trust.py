@@ -2,6 +2,7 @@
 
 A committee that has withdrawn its stake can sign a false history at no cost. Signatures therefore count only during the
 *trusting period*, which ends well before the stake is released, so that there is time to submit evidence.
+The users of a network with closed staking rely on named operators instead of stake, so their trust does not expire.
 """
 
 from __future__ import annotations
@@ -48,10 +49,15 @@ def is_seeded(genesis: Genesis) -> bool:
 
 
 def get_trusting_period_ms(genesis: Genesis) -> float:
-    """Return how long after the end of its epoch a committee is trusted. It is infinite on a development network."""
-    if is_seeded(genesis):
+    """Return how long after the end of its epoch a committee is trusted, which is for ever with closed staking."""
+    if genesis.allowed_validators is not None or is_seeded(genesis):
         return math.inf
     return genesis.parameters.unbonding_ms * 2 // 3
+
+
+def count_trusting_epochs(genesis: Genesis) -> int:
+    """Return the trusting period in epochs, by which a node that returns with its own blocks measures it (E13)."""
+    return genesis.parameters.unbonding_epochs * 2 // 3
 
 
 def compute_trust_expiry(genesis: Genesis, epoch: Epoch, get_change: Callable[[Epoch], EpochChange | None]) -> float:

@@ -59,5 +59,5 @@ class Accuser:
 
     def _find_offender(self, offence: Offence) -> Address | None:
         """Return the account that an accusation would slash now, or None if it would have no effect."""
-        offender = find_offender(self._engine.get_system_value, offence, self._engine.header.time_ms, self._rules)
+        offender = find_offender(self._engine.get_system_value, offence, self._rules)
         return None if isinstance(offender, Rejection) else offender

@@ -114,7 +114,8 @@ def _draw_history(rng: Sampler, first_epoch: int) -> tuple[Network, list[EpochCh
     time_ms = DEVELOPMENT_TIME_MS + rng.integer(0, 2**40)
     network = Network(L1 if rng.option(0.3) else None, time_ms, draw_powers(rng, rng.integer(1, 9)), first_epoch)
     parameters = Parameters(epoch_ms=rng.integer(500, 2**24), unbonding_ms=rng.integer(2**16, 2**40))
-    network.genesis = replace(network.genesis, parameters=parameters)
+    allowed = () if rng.option(0.2) else None
+    network.genesis = replace(network.genesis, parameters=parameters, allowed_validators=allowed)
     network.committees = network.genesis.committees
     changes: list[EpochChange] = []
     for _ in rng.parts(rng.randint(1, 5)):

@@ -27,13 +27,13 @@ OPERATIONS = ("bond", "unbond", "set_keys", "unjail", "accuse")
 MAX_CANDIDATES = 256
 CANDIDATES_PER_PAGE = 25
 MAX_VISITS = 256
-UNBONDING_EPOCHS = 3
 QUEUE_ENTRY_BYTES = 90
 FIXED_COMMITTEES = 2
 """The committees of the current epoch and of the next one are already fixed (E1)."""
 ACCUSER_REWARD_DIVISOR = 20
-STAKE_LAYOUT = Struct(">QQQQ?")
-"""bonded u64 ‖ unbonding u64 ‖ end_epoch u64 ‖ ended_ms u64 ‖ slashed u8"""
+RESERVED = bytes(8)
+STAKE_LAYOUT = Struct(">QQQ8x?")
+"""bonded u64 ‖ unbonding u64 ‖ end_epoch u64 ‖ 8 reserved bytes ‖ slashed u8"""
 
 
 @dataclass(frozen=True)
@@ -43,7 +43,6 @@ class Stake:
     bonded: int = 0
     unbonding: int = 0
     end_epoch: Epoch = 0
-    ended_ms: int = 0
     is_slashed: bool = False
 
 
@@ -54,7 +53,6 @@ class KeyRecord:
     account: Address
     first_epoch: Epoch = 0
     end_epoch: Epoch = 0
-    ended_ms: int = 0
 
 
 class KeyPaths(NamedTuple):
@@ -162,7 +160,7 @@ class Staking:
         self.validator_ids += len(validators)
         self._update_candidates([validator.account for validator in validators])
 
-    def retire(self, validators: Sequence[Validator], time_ms: int) -> None:
+    def retire(self, validators: Sequence[Validator]) -> None:
         """Remove the registrations of a predecessor's validators and of all candidates (U4)."""
         members = [validator.account for validator in validators]
         for account in self.candidates + members:
@@ -171,7 +169,7 @@ class Staking:
 
         self.candidates = []
         for key in list_signing_keys(validators):
-            self.keys[key] = replace(self.keys[key], end_epoch=self.epoch, ended_ms=time_ms)
+            self.keys[key] = replace(self.keys[key], end_epoch=self.epoch)
 
     def copy(self) -> Staking:
         """Return an independent copy, which a system item discards if it aborts (A27)."""
@@ -207,10 +205,10 @@ class Staking:
         for account, service in self.services.items():
             state[f"service/{account.hex()}"] = service.to_bytes()
         for account, stake in self.stakes.items():
-            value = STAKE_LAYOUT.pack(stake.bonded, stake.unbonding, stake.end_epoch, stake.ended_ms, stake.is_slashed)
+            value = STAKE_LAYOUT.pack(stake.bonded, stake.unbonding, stake.end_epoch, stake.is_slashed)
             state[f"stake/{account.hex()}"] = value
         for key, record in self.keys.items():
-            state[key] = record.account + pack_u64(record.first_epoch, record.end_epoch, record.ended_ms)
+            state[key] = record.account + pack_u64(record.first_epoch, record.end_epoch) + RESERVED
 
         candidates = [account + pack_u64(self.stakes[account].bonded) for account in self.candidates]
         for page, start in enumerate(range(0, len(candidates), CANDIDATES_PER_PAGE)):
@@ -336,7 +334,7 @@ class Staking:
 
         record = self.keys.get(f"key/{role}/{offence.key.hex()}", KeyRecord(b""))
         require(record.first_epoch <= offence.epoch < record.end_epoch, "NOT_LIABLE")
-        require(not self._is_period_over(record, block, system), "NOT_LIABLE")
+        require(not self._is_period_over(record, system), "NOT_LIABLE")
         require(not self.stakes[record.account].is_slashed, "SLASHED")
         return self.take_stake(
             account=record.account,
@@ -368,17 +366,11 @@ class Staking:
         balances[accuser] = balances.get(accuser, 0) + reward
         return amount - reward
 
-    def _is_period_over(
-        self, record: Stake | KeyRecord, block: BlockPosition, system: Mapping[str, StateValue]
-    ) -> bool:
+    def _is_period_over(self, record: Stake | KeyRecord, system: Mapping[str, StateValue]) -> bool:
         """Return whether the unbonding period of a stake or key is over (K4)."""
         is_anchored = int(system.get("anchored_epochs", 0)) >= record.end_epoch
-        return (
-            record.ended_ms > 0
-            and block.time_ms >= record.ended_ms + self.amended_genesis.parameters.unbonding_ms
-            and self.epoch >= record.end_epoch + UNBONDING_EPOCHS
-            and (is_anchored or self.amended_genesis.l1 is None or bool(system.get("bridge_frozen")))
-        )
+        has_elapsed = self.epoch >= record.end_epoch + self.amended_genesis.parameters.unbonding_epochs
+        return has_elapsed and (is_anchored or self.amended_genesis.l1 is None or bool(system.get("bridge_frozen")))
 
     def elect(self, committee: Committee, next_committee: Committee, block: BlockPosition) -> Sequence[Validator]:
         """Elect committee e + 2 in the closing block of epoch e, and enter epoch e + 1 (K1, E1).
@@ -435,7 +427,7 @@ class Staking:
         self._record_counted_stakes(counted)
         self._update_candidates(list(incumbents))
 
-        self._record_liability(members, committee, block.time_ms)
+        self._record_liability(members)
         return members
 
     def _find_competing_stakes(self, incumbents: Iterable[Address]) -> dict[Address, int]:
@@ -462,17 +454,13 @@ class Staking:
             proven = min(service.proven, stake)
             self.services[account] = replace(service, proven=proven, current=service.next, next=stake)
 
-    def _record_liability(self, elected: Sequence[Validator], committee: Committee, time_ms: int) -> None:
-        """Make the elected signing keys liable for their epoch, and record the time for those that end now (K3)."""
+    def _record_liability(self, elected: Sequence[Validator]) -> None:
+        """Make the elected signing keys liable for their epoch (K3)."""
         for key in list_signing_keys(elected):
             record = self.keys[key]
             was_elected = record.end_epoch > 0
             first_epoch = record.first_epoch if was_elected else self.epoch + 1
             self.keys[key] = KeyRecord(record.account, first_epoch, end_epoch=self.epoch + FIXED_COMMITTEES)
-
-        for key in list_signing_keys(committee.validators):
-            if self.keys[key].end_epoch == self.epoch:
-                self.keys[key] = replace(self.keys[key], ended_ms=time_ms)
 
     def _list_full_members(self, incumbents: Iterable[Address]) -> list[Address]:
         """Return the full members, which are the incumbents that count towards the committee's minimum size (K1)."""
@@ -499,7 +487,7 @@ class Staking:
 
         for account in departing[:lacking]:
             retained[account] = self.services[account].proven
-            self.stakes[account] = replace(self.stakes[account], end_epoch=self.epoch + FIXED_COMMITTEES, ended_ms=0)
+            self.stakes[account] = replace(self.stakes[account], end_epoch=self.epoch + FIXED_COMMITTEES)
         return retained
 
     def _defer_key_changes(
@@ -520,11 +508,10 @@ class Staking:
         waiting = election.list_waiting_changes(queue, at_risk, unobserved_stake, total=sum(retained.values()))
         return {account: incumbents[account] for account in waiting}
 
-    def release(self, balances: dict[Address, int], block: BlockPosition, system: Mapping[str, StateValue]) -> int:
+    def release(self, balances: dict[Address, int], system: Mapping[str, StateValue]) -> int:
         """Release the due stakes at the head of the unbonding queue, and return how many accounts left it (K4).
 
-        The other visited accounts move to the end of the queue. Their unbonding periods start once `end_epoch` is
-        reached.
+        The other visited accounts move to the end of the queue.
         """
         visited = self.queue[:MAX_VISITS]
         self.queue = self.queue[MAX_VISITS:]
@@ -533,14 +520,11 @@ class Staking:
         released = 0
         for account in visited:
             stake = self.stakes[account]
-            is_free = self._is_period_over(stake, block, system) and account not in self.liable
+            is_free = self._is_period_over(stake, system) and account not in self.liable
             if stake.is_slashed or is_free:
                 balances[account] = balances.get(account, 0) + stake.unbonding
                 self.stakes[account] = Stake(stake.bonded, is_slashed=stake.is_slashed)
                 released += 1
-                continue
-
-            self.queue.append(account)
-            if stake.ended_ms == 0 and self.epoch >= stake.end_epoch:
-                self.stakes[account] = replace(stake, ended_ms=block.time_ms)
+            else:
+                self.queue.append(account)
         return released

@@ -34,7 +34,7 @@ def take_over(state: ChainState, block: BlockPosition) -> None:
 
     if predecessor.is_recovery:
         first_committee, next_committee = predecessor.committees
-        state.staking.retire(first_committee + next_committee, block.time_ms)
+        state.staking.retire(first_committee + next_committee)
         state.staking.register_genesis_validators()
 
     if state.directory.digest:

@@ -45,6 +45,7 @@ class Network:
         time_ms: int = samples.GENESIS.time_ms,
         powers: Sequence[int] = (1, 1, 1, 1),
         first_epoch: int = 0,
+        has_open_staking: bool = False,
     ) -> None:
         validators = [
             replace(validator, l1_address=get_address(_get_l1_key(validator.name)))
@@ -53,6 +54,8 @@ class Network:
         self.genesis: Genesis = replace(
             samples.GENESIS, time_ms=time_ms, validators=tuple(validators), rollups=samples.GENESIS.rollups[:1], l1=l1
         )
+        if has_open_staking:
+            self.genesis = replace(self.genesis, allowed_validators=None)
         if first_epoch:
             self.genesis = samples.make_continuation(self.genesis, first_epoch, 10 * first_epoch + 2)
         first = self.genesis.committee.validators

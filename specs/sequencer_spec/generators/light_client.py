@@ -36,8 +36,8 @@ def _verify(given: Json) -> Json:
 class History(Network):
     """Three epochs of ten heights each, which end a second after their closing times."""
 
-    def __init__(self, time_ms: int, first_epoch: int = 0) -> None:
-        super().__init__(None, time_ms, first_epoch=first_epoch)
+    def __init__(self, time_ms: int, first_epoch: int = 0, has_open_staking: bool = True) -> None:
+        super().__init__(None, time_ms, first_epoch=first_epoch, has_open_staking=has_open_staking)
         self.changes = [
             self.end(first_epoch + offset, time_ms=time_ms + (offset + 1) * (EPOCH_MS + 1_000)) for offset in range(3)
         ]
@@ -64,6 +64,7 @@ class History(Network):
 
 def _list_cases() -> list[Case]:
     h = History(START_MS)
+    closed = History(START_MS - 2 * PERIOD_MS, has_open_staking=False)
     seeded = History(DEVELOPMENT_TIME_MS)
     first, second, third = changes = h.changes
     old = h.commit(1, 15)
@@ -87,6 +88,7 @@ def _list_cases() -> list[Case]:
         ("A history just before the genesis expires", "E9.1", h.ask(changes, new, now_ms=genesis_expiry - 1)),
         ("A receipt just before its committee expires", "E9.1", h.ask([third], new, trust=third, now_ms=expiry - 1)),
         ("A receipt of a closing block", "E8.3", h.ask([first, closing], closing.commitment)),
+        ("An old network with closed staking", "E9.1", closed.ask(closed.changes, closed.commit(3, 35))),
         ("An old development network", "E9.1", seeded.ask(seeded.changes, seeded.commit(3, 35))),
         ("A history after a trusted epoch", "E10.1 E10.2", h.ask([second, third], new, trust=second)),
     ]

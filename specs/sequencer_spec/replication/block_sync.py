@@ -86,10 +86,16 @@ def compare_sources(node: Node) -> None:
         node.send(sync.comparison.last, SyncRequest(sync.start, MAX_BLOCKS))
 
 
+def may_resume(node: Node) -> bool:
+    """Return whether the node has executed a block, and knows of too few later epochs to doubt its committee (E13)."""
+    epochs_behind = len(node.changes) - node.epoch.number
+    return node.head.height > 0 and epochs_behind < node.genesis.parameters.unbonding_epochs * 2 // 3
+
+
 def may_request_blocks(node: Node) -> bool:
     """Return whether the node trusts its epoch (E13), and waits for no epoch change (E6) or snapshot (R2)."""
     has_trust_expired = node.is_following and not list_trusted_epochs(node) and not node.genesis.is_development
-    if has_trust_expired or node.is_before_trust:
+    if (has_trust_expired and not may_resume(node)) or node.is_before_trust:
         return False
     return not node.is_closed and not pauses_block_sync(node)
 

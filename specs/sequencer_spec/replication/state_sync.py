@@ -10,7 +10,7 @@ from itertools import pairwise
 from sequencer_spec.encoding import InvalidError, decode, encode, require
 from sequencer_spec.execution.quotas import get_stored_size
 from sequencer_spec.hashing import ZERO_DIGEST, Tag, hash_tagged
-from sequencer_spec.light_client import DEVELOPMENT_TIME_MS
+from sequencer_spec.light_client import has_trusting_period
 from sequencer_spec.peer_messages import (
     GetSnapshot,
     GetSnapshotChunk,
@@ -60,7 +60,7 @@ def list_trusted_epochs(node: Node) -> list[Epoch]:
         trusted_epoch, _ = node.settings.trust
         epochs.append(trusted_epoch + 1)
 
-    if node.genesis.founding_time_ms <= DEVELOPMENT_TIME_MS:
+    if not has_trusting_period(node.genesis):
         return epochs
     start_times_ms = [node.genesis.time_ms, *(change.commitment.time_ms for change in node.changes)]
     period_ms = parameters.epoch_ms + parameters.trusting_period_ms

@@ -60,6 +60,11 @@ class Parameters:
         require(self.max_view_timeout_ms >= self.view_timeout_base_ms, "T_MAX must be at least T_BASE")
 
     @property
+    def unbonding_epochs(self) -> int:
+        """The number of epochs for which stake stays liable after its service (K4)."""
+        return max(3, (self.unbonding_ms + self.epoch_ms - 1) // self.epoch_ms)
+
+    @property
     def trusting_period_ms(self) -> int:
         """The time for which a client trusts a committee after its epoch: two thirds of the unbonding period (E9)."""
         return self.unbonding_ms * 2 // 3

@@ -41,7 +41,8 @@ async def test_K1_stake_is_listed_as_a_candidate_once_it_has_keys(server: Runnin
         hosts = [make_signer(role) for role in ("votes", "data", "open")]
         await client.set_keys(ALICE, make_registration(genesis.network_id, ALICE.address, "eve", keys, hosts))
         listed = await client.get_stakes()
-    assert (before.name, before.bonded, before.unbonding, before.release_epoch) == (None, 2 * UNIT, UNIT, 5)
+    release_epoch = 2 + genesis.parameters.unbonding_epochs
+    assert (before.name, before.bonded, before.unbonding, before.release_epoch) == (None, 2 * UNIT, UNIT, release_epoch)
     assert [(each.name, each.power) for each in listed.stakes[:1]] == [("eve", 0)]
     assert ([each.next_power for each in listed.stakes[1:]], listed.total_staked) == ([1] * 4, 7 * UNIT)
     await server.result("seq_getStakes")

@@ -223,7 +223,7 @@ def test_K3_two_l1_checkpoints_for_one_epoch_are_slashable(chain: StakingChain) 
 def test_K4_halt_does_not_use_up_the_unbonding_period(five: StakingChain) -> None:
     five.run(0, "unbond", UNIT)
     balance = five.get_balance(0)
-    five.close_epochs(4, epoch_ms=100 * UNBONDING_MS)
+    five.close_epochs(1 + UNBONDING_MS // EPOCH_MS, epoch_ms=100 * UNBONDING_MS)
     assert five.get_balance(0) == balance
     five.close_epochs()
     assert (five.get_balance(0), five.get_stake(0)) == (balance + UNIT, ledger.Stake())

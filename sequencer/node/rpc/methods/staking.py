@@ -11,7 +11,6 @@ from sequencer.execution.staking.candidates import read_candidates
 from sequencer.execution.staking.committees import read_committee
 from sequencer.execution.staking.service import read_service
 from sequencer.execution.staking.slashing import SLASHINGS_KEY, read_slashings
-from sequencer.execution.staking.unbonding import UNBONDING_EPOCHS
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.protocol.primitives import SYSTEM_NAMESPACE, Address, ReadState
 
@@ -35,11 +34,11 @@ async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
         accounts = list(read_candidates(state.get) | next_powers | powers)
     else:
         accounts = [params.account]
+    unbonding_epochs = amended_genesis.parameters.unbonding_epochs
     stakes = []
     for account in accounts:
         stake = ledger.read_stake(state.get, account)
         service = read_service(state.get, account)
-        is_timed = stake.unbonding and stake.ended_ms
         stakes.append(
             StakeInfo(
                 account=account,
@@ -52,8 +51,7 @@ async def get_stakes(call: CallContext, params: StakesParams) -> StakesResponse:
                 counted=Amount(service.next),
                 power=powers.get(account, 0),
                 next_power=next_powers.get(account, 0),
-                release_epoch=stake.end_epoch + UNBONDING_EPOCHS if stake.unbonding else None,
-                release_time_ms=stake.ended_ms + amended_genesis.parameters.unbonding_ms if is_timed else None,
+                release_epoch=stake.end_epoch + unbonding_epochs if stake.unbonding else None,
             )
         )
     total = ledger.read_amount(state.get, ledger.STAKED_KEY)

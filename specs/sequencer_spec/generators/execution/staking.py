@@ -316,12 +316,22 @@ def _(s: Scenario) -> None:
     accuse(s, equivocate(s.genesis, "v0", 1), "the retired key")
 
 
-@STAKING.case("stake is released and its key expires after the unbonding time", "K3.2 K4.1 K4.2 K4.4", powers=FIVE)
+@STAKING.case("stake is released and its key expires after the unbonding epochs", "K3.2 K4.1 K4.2 K4.4", powers=FIVE)
 def _(s: Scenario) -> None:
     run(s, ALICE, "unbond", UNIT)
-    s.advance(5)
+    s.advance(6)
     s.advance(restart=True)
     accuse(s, equivocate(s.genesis, "v0", 1), "the expired key", "STALE")
+
+
+@STAKING.case("a jump of block time counts as one epoch of unbonding", "K3.2 K4.2", powers=FIVE)
+def _(s: Scenario) -> None:
+    run(s, ALICE, "unbond", UNIT)
+    s.advance(3)
+    s.advance(interval_ms=1_000_000)
+    s.advance(2)
+    assert s.state.staking.stakes[ALICE].unbonding == UNIT
+    accuse(s, equivocate(s.genesis, "v0", 1), "the retired key")
 
 
 @STAKING.case("stake is held for three epochs after its last", "K4.2 K4.4", powers=FIVE, unbonding_ms=1)

@@ -78,7 +78,19 @@ def _(s: Scenario) -> None:
     assert (CAROL in s.state.staking.candidates, list(s.list_elected())) == (True, ["w0"])
 
 
-@UPGRADES.case("only signatures under the new genesis prove an offence", "U4.1 G2", **_STAKING)
+@UPGRADES.case("an upgrade does not end the liability for earlier epochs", "K3.1 K3.2", epoch_ms=1_000, **_STAKING)
+def _(s: Scenario) -> None:
+    s.advance()
+    old = s.genesis
+    _continue(s, is_recovery=False, allowed_validators=None)
+    epoch = s.genesis.first_epoch
+    staking.accuse(s, staking.equivocate(old, "v1", epoch), "the old genesis in a new epoch", "BAD_SIGNATURE")
+    staking.accuse(s, staking.equivocate(s.genesis, "v1", epoch - 1), "the new one in an old epoch", "BAD_SIGNATURE")
+    staking.accuse(s, staking.equivocate(old, "v1", epoch - 1), "the old genesis in an old epoch")
+    staking.accuse(s, staking.equivocate(s.genesis, "v0", epoch), "the new one in a new epoch")
+
+
+@UPGRADES.case("after a recovery, only signatures under the new genesis prove an offence", "U4.1 G2", **_STAKING)
 def _(s: Scenario) -> None:
     old = staking.equivocate(s.genesis, "v1", 0)
     _continue(s)

@@ -143,11 +143,11 @@ def _catch_up() -> Rows:
         "E6.4",
         s.step(disconnect=1).wait(1_000).expect(),
     )
-    n = Network(epoch_ms=2_000, unbonding_ms=3_000)
+    n = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
     n.grow(2)
     s = start_member(n, "sync_request", start_ms=4_000).hello(0, finalized_height=8).expect("sync_request 1 to 0")
     yield (
-        "After the trusting period, a validator syncs only until it knows of a later epoch",
+        "After the trusting period, a new validator syncs only until it knows of a later epoch",
         "E13.4",
         s.receive(0, EpochChanges((n.end_epoch(0),))).wait(3_000).expect(),
     )

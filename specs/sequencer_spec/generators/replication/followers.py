@@ -395,7 +395,7 @@ def _fetch_changes() -> Rows:
 
 def _trust() -> Rows:
     """Epoch 0 is trusted until 4,000 ms, and epoch 1 until 6,000 ms."""
-    n = Network(epoch_ms=2_000, unbonding_ms=3_000, retain_heights=1)
+    n = Network(epoch_ms=2_000, unbonding_ms=3_000, retain_heights=1, has_open_staking=True)
     n.grow(1)
     old = encode(n.ledger.take_snapshot())
     n.grow(2)
@@ -438,3 +438,17 @@ def _trust() -> Rows:
     yield "Old blocks are requested once a recent epoch is trusted", "E13.4", s
     s = _offer(Scenario(n, "get_snapshot_chunk", start_ms=3_999).wait(1), n.make_manifest(old, 1), 3)
     yield "An offer is ignored if the trusting period has ended since its request", "E13.3", s.expect()
+
+    s = Scenario(Network(epoch_ms=2_000, unbonding_ms=3_000), "sync_request", start_ms=4_000).receive(ALL, NO_OFFER)
+    yield "With closed staking, blocks are requested at any age", "E13.4", s.expect("sync_request 1 to 0")
+
+    n = Network(epoch_ms=2_000, unbonding_ms=3_000, has_open_staking=True)
+    blocks = n.grow(4)
+    s = start_follower(n).respond(0, blocks[0]).receive(0, EpochChanges((n.end_epoch(0),)))
+    for peer in ALL:
+        s.step(disconnect=peer)
+    s.wait(7_000)
+    s.step(connect=1).expect("sync_request 2 to 1", height=1)
+    s.receive(1, EpochChanges((n.end_epoch(1),))).step(disconnect=1).wait(5_000)
+    s.step(connect=2).expect()
+    yield "A node with blocks resumes after the trusting period, unless as many epochs have passed", "E13.4", s

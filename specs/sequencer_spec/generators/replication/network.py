@@ -61,6 +61,7 @@ class Network:
         size: int = 4,
         funds: Mapping[bytes, int] = {},
         is_development: bool = False,
+        has_open_staking: bool = False,
         **parameters: Any,
     ) -> None:
         validators = tuple(
@@ -79,6 +80,7 @@ class Network:
             rollups=(replace(samples.GENESIS.rollups[0], state=((f"balance/usd/{ALICE.hex()}", 100),)), *rollups),
             fee_balances=tuple(sorted({ALICE: 10**9, BOB: 10**9, **funds}.items())),
             is_development=is_development,
+            allowed_validators=None if has_open_staking else (),
             parameters=Parameters(**parameters),
             l1=L1Config(31_337, b"\xcc" * 20) if has_l1 else None,
         )

@@ -221,9 +221,8 @@ def test_W5_unbonded_seat_does_not_count_and_its_stake_waits_for_finality() -> N
         system = Journal(log.validator.get_state(SYSTEM_NAMESPACE))
         account = SEATS[0].public_key
         system.set("epoch", 100)
-        for time_ms in (1, 10):
-            block = BlockContext(log.validator.height + 100_000, log.validator.time_ms + time_ms)
-            pay_out_unbonded(system, block, get_staking_rules(log.genesis), {})
+        block = BlockContext(log.validator.height + 100_000, log.validator.time_ms)
+        pay_out_unbonded(system, block, get_staking_rules(log.genesis), {})
         return read_stake(system.get, account).unbonding
 
     assert (log.attest(assertion, (1, 2)), release()) == ("", BOND)
