@@ -33,4 +33,5 @@ defaults:
   #   spec: {type: LoadBalancer}
   service: {}
   # Written to config.toml at each start, as in `storage.archive: true`. A setting that you remove keeps its last value.
+  # Only with open staking, a new pod needs `sync.trust: "EPOCH:0xDIGEST"` from the last two weeks, as `sequencer proof sync` prints it.
   settings: {}

@@ -37,6 +37,7 @@ class SuccessorServer:
         """Serve the upgrades in `history`, which is the node's genesis followed by its predecessors."""
         self._network = network
         self._store = store
+        self._history = history
         self._successors = {
             earlier.hash: later
             for later, earlier in pairwise(history)
@@ -95,12 +96,9 @@ class SuccessorServer:
         if certificate is None:
             return None
         chain = self._store.earlier_chains[genesis_hash]
-        if genesis_hash not in self._files:
-            self._files[genesis_hash] = successor.to_bytes()
-        file = self._files[genesis_hash]
         notice = SuccessorPart(
             genesis_hash=successor.hash,
-            size=len(file),
+            size=len(self._encode(successor)),
             certificate=certificate,
             oldest=chain.get_stored_heights()[0],
             changes=(),
@@ -110,4 +108,18 @@ class SuccessorServer:
             return notice
         if request.first < successor.first_epoch:
             return replace(notice, changes=chain.load_epoch_changes(GetEpochChanges(request.first)).changes)
-        return replace(notice, chunk=file[request.offset : request.offset + GENESIS_CHUNK_BYTES])
+        genesis = next(genesis for genesis in self._history if genesis.first_epoch <= request.first)
+        file = self._encode(genesis)
+        end = self._store.reader.epoch_changes.get(request.first) if request.offset == 0 else None
+        return replace(
+            notice,
+            genesis_hash=genesis.hash,
+            size=len(file),
+            changes=() if end is None else (end,),
+            chunk=file[request.offset : request.offset + GENESIS_CHUNK_BYTES],
+        )
+
+    def _encode(self, genesis: Genesis) -> bytes:
+        if genesis.hash not in self._files:
+            self._files[genesis.hash] = genesis.to_bytes()
+        return self._files[genesis.hash]

@@ -27,6 +27,7 @@ from sequencer.node.upgrade.successor import Successor
 from sequencer.node.upgrade.successor_fetcher import SuccessorFetcher
 from sequencer.node.upgrade.switch import begin_switch
 from sequencer.protocol.host.events import LastEpochChanged
+from sequencer.protocol.light.trust import TrustedEpoch
 from sequencer.protocol.primitives import Epoch, Height
 from sequencer.replica.replica import Replica
 
@@ -56,8 +57,8 @@ class UpgradeWatcher:
         self.fetcher = SuccessorFetcher(home, store, log)
         self._successor: Successor | None = None
         """The proven successor, if the node follows it."""
-        self._progress = (0, trio.current_time())
-        """The replica's height, and since when it has had it."""
+        self._progress = ((0, 0), trio.current_time())
+        """The replica's height and the end of its epoch changes, and since when it has had them."""
         self._read_plan()
         self._adopt_successor()
 
@@ -67,6 +68,13 @@ class UpgradeWatcher:
         if self.fetcher.successor is not None:
             return self.fetcher.successor.halt.epoch
         return None if self._plan is None else self._plan.last_epoch
+
+    def limit_trust(self, trust: TrustedEpoch | None) -> TrustedEpoch | None:
+        """Return the replica's trusted epoch, which is the proven halt if `trust` belongs to a later genesis (U7)."""
+        successor = self.fetcher.successor
+        if trust is None or successor is None or trust.epoch <= successor.halt.epoch:
+            return trust
+        return TrustedEpoch(successor.halt.epoch, successor.halt.digest)
 
     def find_problems(self) -> Iterator[tuple[Problem, str]]:
         """Yield the health problems that concern the upgrade."""
@@ -108,6 +116,10 @@ class UpgradeWatcher:
             await trio.sleep(LAST_EPOCH_POLL_SECONDS if is_near else POLL_SECONDS)
             self._read_plan()
             self._adopt_successor()
+            self.fetcher.on_height(replica.engine.height)
+            if self.limit_trust(replica.config.trust) != replica.config.trust:
+                await save_transactions()
+                return  # A replica compares its stored history with the trusted epoch when it starts.
             if self.last_epoch != last_epoch:
                 last_epoch = self.last_epoch
                 # The export permits the switch, so it must be gone before the validator can vote again.
@@ -146,8 +158,9 @@ class UpgradeWatcher:
     def _is_stranded(self, replica: Replica, successor: Successor) -> bool:
         """Return whether the node has stopped short of the halt, because its peers have pruned its next block."""
         height = replica.engine.height
-        if height != self._progress[0] or height >= successor.halt.height or not self.fetcher.is_pruned(height + 1):
-            self._progress = (height, trio.current_time())
+        position = (height, self._store.reader.epoch_changes.end)
+        if position != self._progress[0] or height >= successor.halt.height or not self.fetcher.is_pruned(height + 1):
+            self._progress = (position, trio.current_time())
         return trio.current_time() - self._progress[1] >= STRANDED_SECONDS
 
     async def _skip_to(self, successor: Successor, replica: Replica) -> bool:

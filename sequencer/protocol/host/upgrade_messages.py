@@ -22,7 +22,10 @@ GENESIS_CHUNK_BYTES = 256 << 10
 
 
 class GetSuccessor(WireStruct, frozen=True):
-    """Requests the epoch changes from `first` on or, if that is the successor's first epoch, its file from `offset`."""
+    """Requests the epoch changes from `first` up to the halt.
+
+    If `first` lies after the halt, it requests the genesis file of that epoch from `offset`, and that epoch's end.
+    """
 
     first: Epoch
     offset: U32
@@ -33,7 +36,7 @@ class SuccessorPart(WireStruct, frozen=True):
 
     genesis_hash: Digest
     size: Annotated[int, Meta(ge=1, le=MAX_GENESIS_BYTES)]
-    """The bytes of the successor's file."""
+    """The bytes of the file with that hash, which is the successor's unless a later one was requested."""
     certificate: CommitmentCertificate
     """A certificate of the successor's first epoch."""
     oldest: Height

@@ -10,21 +10,25 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p.network import Network
+from p2p.network import Network, NetworkEvent, OpenPeerUp
 from sequencer.api.genesis_file import read_genesis
 from sequencer.api.health import is_ready
+from sequencer.api.keys import read_key
 from sequencer.api.stream import SUBMIT_PATH, SubmitRequest, SubmitResponse
 from sequencer.node.home.home import GENESIS_FILE, change_setting
 from sequencer.node.home.upgrades import SUCCESSOR_FILE
 from sequencer.node.upgrade import successor, successor_fetcher, successor_server
 from sequencer.node.upgrade.watcher import UpgradeWatcher
+from sequencer.protocol.chain.commitment import CommitmentCertificate
 from sequencer.protocol.chain.genesis import MAX_GENESIS_BYTES
+from sequencer.protocol.crypto.signatures import Ed25519Signer
 from sequencer.protocol.host.upgrade_messages import (
     GENESIS_CHUNK_BYTES,
     GetSuccessor,
     SuccessorPart,
     encode_upgrade_message,
 )
+from sequencer.protocol.signing import SignatureKind, compute_signing_bytes
 from sequencer.protocol.version import PROTOCOL_VERSION
 from sequencer.sdk import Account, BundleBuilder, NotFinalError, ResponseError, SyncClient, UnreachableError
 from sequencer.sdk.transport import Connection, Endpoint
@@ -178,6 +182,31 @@ def test_U7_peer_with_a_forged_proof_is_banned_and_changes_nothing(
     assert reason in devnet.read_bans("full0")["val0"]
     assert "outdated" not in devnet.call("full0", "seq_status")["problems"]
     assert not (devnet.get_home("full0") / SUCCESSOR_FILE).exists()
+
+
+@with_full_node
+def test_U7_node_with_blocks_under_its_genesis_bans_the_sender_of_a_competing_upgrade(
+    devnet: Devnet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    devnet.schedule_upgrade("idle_ms=400")
+    devnet.wait_for_upgrade()
+    genesis = read_genesis(devnet.get_home("full0") / GENESIS_FILE)
+    height = genesis.header.height + 1
+    devnet.wait_for_height(["full0"], height + 5)
+    key = Ed25519Signer(read_key(devnet.get_home("val0") / "keys/consensus.pem"))
+    other_hash = digest = bytes(32)
+    message = compute_signing_bytes(other_hash, genesis.first_epoch, SignatureKind.COMMITMENT, height, digest)
+    certificate = CommitmentCertificate(genesis.first_epoch, height, digest, b"\x01", (key.sign(message),))
+    notice = SuccessorPart(other_hash, size=1, certificate=certificate, oldest=0, changes=(), chunk=b"")
+
+    def receive_notice(self: successor_fetcher.SuccessorFetcher, event: NetworkEvent) -> None:
+        if isinstance(event, OpenPeerUp) and event.name == "val0":
+            self.on_message(event.name, notice)
+
+    monkeypatch.setattr(successor_fetcher.SuccessorFetcher, "on_connection_event", receive_notice)
+    devnet.restart("full0")
+    wait_until(lambda: "competes" in devnet.read_bans("full0").get("val0", ""), 30, "a ban")
+    assert "outdated" not in devnet.call("full0", "seq_status")["problems"]
 
 
 async def test_U7_node_with_a_wrong_plan_reports_the_proven_hash_and_follows_after_an_undo(
