@@ -51,7 +51,7 @@ class Network:
 
     def intercept(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """Record the answers, and break the connection that carries `target` once `is_withholding` is cleared."""
-        nodes = {}
+        nodes: dict[str, tuple[str, str]] = {}
         for role, names in (("relay", self.devnet.full_nodes), ("gateway", self.devnet.executors)):
             nodes |= {self.devnet.get_url(name).rstrip("/"): (role, name) for name in names}
         original = Endpoint.call
