@@ -23,7 +23,7 @@ from sequencer.api.claims import ClaimsParams
 from sequencer.api.encoding import from_json, to_json
 from sequencer.api.errors import ErrorCode
 from sequencer.api.genesis_condition import SUBMITTING_METHODS, add_genesis_condition
-from sequencer.api.min_height import add_min_height, is_read
+from sequencer.api.min_height import MIN_HEIGHT_PARAMETER, add_min_height, is_read
 from sequencer.api.results.blocks import BlocksResponse
 from sequencer.api.results.bridge import BridgeStatusResponse
 from sequencer.api.results.rollups import DirectoryResponse
@@ -309,16 +309,18 @@ class Client(RpcCaller):
         Pass `rollup` if every node answers the call, but only the executors of that external rollup answer it fully.
         """
         if is_read(method) and method not in _METHODS_WITHOUT_MIN_HEIGHT:
-            min_height = self._choose_min_height(method, parameters, rollup)
-            return await self._read(method, parameters, path, rollup=rollup, min_height=min_height)
+            return await self._read(method, parameters, path, rollup=rollup)
         is_submission = method.startswith(SUBMITTING_METHODS)
         send = self._submit if is_submission and self._upgrades is not None else self.router.call
         attempt = partial(send, method, parameters, path, rollup=rollup)
         with use_connections_for([] if rollup is None else [rollup]):
             return await retry_during_restart(self.router, attempt, is_submission=is_submission)
 
-    async def _read(self, method: str, parameters: Params, path: str, *, rollup: str | None, min_height: Height) -> Any:
-        attempt = partial(self.router.call, method, parameters, add_min_height(path, min_height), rollup=rollup)
+    async def _read(self, method: str, parameters: Params, path: str, *, rollup: str | None) -> Any:
+        """Make a read with the minimum height that `path` names, or by default with that of the known outcomes."""
+        if f"{MIN_HEIGHT_PARAMETER}=" not in path:
+            path = add_min_height(path, self._choose_min_height(method, parameters, rollup))
+        attempt = partial(self.router.call, method, parameters, path, rollup=rollup)
         with use_connections_for([] if rollup is None else [rollup]):
             return await retry_while_behind(partial(retry_during_restart, self.router, attempt))
 
@@ -522,7 +524,7 @@ class Client(RpcCaller):
         min_height: Height,
         rollup: str | None = None,
     ) -> _Verified:
-        result = await self._read(methods.GET_PROOF.name, request, "", rollup=rollup, min_height=min_height)
+        result = await self.call(methods.GET_PROOF.name, request, add_min_height("", min_height), rollup=rollup)
         proven = await self.verify(verify, from_json(result, methods.GET_PROOF.result).proof)
         check_matches_request(proven, request, self.genesis)
         if isinstance(proven, VerifiedState | VerifiedList | VerifiedAbsence) and proven.height < min_height:

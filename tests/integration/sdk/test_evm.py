@@ -147,6 +147,9 @@ async def test_false_nonce_or_height_from_a_node_neither_spoils_nor_postpones_a_
     monkeypatch.setattr(Endpoint, "call", lie)
     await client.transact(transfer, encrypt=True, payer=payer)
     stale.append(proofs[0])
+    with pytest.raises(VerificationError) as caught:
+        await client.transact(transfer, encrypt=True, payer=payer)
+    assert caught.value.check == "state.min_height"
     await client.transact(transfer, encrypt=True, payer=payer)
     false_nonce = hex(10**6)
     with pytest.raises(LocalError, match="pending transactions"):
