@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from sequencer.api.encoding import from_json
 from sequencer.api.errors import ErrorCode
-from sequencer.api.results.submissions import DROPPED_STATUSES
+from sequencer.api.results.submissions import DROPPED_STATUSES, SubmissionsResponse
 from sequencer.sdk.errors import ResponseError, UnreachableError
 
 
@@ -33,6 +34,15 @@ def is_already_known(error: Exception) -> bool:
             return message.startswith("already known")
         case _:
             return False
+
+
+def check_bulk_result(result: object, earlier: Iterable[Exception]) -> None:
+    """Raise the error of an earlier attempt that may have worked, if `seq_sendTransactions` has rejected an item."""
+    inconclusive = next(filter(may_have_been_processed, earlier), None)
+    if inconclusive is None:
+        return
+    if any(response.status == "rejected" for response in from_json(result, SubmissionsResponse).results):
+        raise inconclusive
 
 
 def choose_submission_error(last: Exception, earlier: Iterable[Exception]) -> Exception:

@@ -444,7 +444,12 @@ class Client(RpcCaller):
         return TransactionStatus(signed.id, "accepted", already_known=True)
 
     async def send_many(self, transactions: Sequence[SignedBundle]) -> tuple[SubmissionResponse, ...]:
-        """Submit up to 1,000 transactions and return one result for each, in order."""
+        """Submit up to 1,000 transactions and return one result for each, in order. Sending them again is safe.
+
+        Raises:
+            ResponseError, UnreachableError: No node has answered, or one has rejected a transaction that an earlier
+                node may have taken. Any of them can still run if `may_have_been_processed` holds for the error.
+        """
         items = [RawTransaction(signed.item_bytes) for signed in transactions]
         results = (await self.request(methods.SEND_TRANSACTIONS, methods.SendManyParams(items))).results
         if len(results) != len(items):

@@ -25,7 +25,7 @@ from sequencer.api.health import is_ready
 from sequencer.api.results.status import StatusResponse
 from sequencer.protocol.chain.genesis import RollupKind
 from sequencer.protocol.errors import DecodeError, LocalError, SequencerError
-from sequencer.sdk.attempts import choose_submission_error, is_already_known
+from sequencer.sdk.attempts import check_bulk_result, choose_submission_error, is_already_known
 from sequencer.sdk.errors import ResponseError, UnreachableError
 from sequencer.sdk.transport import (
     MAX_RESPONSE_BYTES,
@@ -267,6 +267,8 @@ class Router(RpcCaller):
             else:
                 if errors and method.startswith(SUBMITTING_METHODS):
                     self._follow_submission(endpoint, rollup)
+                if method == methods.SEND_TRANSACTIONS.name:
+                    check_bulk_result(result, errors.values())
                 return result
             if len(rejections) == self._rejections_to_believe:
                 break

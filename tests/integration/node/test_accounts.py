@@ -133,6 +133,14 @@ async def test_second_submission_is_reported_as_known(homes: Homes, client: Clie
     assert await run(client, f"bundle send {tmp_path}/signed --no-wait") == 2
 
 
+async def test_send_many_acknowledges_a_transaction_that_has_already_run(homes: Homes, client: Client) -> None:
+    committed = sign_payment(homes, 1)
+    await client.send_and_wait(committed)
+    repeated, competing = await client.send_many([committed, sign_payment(homes, 2)])
+    assert (repeated.status, repeated.already_known) == ("accepted", True)
+    assert (competing.status, competing.reason) == ("rejected", "SEQUENCE_USED")
+
+
 async def test_wait_for_an_ordered_loser_ends_as_replaced(homes: Homes, client: Client) -> None:
     winner = sign_payment(homes, 1)
     loser = sign_payment(homes, 2)

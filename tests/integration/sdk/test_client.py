@@ -24,6 +24,7 @@ from sequencer.protocol.items.item import SignedBundle
 from sequencer.protocol.items.outcome import Reason, Rejection, Status
 from sequencer.protocol.light import EvidenceSummary
 from sequencer.protocol.primitives import Digest
+from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.builder import Account, BundleBuilder, conditional, operation, sign_bundle
 from sequencer.sdk.client import Client
 from sequencer.sdk.errors import NotFinalError, RejectedError, ResponseError, UnreachableError
@@ -251,6 +252,29 @@ async def test_send_many_returns_results_in_order(server: RunningServer) -> None
         responses = await client.send_many([make_transfer(genesis, sequence) for sequence in (0, 1, 7)])
     assert [response.status for response in responses] == ["accepted", "accepted", "rejected"]
     assert responses[2].reason == "SEQUENCE_GAP"
+
+
+class UnacknowledgingNode(InMemoryBackend):
+    """A node that takes transactions and then fails to acknowledge them."""
+
+    async def submit_items(self, items: Sequence[bytes]) -> tuple[SubmissionResult, ...]:
+        await super().submit_items(items)
+        raise UnavailableError("the node is stopping")
+
+
+async def test_send_many_reports_no_rejection_if_an_earlier_node_may_have_the_item(nursery: trio.Nursery) -> None:
+    first = await serve(nursery, UnacknowledgingNode())
+    overloaded = await serve(nursery, OverloadedNode())
+    healthy = await serve(nursery, InMemoryBackend())
+    signed = make_transfer(first.node.amended_genesis, 0)
+    async with Client([first.url, overloaded.url]) as client:
+        with pytest.raises(ResponseError) as caught:
+            await client.send_many([signed])
+    assert may_have_been_processed(caught.value)
+    for urls, status in (([first.url, healthy.url], "accepted"), ([DEAD_URL, overloaded.url], "rejected")):
+        async with Client(urls) as client:
+            (result,) = await client.send_many([signed])
+        assert result.status == status
 
 
 async def test_genesis_of_another_chain_is_rejected(server: RunningServer) -> None:

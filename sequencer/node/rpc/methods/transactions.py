@@ -151,8 +151,19 @@ async def send_transactions(call: CallContext, params: SendManyParams) -> Submis
             await trio.lowlevel.checkpoint()
     submissions = await call.backend.submit_items(list(items.values())) if items else ()
     for index, submission in zip(items, submissions, strict=True):
-        responses[index] = _make_submission_response(submission)
+        if await _is_resend(call, submission):
+            responses[index] = SubmissionResponse(submission.item_id, "accepted", already_known=True)
+        else:
+            responses[index] = _make_submission_response(submission)
     return SubmissionsResponse(tuple(responses[index] for index in sorted(responses)))
+
+
+async def _is_resend(call: CallContext, submission: SubmissionResult) -> bool:
+    """Return whether a transaction was rejected only because the node holds or has executed that same transaction."""
+    if submission.rejection is None or submission.rejection.reason not in (Reason.DUPLICATE, Reason.SEQUENCE_USED):
+        return False
+    record = await call.backend.get_transaction(submission.item_id)
+    return record is not None and record.status.value not in DROPPED_STATUSES
 
 
 def _make_submission_response(submission: SubmissionResult) -> SubmissionResponse:
