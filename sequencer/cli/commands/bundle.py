@@ -404,5 +404,5 @@ def submit_draft(
         return to_json(await wallet.wait(submitted.id, WAIT_SECONDS) if wait else submitted)
 
     response = run_with_wallet(url, keys, passphrase_file, submit, client)
-    shown = ("id", "encrypted_id", "status", "height", "index", "reason", "fee")
+    shown = ("id", "encrypted_id", "status", "height", "decided_height", "index", "reason", "fee")
     return {name: response[name] for name in shown if name in response}

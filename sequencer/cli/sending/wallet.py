@@ -40,7 +40,7 @@ from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.bundle import EXECUTE
 from sequencer.protocol.items.item import SignedBundle, check_item, compute_item_id
 from sequencer.protocol.items.outcome import Status
-from sequencer.protocol.primitives import Address, Digest
+from sequencer.protocol.primitives import Address, Digest, Height
 from sequencer.sdk.attempts import may_have_been_processed
 from sequencer.sdk.builder import (
     DEFAULT_DECIDE_WITHIN,
@@ -66,6 +66,12 @@ OVERLOAD_SECONDS = 10
 """How long a command retries a node that has no capacity."""
 
 _T = TypeVar("_T")
+
+
+class DecidedTransaction(TransactionInfo, frozen=True, kw_only=True):
+    """A transaction that was ordered at `height`, and whose effects show from `decided_height` on."""
+
+    decided_height: Height
 
 
 @dataclass(slots=True)
@@ -147,7 +153,7 @@ class Wallet:
                     raise
                 await trio.sleep(backoff.next_delay(error.retry_after_ms))
 
-    async def wait(self, sent: Digest | EncryptedItem, seconds: float) -> TransactionInfo:
+    async def wait(self, sent: Digest | EncryptedItem, seconds: float) -> DecidedTransaction:
         """Return the verified outcome of a submitted transaction, with its total fee if the node reports it.
 
         If that takes unusually long, the problems that the nodes report are printed meanwhile.
@@ -168,7 +174,7 @@ class Wallet:
                 print_diagnostic(f"Still waiting: {'; '.join(problems)}")
                 return
 
-    async def _fetch_outcome(self, sent: Digest | EncryptedItem, seconds: float) -> TransactionInfo:
+    async def _fetch_outcome(self, sent: Digest | EncryptedItem, seconds: float) -> DecidedTransaction:
         if isinstance(sent, EncryptedItem):
             receipt = await self.client.wait_and_resend(sent, seconds)
             bundle_id = sent.plaintext.id
@@ -185,7 +191,15 @@ class Wallet:
             if None not in (reported := [(await self.client.get_receipt(payment)).fee for payment in paying]):
                 fee = Amount(sum(filter(None, reported)))
         status = "committed" if receipt.status is Status.COMMIT else "aborted"
-        return TransactionInfo(bundle_id, status, receipt.height, receipt.index, receipt.reason, fee)
+        return DecidedTransaction(
+            id=bundle_id,
+            status=status,
+            height=receipt.height,
+            index=receipt.index,
+            reason=receipt.reason,
+            fee=fee,
+            decided_height=receipt.decided_height,
+        )
 
     async def complete(self, draft: Mapping[str, Any]) -> dict[str, Any]:
         """Resolve a draft's names and fill in its omitted fields and access sets, or raise `DecodeError`."""

@@ -148,7 +148,10 @@ def explain_reason(result: Mapping[str, object]) -> dict[str, object]:
 
 def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
     """Print the result of a transaction, and exit with 1 if it aborted, would abort or would not be admitted."""
-    print_result(result if as_json else explain_reason(result), as_json)
+    fields = explain_reason(result)
+    if fields.pop("decided_height", None) not in (None, result.get("height")):
+        fields["height"] = f"{result['height']} (decided at {result['decided_height']})"
+    print_result(result if as_json else fields, as_json)
     if result.get("status") == "aborted" or result.get("predicted_status") in ("abort", "inadmissible"):
         raise Exit(ExitCode.CHECK_FAILED)
 

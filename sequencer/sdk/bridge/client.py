@@ -369,9 +369,7 @@ class Bridge:
                 with self._reporting_pruned(item.id, journal, action) if is_resumed else nullcontext():
                     raise refusal from None
         outcome = (await evm.wait(item)).require_commit()
-        if outcome.wrapper_id is None:
-            return outcome.height or 0
-        return (await self.client.wait_for_final(outcome.wrapper_id)).decided_height
+        return outcome.height or 0
 
     async def _send_escape(self, rollup: Rollup, transaction: Transaction, payer: Account) -> None:
         """Publish a transaction for a secured rollup in a plain wrapper, as a gateway would (W3)."""

@@ -463,7 +463,7 @@ class EvmClient(AsyncResource):
             report = await self.request(item.chain_ids[0], "seq_getRawBundle", item.id, [])
             if report is not None:
                 legs = tuple(map(LegReport.to_result, from_json(report, BundleReport).legs))
-        return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.height)
+        return Outcome(receipt.status is Status.COMMIT, receipt.reason, legs, item, receipt.decided_height)
 
     async def _describe_wrapper(self, item: SignedItem, receipt: VerifiedReceipt) -> Outcome:
         """Add the legs to a proven outcome. After a commit, wait a while for the blocks that executors seal later."""
@@ -481,7 +481,9 @@ class EvmClient(AsyncResource):
                     break
                 await anyio.sleep(GATEWAY_POLL_SECONDS)
         results = tuple(map(LegReport.to_result, legs))
-        return Outcome(is_committed, receipt.reason, results, item, receipt.height, wrapper_id=receipt.bundle_id)
+        return Outcome(
+            is_committed, receipt.reason, results, item, receipt.decided_height, wrapper_id=receipt.bundle_id
+        )
 
     async def _wait_for_gateway(self, item: SignedItem, seconds: float) -> Outcome:
         """Verify the outcome of the wrapper in which a gateway sent the item.
@@ -504,7 +506,9 @@ class EvmClient(AsyncResource):
                 return await self._describe_wrapper(item, receipt)
             is_committed &= bool(item.valid_until) or report.status == "committed"
             legs = tuple(map(LegReport.to_result, report.legs))
-            return Outcome(is_committed, receipt.reason, legs, item, receipt.height, wrapper_id=receipt.bundle_id)
+            return Outcome(
+                is_committed, receipt.reason, legs, item, receipt.decided_height, wrapper_id=receipt.bundle_id
+            )
         state = "no executor has reported it, so send it again only with the same nonces"
         if report is not None:
             state = f"its gateway reports it as {report.status}"

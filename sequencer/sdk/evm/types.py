@@ -123,7 +123,7 @@ class Outcome:
     """One for each Ethereum transaction."""
     item: SignedItem | None = None
     height: Height | None = None
-    """The sequencer's block height. Like `item`, it is None for a simulation."""
+    """The height of the sequencer's block that decided the item. Like `item`, it is None for a simulation."""
     encrypted: EncryptedItem | None = None
     """The encrypted bundle that carried `item`, with the fee that its payer paid."""
     wrapper_id: Digest | None = None

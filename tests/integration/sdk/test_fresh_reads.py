@@ -186,3 +186,26 @@ def test_E11_reads_on_real_processes_wait_for_geth_and_for_attestations() -> Non
         for count in range(1, 11):
             add_one(client, "gamma")
             assert read(client, "gamma") == count
+
+
+def test_command_reports_the_height_at_which_a_bundle_took_effect(tmp_path: Path) -> None:
+    operation = {"name": "set", "arguments": ["kv/n", 1]}
+    legs = [{"rollup": rollup, "signer": "alice", "operations": [operation]} for rollup in ("alpha", "gamma")]
+    path = tmp_path / "bundle.json"
+    path.write_text(json.dumps({"payer": "alice", "legs": legs}))
+    with make_devnet() as devnet, devnet.client() as client:
+        result = json.loads(run_cli(devnet, "bundle", "send", str(path), "--json").stdout)
+        assert read(client, "alpha", result["decided_height"]) == 1
+        assert "(decided at " in run_cli(devnet, "bundle", "send", str(path)).stdout
+
+
+@needs_engine
+def test_ethereum_outcome_has_the_height_of_its_decision() -> None:
+    with make_devnet("inner:evm,left:evm:executors=1") as devnet, devnet.client() as client:
+        calls = [Call(rollup, RECIPIENT, value=1, key=derive_key(0)) for rollup in ("inner", "left")]
+        with SyncEvmClient(devnet.list_urls()) as ethereum:
+            for payer in (None, sdk.Account(client.get_dev_accounts()[0].seed)):
+                outcome = ethereum.send_bundle(calls, payer=payer)
+                assert outcome.wrapper_id is not None
+                receipt = client.wait_for_final(outcome.wrapper_id)
+                assert outcome.height == receipt.decided_height > receipt.height
