@@ -20,7 +20,17 @@ from typing import NamedTuple
 
 import trio
 
-from sequencer.sdk import Account, BundleBuilder, LocalError, explain_abort, make_balance_key, make_binding, operation
+from sequencer.sdk import (
+    Account,
+    BundleBuilder,
+    LocalError,
+    ResponseError,
+    UnreachableError,
+    explain_abort,
+    make_balance_key,
+    make_binding,
+    operation,
+)
 from sequencer.sdk.evm import Call, EvmClient, derive_key, get_address
 from sequencer.testing import Devnet
 
@@ -65,11 +75,10 @@ class Swaps:
     async def run(self, log: Callable[[str], object] = print) -> dict[str, object]:
         """Commit a swap, abort one on each rollup, commit another, and return the result. This can be repeated."""
         aborts = []
-        async with EvmClient(self._devnet.ready["rpc"]) as evm:
+        async with EvmClient(self._devnet.list_urls()) as evm:
             self.expected = self.expected or await self.read_balances(evm)
             log(f"In one bundle, Alice pays {GOLD} gold on {BUILT_IN}, and Bob pays {TOKENS} on each other rollup.")
             log(describe_balances(self.expected))
-            # A client's state can lag, so only the last commit proves that the aborts have changed nothing.
             for failing in ("", *self.rollups, ""):
                 reason = await self.send(evm, failing)
                 if reason:
@@ -127,14 +136,14 @@ class Swaps:
         """Return the balances once they are the expected ones, or after `WAIT_SECONDS`."""
         deadline = trio.current_time() + WAIT_SECONDS
         while trio.current_time() < deadline:
-            with suppress(OSError):  # A client may be restarting.
+            with suppress(ResponseError, UnreachableError):  # A client may be restarting.
                 if (balances := await self.read_balances(evm)) == self.expected:
                     return balances
             await trio.sleep(0.1)
         return await self.read_balances(evm)
 
     async def read_balances(self, evm: EvmClient) -> dict[str, Balances]:
-        """Return the balances on each rollup. Those on a client rollup come from its first executor."""
+        """Return the balances on each rollup."""
         balances = {}
         for rollup in self.rollups:
             balances[rollup] = Balances(*[await self._read_balance(evm, rollup, name) for name in NAMES])
@@ -142,7 +151,7 @@ class Swaps:
 
     async def _read_balance(self, evm: EvmClient, rollup: str, name: str) -> int:
         if rollup in self._clients:
-            return int(await trio.to_thread.run_sync(self._devnet.call_client, f"{rollup}-0", "get_balance", name))
+            return int(await evm.client.query(rollup, "query_balance", name))
         if rollup in self._ethereum:
             return await evm.get_balance(rollup, get_address(ETHEREUM_KEYS[name]))
         key = make_balance_key("gold", self._accounts[name].address)

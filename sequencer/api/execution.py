@@ -17,6 +17,8 @@ from sequencer.protocol.primitives import Digest, RollupId
 HEAD = "execution_head"
 TRY = "execution_try"
 COMMIT = "execution_commit"
+QUERY_PREFIX = "query_"
+"""Marks the methods of a client that anybody may call through its executor."""
 DIRECTORY_VARIABLE = "EXECUTION_DIRECTORY"
 SECRET_FILE_VARIABLE = "EXECUTION_JWT_SECRET_FILE"
 MAX_CLOCK_SKEW_SECONDS = 60

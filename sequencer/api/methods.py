@@ -16,6 +16,7 @@ from msgspec import Meta, Struct, field
 from sequencer.api import claims, ethereum, validity
 from sequencer.api.encoding import U64, BlockHeight, Hex, Hex32, StateKey, StrictStruct, Text, documented_as, from_json
 from sequencer.api.errors import ErrorCode
+from sequencer.api.execution import QUERY_PREFIX
 from sequencer.api.results.blocks import BlockResponse, BlocksResponse, EpochChangeInfo
 from sequencer.api.results.bridge import BridgeStatusResponse
 from sequencer.api.results.rollups import DirectoryResponse, GenesisResponse, RollupInfo
@@ -23,6 +24,7 @@ from sequencer.api.results.state import (
     AccountResponse,
     BalancesResponse,
     ClientBlocksResponse,
+    ClientQueryResponse,
     DevAccount,
     EntriesResponse,
     ProofResponse,
@@ -195,6 +197,15 @@ class ClientBlocksParams(StrictStruct, frozen=True):
 
     first: U64
     last: U64
+
+
+class ClientQueryParams(StrictStruct, frozen=True):
+    """Selects a query that the client of a rollup serves."""
+
+    rollup: Text
+    method: Annotated[str, Meta(pattern=rf"^{QUERY_PREFIX}[0-9A-Za-z_]{{1,64}}(?![\s\S])")] | None = None
+    """A name that starts with `query_`. Without it, the response has only the client's head."""
+    params: list[Any] | None = None
 
 
 class AccountParams(StrictStruct, frozen=True):
@@ -370,6 +381,10 @@ GET_ROLLUP_STATE = Method("seq_getRollupState", RollupStateParams, RollupStateRe
 """Returns the whole state of the rollup that the node executes, in parts, so that another executor can recover."""
 GET_CLIENT_BLOCKS = Method("seq_getClientBlocks", ClientBlocksParams, ClientBlocksResponse, (ErrorCode.NOT_FOUND,))
 """Returns blocks of the node's execution client from the newest to the oldest, so that another executor can recover."""
+QUERY_CLIENT = Method(
+    "seq_queryClient", ClientQueryParams, ClientQueryResponse, (ErrorCode.NOT_EXECUTED, ErrorCode.SERVER_ERROR)
+)
+"""Reads the state of a client rollup with one of its client's queries. Only the rollup's executors answer."""
 GET_ACCOUNT = Method("seq_getAccount", AccountParams, AccountResponse)
 """Returns a payer's fee balance and sequence numbers."""
 GET_BALANCES = Method("seq_getBalances", BalancesParams, BalancesResponse, _STATE_ERRORS)

@@ -169,6 +169,7 @@ class SyncClient(BlockingProxy[Client]):
     get_status = _blocking(Client.get_status)
     get_account = _blocking(Client.get_account)
     get_dev_accounts = _blocking(Client.get_dev_accounts)
+    query = _blocking(Client.query)
     simulate = _blocking(Client.simulate)
     simulate_transaction = _blocking(Client.simulate_transaction)
     get_trace = _blocking(Client.get_trace)

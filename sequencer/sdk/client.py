@@ -383,6 +383,19 @@ class Client(RpcCaller):
         """Return a devnet's funded accounts. On other networks, raise `ResponseError`."""
         return await self.request(methods.DEV_ACCOUNTS, methods.NoParams())
 
+    async def query(self, rollup: str, method: str, *params: object) -> Any:
+        """Return the result of a client rollup's query, such as `query_account`, unverified.
+
+        One of this client's URLs must be that of an executor of the rollup. The answer includes all outcomes that this
+        client has verified. Parameters are JSON values, and bytes are sent as `0x` and hex.
+
+        Raises:
+            ResponseError: The rollup's client lacks or refuses the query, or no executor can answer.
+        """
+        request = methods.ClientQueryParams(rollup, method, list(params))
+        response = await self.call(methods.QUERY_CLIENT.name, request, rollup=rollup)
+        return from_json(response, methods.QUERY_CLIENT.result).result
+
     async def simulate(self, bundle: Bundle) -> SimulationResponse:
         """Dry-run an unsigned bundle on the latest state without submitting it. See `simulate_transaction`."""
         return await self.simulate_transaction(to_json(make_transaction_object(bundle, self.genesis)))

@@ -38,6 +38,9 @@ __all__ = [
     "serve",
 ]
 
+_MAX_RUNNING_QUERIES = 2
+"""An executor sends one query at a time, but a thread keeps running after the executor has given up on its answer."""
+
 
 class Chain(Protocol):
     """A state machine behind the three methods. It gets one call at a time, and only blocks that follow its head."""
@@ -66,13 +69,20 @@ def _read_path(variable: str) -> Path:
 def serve(chain: Chain, queries: Mapping[str, Callable[..., object]] | None = None, port: int = 0) -> None:
     """Print this server's URL on loopback, and answer authenticated requests until the process ends.
 
-    `queries` are further methods, such as one for balances, which get their JSON parameters as arguments. An exception
-    in any method becomes an error response, from which an executor derives no verdict.
+    An exception in any method becomes an error response, from which an executor derives no verdict.
+
+    `queries` are the methods that anybody can call through the executor. Their names start with `query_`, and they get
+    their JSON parameters as arguments. Callers see the text of their exceptions. A query must only read, because it
+    runs in its own thread and a trial or a commit does not wait for it. The executor then discards its answer.
     """
+    queries = queries or {}
+    for name in queries:
+        if not name.startswith(execution.QUERY_PREFIX):
+            raise LocalError(f"queries: {name} must start with {execution.QUERY_PREFIX}, which makes it public")
     secret = bytes.fromhex(_read_path(execution.SECRET_FILE_VARIABLE).read_text().strip().removeprefix("0x"))
     lock = threading.Lock()
+    query_slots = threading.Semaphore(_MAX_RUNNING_QUERIES)
     methods: dict[str, Callable[..., object]] = {
-        **(queries or {}),
         execution.HEAD: chain.get_head,
         execution.TRY: lambda block: chain.try_block(_read_block(chain, block)),
         execution.COMMIT: lambda block: chain.commit_block(_read_block(chain, block)),
@@ -88,8 +98,11 @@ def serve(chain: Chain, queries: Mapping[str, Callable[..., object]] | None = No
                 self.send_error(HTTPStatus.UNAUTHORIZED)
                 return
             request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            with lock:
-                answer = _answer(methods, request)
+            if request["method"].startswith(execution.QUERY_PREFIX):
+                answer = _answer_query(queries, request, query_slots)
+            else:
+                with lock:
+                    answer = _answer(methods, request)
             body = encode_json({"jsonrpc": "2.0", "id": request.get("id"), **answer}).encode()
             self.send_response(HTTPStatus.OK)
             self.send_header("Content-Type", "application/json")
@@ -113,12 +126,28 @@ def _read_block(chain: Chain, value: object) -> ExecutionBlock:
     return block
 
 
+def _answer_query(
+    queries: Mapping[str, Callable[..., object]], request: dict[str, Any], slots: threading.Semaphore
+) -> dict[str, object]:
+    if not slots.acquire(blocking=False):
+        return _make_error(ErrorCode.UNAVAILABLE, "earlier queries are still running; use another executor")
+    try:
+        return _answer(queries, request)
+    finally:
+        slots.release()
+
+
 def _answer(methods: Mapping[str, Callable[..., object]], request: dict[str, Any]) -> dict[str, object]:
     method = methods.get(request["method"])
     if method is None:
-        return {"error": {"code": ErrorCode.METHOD_NOT_FOUND, "message": f"the methods are {', '.join(methods)}"}}
+        return _make_error(ErrorCode.METHOD_NOT_FOUND, f"unknown method; the client has {', '.join(methods) or 'none'}")
     try:
         return {"result": method(*request.get("params", ()))}
     except Exception as error:  # noqa: BLE001 # The chain is the user's code.
-        traceback.print_exc()
-        return {"error": {"code": ErrorCode.SERVER_ERROR, "message": f"{type(error).__name__}: {error}"}}
+        if not request["method"].startswith(execution.QUERY_PREFIX):  # Strangers must not fill the log.
+            traceback.print_exc()
+        return _make_error(ErrorCode.SERVER_ERROR, f"{type(error).__name__}: {error}")
+
+
+def _make_error(code: ErrorCode, message: str) -> dict[str, object]:
+    return {"error": {"code": code, "message": message}}

@@ -93,4 +93,4 @@ class Ledger:
 
 if __name__ == "__main__":
     ledger = Ledger()
-    serve(ledger, {"ledger_getBalance": ledger.get_balance, "ledger_getBalances": lambda: ledger.balances.copy()})
+    serve(ledger, {"query_balance": ledger.get_balance, "query_balances": lambda: ledger.balances.copy()})

@@ -20,6 +20,7 @@ from sequencer.execution.engine.history import StateListing, StateReading
 from sequencer.execution.proofs import build_receipt
 from sequencer.node.rpc.backend import NotExecutedError, TransactionRecord
 from sequencer.node.rpc.bundle_trace import BundleTrace
+from sequencer.node.rpc.client_queries import ClientQueries
 from sequencer.node.rpc.node_backend import describe_rollups
 from sequencer.node.rpc.shared_results import SharedResults
 from sequencer.node.runtime.recent_blocks import BlockRecord
@@ -141,6 +142,7 @@ class InMemoryBackend:
     """Implements `RpcBackend`. Tests produce blocks with `advance`, and set `is_stuck` to make submissions hang."""
 
     def __init__(self, genesis: Genesis | None = None, is_devnet: bool = True) -> None:
+        self.client_queries: ClientQueries | None = None
         self.encoded_blocks = SharedResults()
         self.peer_addresses = {"12D3votes0": "/ip4/127.0.0.1/tcp/21000"}
         self._genesis = genesis or make_genesis()

@@ -151,6 +151,15 @@ export class Client {
     return this.#post<T>(url, method, params, this.minHeights.get(this.#findExternal(rollup)));
   }
 
+  /**
+   * Returns the unverified result of a client rollup's query, such as `query_account`. The node must be an executor of
+   * that rollup. The answer includes all outcomes that this client has verified.
+   */
+  async query<T>(rollup: string, method: string, ...params: unknown[]): Promise<T> {
+    const read = () => this.request<{ result: T }>("seq_queryClient", { rollup, method, params });
+    return (await this.#retryDuringRestart(read)).result;
+  }
+
   /** Returns the id of the external rollup with this name, if there is one. */
   #findExternal(name?: string): number | undefined {
     if (name === undefined) return undefined;

@@ -11,7 +11,7 @@ from sequencer.sdk.execution_server import serve
 
 
 def main() -> None:
-    """Serve the execution protocol and the query `get_account` until the process ends."""
+    """Serve the execution protocol and the chain's queries until the process ends."""
     parser = ArgumentParser(prog="python -m examples.clients.solana")
     parser.add_argument("genesis", type=Path, help="a JSON file with accounts and programs")
     path = parser.parse_args().genesis
@@ -19,7 +19,7 @@ def main() -> None:
         chain = SolanaChain(read_genesis(path))
     except (OSError, ValueError) as error:
         parser.error(f"{path}: {error}")
-    serve(chain, {"get_account": chain.describe_account})
+    serve(chain, chain.queries)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from hashlib import sha256
 from typing import NamedTuple, TypeAlias
@@ -64,6 +64,8 @@ class SolanaChain:
         self._sequences: dict[Pubkey, int] = {}
         self._cached_sizes: dict[Pubkey, int] = {}
         self._head = ExecutionHead(number=0, hash=genesis.compute_hash(), failed=None)
+        self.queries: dict[str, Callable[..., object]] = {"query_account": self.describe_account}
+        """The argument of `serve` that lets anybody read this chain."""
 
     def get_head(self) -> ExecutionHead:
         return self._head
@@ -77,7 +79,7 @@ class SolanaChain:
         return self._sequences.get(address, 0)
 
     def describe_account(self, address: str) -> dict[str, object]:
-        """Answer the query `get_account`. Addresses are in base58, and the data is in base64."""
+        """Answer the query `query_account`. Addresses are in base58, and the data is in base64."""
         account, sequence = self._read(Pubkey.from_string(address))
         data = b64encode(account.data).decode()
         return {"lamports": account.lamports, "owner": str(account.owner), "data": data, "sequence": sequence}

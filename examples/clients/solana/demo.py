@@ -37,7 +37,7 @@ _TRANSFER = b"\x03"
 def make_command(genesis: Path | None = None) -> str:
     """Return the command that serves a genesis file from any directory.
 
-    Without a file, it serves this module's chain, with the query `get_balance(name)`.
+    Without a file, it serves this module's chain, with the query `query_balance(name)`.
     """
     module = "demo" if genesis is None else "__main__"
     arguments = [] if genesis is None else [str(genesis.absolute())]
@@ -93,7 +93,7 @@ def get_balance(chain: SolanaChain, name: str) -> int:
 def main() -> None:
     """Serve the chain until the process ends."""
     chain = SolanaChain(make_genesis())
-    serve(chain, {"get_account": chain.describe_account, "get_balance": partial(get_balance, chain)})
+    serve(chain, {**chain.queries, "query_balance": partial(get_balance, chain)})
 
 
 if __name__ == "__main__":

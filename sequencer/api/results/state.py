@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
 from sequencer.api.encoding import U64, Amount, Hex, Hex32, StateValueText
+from sequencer.api.execution import ExecutionHead
 from sequencer.api.results.common import Prices
 
 
@@ -55,6 +56,14 @@ class ClientBlocksResponse(Struct, frozen=True):
     """Encoded blocks of an execution client, in descending order (A37)."""
 
     blocks: tuple[Hex, ...]
+
+
+class ClientQueryResponse(Struct, frozen=True):
+    """A client's answer to a query, without a proof."""
+
+    head: ExecutionHead
+    """The client's block after which the state was read."""
+    result: Any
 
 
 class AccountResponse(Struct, frozen=True):

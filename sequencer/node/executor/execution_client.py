@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 import trio
 from structlog.typing import FilteringBoundLogger
@@ -41,6 +42,15 @@ MIN_RETRY_SECONDS = 0.05
 MAX_RETRY_SECONDS = 2.0
 
 
+@dataclass(frozen=True, eq=False)
+class IdlePeriod:
+    """A time between two calls, in which the client has exactly the state after the last stored block."""
+
+    number: int
+    client_hash: Digest | None
+    """The hash that the client has given that block, unless it is block 0."""
+
+
 class ExecutionClient:
     """Performs the replica's calls one at a time, and reports each failure as an `ExecutionCallError`."""
 
@@ -54,12 +64,22 @@ class ExecutionClient:
         self._log = log
         self._client_hash: Digest | None = None
         """The hash that the client has given its head, unless that is block 0."""
+        self.idle_period: IdlePeriod | None = None
+        """This is None during a call of the replica, and from a failure until the client has been restored."""
+        self._became_idle = trio.Event()
         # The replica sends one call at a time.
         self._sender, self._calls = trio.open_memory_channel[ExecutionCall](math.inf)
 
     def submit(self, call: ExecutionCall) -> None:
         """Queue a call. Its result reaches the callback of `run`."""
         self._sender.send_nowait(call)
+
+    async def wait_until_idle(self, min_block: int) -> IdlePeriod:
+        """Wait until the client is idle and has committed block `min_block`."""
+        await trio.lowlevel.checkpoint()
+        while self.idle_period is None or self.idle_period.number < min_block:
+            await self._became_idle.wait()
+        return self.idle_period
 
     async def run(self, respond: Callable[[ExecutionClientResponded], None]) -> None:
         """Perform the queued calls and pass their results to `respond`, until cancelled.
@@ -93,6 +113,18 @@ class ExecutionClient:
 
         If `call` is None, only check that the client has not lost any blocks, and return None if it has not.
         """
+        if call is not None:
+            self.idle_period = None
+        result = await self._dispatch(call)
+        if isinstance(result, ExecutionCallError):
+            self.idle_period = None
+        elif call is not None:
+            self.idle_period = IdlePeriod(self._store.last_number, self._client_hash)
+            self._became_idle.set()
+            self._became_idle = trio.Event()
+        return result
+
+    async def _dispatch(self, call: ExecutionCall | None) -> ExecutionCallResult | None:
         try:
             match call:
                 case OpenClient():

@@ -125,7 +125,7 @@ async def _open_remote(home: Home, rollup: Rollup) -> AsyncIterator[Adapter]:
 @asynccontextmanager
 async def run_client(
     home: Home, rollup: Rollup, driver: Driver, get_rules: Callable[[], ItemRules], log: FilteringBoundLogger
-) -> AsyncIterator[Adapter]:
+) -> AsyncIterator[tuple[ExecutionClient, Adapter]]:
     """Perform the driver's calls to the client of a rollup that `check_client` has returned."""
     sources = {url: partial(_request_page, url, get_block_capacity(rollup)) for url in home.config.executor.peers}
     async with _open_geth(home, rollup, get_rules) if rollup.is_geth else _open_remote(home, rollup) as adapter:
@@ -134,5 +134,5 @@ async def run_client(
             driver.call_client = client.submit
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(client.run, driver.event_queue.put_nowait)
-                yield adapter
+                yield client, adapter
                 nursery.cancel_scope.cancel()

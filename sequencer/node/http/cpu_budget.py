@@ -45,6 +45,10 @@ MAX_SUBSCRIBER_DEBTORS = 128
 Subscribers are in debt after every block, so this equals the default of `RpcLimits.max_streams`.
 """
 MAX_SLOWDOWN = 5
+FREE_SECONDS = 0.003
+"""The duration of a call to another program that is not charged, because a call without any work can take that long."""
+MAX_OWN_DELAY_SECONDS = 0.05
+"""The most time by which this node's other tasks are assumed to have delayed that program's response."""
 _SHARED_ACCOUNT = "*"
 _T = TypeVar("_T")
 
@@ -308,6 +312,22 @@ async def hold_worker_thread() -> AsyncIterator[None]:
     async with meter.budget.get_thread_lock(meter) if meter and meter.may_wait else trio.Lock():
         await wait_for_cpu()
         yield
+
+
+@asynccontextmanager
+async def hold_external_slot(slots: trio.Semaphore, call_count: int) -> AsyncIterator[None]:
+    """Hold one of `slots` for the enclosed calls to another program, and charge the current client for their time."""
+    async with hold_worker_thread():
+        await slots.acquire()
+        started = time.perf_counter()
+        own_started = time.thread_time()
+        try:
+            with without_cpu_waits():
+                yield
+        finally:
+            slots.release()
+            own_delay = min(time.thread_time() - own_started, MAX_OWN_DELAY_SECONDS)
+            await charge_gradually(time.perf_counter() - started - own_delay - call_count * FREE_SECONDS)
 
 
 async def run_metered_thread(work: Callable[[], _T], limiter: trio.CapacityLimiter | None = None) -> _T:

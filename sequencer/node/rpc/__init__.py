@@ -3,6 +3,7 @@
 `server.serve_rpc` is the entry point. After `sequencer.node.http` has accepted a call, it passes through these modules:
 
 application   routes HTTP requests
+client_queries passes users' queries to the client of a client rollup
 request_slots limits the concurrent requests, separately for each external rollup
 dispatch      decodes parameters into the structs of `sequencer.api`
 methods/      the handlers

@@ -16,7 +16,8 @@ from sequencer.api.errors import ErrorCode, RpcError
 from sequencer.api.min_height import BEHIND_REASON, MIN_HEIGHT_PARAMETER
 from sequencer.node.http.cpu_budget import wait_for_cpu
 from sequencer.node.rpc.backend import RpcBackend
-from sequencer.protocol.primitives import Height
+from sequencer.protocol.primitives import Height, RollupId
+from sequencer.vm.client.blocks import find_covering_block
 
 CATCH_UP_SECONDS = 2.0
 """How long a call waits. The client then tries its other nodes before it asks again."""
@@ -60,3 +61,14 @@ async def wait_for_min_height(backend: RpcBackend) -> None:
         while backend.stored_height < min_height:
             update_count = await backend.wait_for_update(update_count)
             await wait_for_cpu()
+
+
+async def wait_for_covering_block(backend: RpcBackend, rollup: RollupId) -> int:
+    """Return the number of a client's block that includes all commits up to the minimum height, once there is one."""
+    update_count = 0
+    while True:
+        state = backend.get_executed_state(rollup).get_state(rollup)
+        if (number := find_covering_block(state, get_min_height())) is not None:
+            return number
+        update_count = await backend.wait_for_update(update_count)
+        await wait_for_cpu()

@@ -795,9 +795,12 @@ class Checker:
                 sample.is_complete = False
         return sample
 
+    def _query_client(self, executor: str, rollup: str, method: str | None = None) -> Any:
+        return call(self._urls[executor], "seq_queryClient", rollup, method)
+
     def _check_heads(self, rollup: str) -> None:
         for executor in self._executors[rollup]:
-            head = self._devnet.call_client(executor, "execution_head", max_seconds=CALL_SECONDS)
+            head = self._query_client(executor, rollup)["head"]
             if problem := self._head_audits[rollup].check(executor, head):
                 self.fail(*problem)
 
@@ -818,7 +821,7 @@ class Checker:
         awaited = {submission.marker.key for submission in self._list_last_commits(rollup, height)}
         deadline = time.monotonic() + SEAL_SECONDS
         while time.monotonic() < deadline:
-            balances = self._devnet.call_client(executor, "ledger_getBalances", max_seconds=CALL_SECONDS)
+            balances = self._query_client(executor, rollup, "query_balances")["result"]
             markers, growth = read_ledger(balances)
             if awaited <= markers.keys():
                 return markers, growth

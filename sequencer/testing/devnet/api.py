@@ -541,15 +541,6 @@ class Devnet:
                 raise RuntimeError(f"{method} on {name}: {reply['error']}")
         return [reply["result"] for reply in replies]
 
-    def call_client(self, executor: str, method: str, *parameters: object, max_seconds: float = 20.0) -> Any:
-        """Call a method of the client that an executor of a client rollup has started, or raise `CallError`.
-
-        A client gets a block shortly after its bundles have committed, so wait for the state that you expect.
-        """
-        from sequencer.testing.devnet.clients import call_client
-
-        return call_client(self.get_home(executor), method, parameters, max_seconds)
-
     def get_metrics(self, name: str) -> dict[str, float]:
         """Return a node's Prometheus samples, keyed as `metric{label="value"}`."""
         lines = send(f"{self.get_url(name)}/metrics", "", 5.0, method="GET")[1].decode().splitlines()

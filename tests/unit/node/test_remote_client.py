@@ -26,7 +26,7 @@ from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.remote import connection
 from sequencer.node.executor.remote.adapter import ClientBlockRecord, RemoteAdapter
 from sequencer.node.executor.remote.connection import RemoteClient
-from sequencer.node.executor.remote.process import URL_FILE, RemoteProcess
+from sequencer.node.executor.remote.process import RemoteProcess
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import LocalError, StoreError
 from sequencer.protocol.host import execution_api as api
@@ -248,7 +248,7 @@ async def test_A60_client_that_hangs_is_reported_and_replaced_and_a_wrong_secret
             patches.setattr(connection, "TIMEOUT_SECONDS", 0.1)
             assert "execution_head got no answer" in await executor.get_error(None)
         assert (await executor.commit(2)).number == 2
-        await client.connect((process.directory / URL_FILE).read_text(), lambda: bytes(32))
+        await client.connect(client.url, lambda: bytes(32))
         assert "executor.jwt_secret_file" in await executor.get_error(None)
 
 

@@ -1,6 +1,6 @@
 """The adapter of any program that serves the execution protocol (specs/execution-protocol.md).
 
 adapter     checks the program's answers, and gives its blocks hashes that other executors can verify
-connection  the three methods, over authenticated JSON-RPC
+connection  the three methods and users' queries, over authenticated JSON-RPC
 process     starts the program if the operator runs none
 """

@@ -84,7 +84,7 @@ class RemoteAdapter:
 
     def __init__(self, rollup: RollupId, client: RemoteClient, process: RemoteProcess | None) -> None:
         self._rollup = rollup
-        self._client = client
+        self.client = client
         self._process = process
         self._head = ExecutionHead(number=0, hash=ZERO_DIGEST, failed=None)
         """The client's latest answer about its head."""
@@ -107,7 +107,7 @@ class RemoteAdapter:
 
     async def read_head(self) -> tuple[int, Digest]:
         with self._stop_if_silent():
-            self._head = await self._client.get_head()
+            self._head = await self.client.get_head()
         return self._head.number, self._head.hash
 
     def read_hashes(self, data: bytes) -> BlockHashes:
@@ -121,7 +121,7 @@ class RemoteAdapter:
     async def try_block(self, block: ClientBlock, first: int) -> Trial:
         self._check_follows(block.number)
         with self._stop_if_silent():
-            results = await self._client.try_block(describe_block(block, self._rollup, self._head.hash))
+            results = await self.client.try_block(describe_block(block, self._rollup, self._head.hash))
         return read_trial(results, first)
 
     async def commit(self, block: ClientBlock) -> CommittedBlock:
@@ -141,4 +141,4 @@ class RemoteAdapter:
     async def _commit(self, block: ExecutionBlock) -> None:
         self._check_follows(block.number)
         with self._stop_if_silent():
-            self._head = await self._client.commit_block(block)
+            self._head = await self.client.commit_block(block)

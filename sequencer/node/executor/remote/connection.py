@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
+import msgspec
 import trio
 
 from sequencer.api import execution
@@ -18,6 +20,8 @@ from sequencer.sdk.transport import Endpoint, Params, RpcCaller
 TIMEOUT_SECONDS = 20
 MAX_COMMIT_SECONDS = 3_600
 MAX_RESPONSE_BYTES = 16 << 20
+MAX_QUERY_RESPONSE_BYTES = 1 << 20
+"""This is small, because the thread that parses the response also signs verdicts."""
 
 
 class RemoteClient(RpcCaller):
@@ -28,27 +32,38 @@ class RemoteClient(RpcCaller):
     """
 
     def __init__(self) -> None:
+        self.url = ""
         self._endpoint: Endpoint | None = None
+        self._query_endpoint: Endpoint | None = None
         self._commit_seconds = TIMEOUT_SECONDS
         """This doubles after each timeout, because a final block cannot be skipped however slow it is."""
 
     async def connect(self, url: str, read_secret: Callable[[], bytes]) -> None:
         """Send all further calls to this URL. `read_secret` returns the current JWT secret."""
         await self.aclose()
-        self._endpoint = Endpoint(
-            url,
-            MAX_RESPONSE_BYTES,
-            name="the client",
-            timeout_seconds=2 * MAX_COMMIT_SECONDS,
+
+        def make_token() -> bytes:
             # A devnet skews `time.time` in the node, but cannot skew the clock of its client.
-            make_token=lambda: execution.sign_token(read_secret(), time.clock_gettime(time.CLOCK_REALTIME)),
-        )
+            return execution.sign_token(read_secret(), time.clock_gettime(time.CLOCK_REALTIME))
+
+        self.url = url
+        make_endpoint = partial(Endpoint, url, name="the client", make_token=make_token)
+        self._endpoint = make_endpoint(MAX_RESPONSE_BYTES, timeout_seconds=2 * MAX_COMMIT_SECONDS)
+        # Unlike the standard parser, msgspec refuses values such as NaN, which the node could not pass on.
+        self._query_endpoint = make_endpoint(MAX_QUERY_RESPONSE_BYTES, parse=msgspec.json.decode)
 
     async def aclose(self) -> None:
-        endpoint = self._endpoint
+        endpoints = self._endpoint, self._query_endpoint
         self._endpoint = None
-        if endpoint is not None:
+        self._query_endpoint = None
+        for endpoint in filter(None, endpoints):
             await endpoint.aclose()
+
+    async def query(self, method: str, parameters: Params) -> Any:
+        """Make a user's call on a separate connection. An error of the client raises `ResponseError` here."""
+        if self._query_endpoint is None:
+            raise UnreachableError("the client is not running", check="connect")
+        return await self._query_endpoint.call(method, parameters)
 
     async def call(self, method: str, parameters: Params, path: str = "") -> Any:
         if self._endpoint is None:

@@ -13,8 +13,7 @@ from sequencer.node.executor.client_process import SECRET_FILE, ClientProcess
 from sequencer.node.executor.remote.connection import RemoteClient
 
 CLIENT_DIRECTORY = "client"
-"""The directory in a home that has the program's data, log, secret and URL."""
-URL_FILE = "url"
+"""The directory in a home that has the program's data, log and secret."""
 _LISTENING = re.compile(rb"listening on (http://[!-~]+)\s")
 
 
@@ -38,6 +37,5 @@ class RemoteProcess(ClientProcess):
         listening = _LISTENING.search(output)
         if listening is None:
             return False
-        (self.directory / URL_FILE).write_bytes(listening[1])
         await self._client.connect(listening[1].decode(), lambda: secret)
         return True

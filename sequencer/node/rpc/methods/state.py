@@ -9,6 +9,7 @@ from sequencer.api.methods import (
     AccountParams,
     BalancesParams,
     ClientBlocksParams,
+    ClientQueryParams,
     EntriesParams,
     NoParams,
     RollupStateParams,
@@ -19,6 +20,7 @@ from sequencer.api.results.state import (
     AccountResponse,
     BalancesResponse,
     ClientBlocksResponse,
+    ClientQueryResponse,
     DevAccount,
     EntriesResponse,
     RollupStateResponse,
@@ -26,9 +28,13 @@ from sequencer.api.results.state import (
     StateResponse,
 )
 from sequencer.api.transactions import read_rollup
+from sequencer.node.rpc.backend import NotExecutedError, UnavailableError
 from sequencer.node.rpc.dispatch import CallContext, handles
 from sequencer.node.rpc.methods.blocks import raise_not_found
+from sequencer.node.rpc.min_height import limit_catch_up, wait_for_covering_block
+from sequencer.node.rpc.request_slots import add_needed_rollups
 from sequencer.protocol.codec import encode
+from sequencer.protocol.errors import DecodeError
 from sequencer.protocol.items.assets import make_balance_key, sum_genesis_assets
 from sequencer.protocol.items.inbox import ETHER
 from sequencer.protocol.primitives import Height
@@ -64,6 +70,26 @@ async def get_client_blocks(call: CallContext, params: ClientBlocksParams) -> Cl
         message = "this node lacks that block of an execution client; ask another of the rollup's executors"
         raise RpcError(ErrorCode.NOT_FOUND, message, {"reason": "unknown"})
     return ClientBlocksResponse(tuple(blocks))
+
+
+@handles(methods.QUERY_CLIENT)
+async def query_client(call: CallContext, params: ClientQueryParams) -> ClientQueryResponse:
+    """Pass a query to this executor's client, once that has the certified blocks and those of the minimum height."""
+    genesis = call.backend.amended_genesis
+    rollup = genesis.get_rollup(read_rollup(params.rollup, genesis))
+    if not rollup.has_client or rollup.is_geth:
+        raise DecodeError("$.rollup", "must be a client rollup; read others with seq_getState or the Ethereum methods")
+    queries = call.backend.client_queries
+    if queries is None or queries.rollup != rollup.name:
+        raise NotExecutedError(rollup)
+    add_needed_rollups([rollup.name])
+    min_block = 0
+    if not call.backend.get_executed_state().is_frozen(rollup.id):
+        async with limit_catch_up(f"the execution client of {rollup.name}"):
+            min_block = await wait_for_covering_block(call.backend, rollup.id)
+    elif params.method is not None:  # The head stays readable, because it shows where the client has gone wrong.
+        raise UnavailableError(f"{rollup.name} is frozen on this executor; seq_status tells why (A12)")
+    return await queries.query(params.method, params.params or [], min_block)
 
 
 @handles(methods.GET_ACCOUNT)

@@ -22,7 +22,6 @@ from sequencer.api.encoding import encode_json
 from sequencer.api.execution import COMMIT, HEAD, MAX_CLOCK_SKEW_SECONDS, TRY, ExecutionHead, sign_token
 from sequencer.node.executor.client_process import SECRET_FILE
 from sequencer.node.executor.remote.connection import TIMEOUT_SECONDS
-from sequencer.node.executor.remote.process import URL_FILE
 from sequencer.protocol.errors import LocalError
 from sequencer.testing.conformance.client.samples import BINDING, Samples
 from sequencer.testing.conformance.client.session import JUNK, ClientTestSession, Instance, SampleBundle
@@ -44,7 +43,7 @@ INTERRUPTED_COPIES = 4
 
 async def _check_authentication(session: ClientTestSession) -> None:
     client = await session.start()
-    url = (client.directory / URL_FILE).read_text()
+    url = client.connection.url
     secret = bytes.fromhex((client.directory / SECRET_FILE).read_text())
     now = time.time()
     claims = sign_token(secret, now).split(b".")[1]

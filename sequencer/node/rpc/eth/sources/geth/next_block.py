@@ -20,11 +20,10 @@ from sequencer.node.executor.geth.adapter import GethAdapter
 from sequencer.node.executor.geth.checkpoints import Json
 from sequencer.node.executor.geth.contents import BlockContents
 from sequencer.node.executor.geth.open_block import GethOpenBlock
-from sequencer.node.http.cpu_budget import wait_for_cpu
 from sequencer.node.rpc.backend import RpcBackend, UnavailableError
 from sequencer.node.rpc.eth.chain import make_error
 from sequencer.node.rpc.eth.sources.geth.port import GethPort, convert_errors
-from sequencer.node.rpc.min_height import get_min_height, limit_catch_up
+from sequencer.node.rpc.min_height import get_min_height, limit_catch_up, wait_for_covering_block
 from sequencer.protocol.chain.genesis import Rollup
 from sequencer.protocol.ethereum.state import EMPTY_CODE_HASH, EvmAccount
 from sequencer.protocol.items.outcome import Status
@@ -148,14 +147,10 @@ class NextBlocks:
 
         With `may_be_open`, they may also be in the block that follows geth's head.
         """
-        min_height = get_min_height()
-        if min_height == 0:
+        if get_min_height() == 0:
             return
         async with limit_catch_up(f"the execution client of {self._rollup.name}"):
-            update_count = 0
-            while (number := blocks.find_covering_block(self._read_state(), min_height)) is None:
-                update_count = await self._node.wait_for_update(update_count)
-                await wait_for_cpu()
+            number = await wait_for_covering_block(self._node, self._rollup.id)
             next_number = number if may_be_open else number + 1
             while (opened := self._adapter.open_block) is None or opened.number < next_number:
                 await self._adapter.wait_for_block()

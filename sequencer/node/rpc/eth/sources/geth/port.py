@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import AsyncIterator, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, TypeAlias
 from weakref import WeakValueDictionary
 
 import trio
 
 from sequencer.node.executor.geth.connection import Geth
-from sequencer.node.http.cpu_budget import (
-    charge_gradually,
-    get_client,
-    hold_worker_thread,
-    without_cpu_waits,
-)
+from sequencer.node.http.cpu_budget import get_client, hold_external_slot
 from sequencer.node.rpc.backend import UnavailableError
 from sequencer.node.rpc.eth.sources.batching import Batcher
 from sequencer.node.rpc.eth.sources.forwarded import convert_error
@@ -27,10 +21,6 @@ _Call: TypeAlias = tuple[str, list[Any]]
 
 MAX_CONCURRENT_READS = 4
 """The number of users' requests that geth serves at once, which leaves it free for verdicts and blocks."""
-FREE_SECONDS = 0.003
-"""The duration of a call that is not charged, because a call without any work can take that long."""
-MAX_OWN_DELAY_SECONDS = 0.05
-"""The most time by which this node's other tasks are assumed to have delayed a response."""
 START_SECONDS = 30.0
 """For this long after the node has started, a call waits for a geth that is not listening yet."""
 START_POLL_SECONDS = 0.1
@@ -64,7 +54,7 @@ class GethPort:
         with convert_errors():
             while True:
                 try:
-                    async with self._hold_slot(call_count=1):
+                    async with hold_external_slot(self._slots, call_count=1):
                         return await self._geth.call(method, params)
                 except UnreachableError as error:
                     if error.check != "connect" or trio.current_time() > self.started_by:
@@ -83,19 +73,5 @@ class GethPort:
     async def _send_batch(self, calls: Sequence[_Call]) -> list[Any]:
         if len(calls) == 1:
             return [await self.call(*calls[0])]
-        async with self._hold_slot(call_count=len(calls)):
+        async with hold_external_slot(self._slots, call_count=len(calls)):
             return await self._geth.call_batch(calls)
-
-    @asynccontextmanager
-    async def _hold_slot(self, call_count: int) -> AsyncIterator[None]:
-        async with hold_worker_thread():
-            await self._slots.acquire()
-            started = time.perf_counter()
-            own_started = time.thread_time()
-            try:
-                with without_cpu_waits():
-                    yield
-            finally:
-                self._slots.release()
-                own_delay = min(time.thread_time() - own_started, MAX_OWN_DELAY_SECONDS)
-                await charge_gradually(time.perf_counter() - started - own_delay - call_count * FREE_SECONDS)

@@ -1,0 +1,95 @@
+"""Pass users' queries to the client of the rollup that this node executes (specs/execution-protocol.md).
+
+Trials and commits never wait for a query. A query is sent while the client is idle, and its answer counts only if the
+client has stayed idle. Otherwise it may have seen the writes of a trial or half of a block, so it is sent again.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import trio
+
+from sequencer.api import execution
+from sequencer.api.encoding import from_json
+from sequencer.api.errors import ErrorCode, RpcError
+from sequencer.api.min_height import BEHIND_REASON
+from sequencer.api.results.state import ClientQueryResponse
+from sequencer.node.executor.adapter import clean_message
+from sequencer.node.executor.execution_client import ExecutionClient, IdlePeriod
+from sequencer.node.executor.remote.connection import MAX_QUERY_RESPONSE_BYTES, RemoteClient
+from sequencer.node.http.cpu_budget import hold_external_slot
+from sequencer.protocol.errors import DecodeError, LocalError
+from sequencer.sdk.errors import ResponseError, UnreachableError
+
+QUERY_SECONDS = 1.5
+"""How long the client may take. At the default CPU share, a caller repays this time within the request's deadline."""
+IDLE_WAIT_SECONDS = 2.0
+"""How long a query may wait for its last attempt to start."""
+
+
+class ClientQueries:
+    """Sends one query at a time to a client, and charges each caller for the time that the client takes."""
+
+    def __init__(self, rollup: str, client: ExecutionClient, connection: RemoteClient) -> None:
+        self.rollup = rollup
+        self._client = client
+        self._connection = connection
+        self._slots = trio.Semaphore(1)
+
+    async def query(self, method: str | None, params: list[Any], min_block: int) -> ClientQueryResponse:
+        """Answer from the state after block `min_block` or a later one, or raise `RpcError`."""
+        deadline = trio.current_time() + IDLE_WAIT_SECONDS
+        while True:
+            with trio.move_on_at(deadline) as scope:
+                period = await self._client.wait_until_idle(min_block)
+            if scope.cancelled_caught:
+                raise self._make_behind_error()
+            async with hold_external_slot(self._slots, call_count=2):
+                if self._client.idle_period is not period:
+                    continue
+                answer = await self._ask(method, params, period)
+                if self._client.idle_period is not period:
+                    continue
+            if isinstance(answer, RpcError):
+                raise answer
+            return answer
+
+    async def _ask(self, method: str | None, params: list[Any], period: IdlePeriod) -> ClientQueryResponse | RpcError:
+        """Return the client's result or error, both of which depend on its state. Raise `RpcError` without either."""
+        # The client keeps working when a caller disconnects, so that caller must keep the slot and pay for it.
+        with trio.CancelScope(deadline=trio.current_time() + QUERY_SECONDS, shield=True):
+            try:
+                result = None if method is None else await self._call(method, params)
+                # A client that its operator runs can restart and lose blocks before the executor notices.
+                head = from_json(await self._connection.query(execution.HEAD, []), execution.ExecutionHead)
+            except (UnreachableError, ResponseError, DecodeError, LocalError):
+                raise self._make_behind_error() from None
+            if head.number != period.number or period.client_hash not in (None, head.hash):
+                return self._make_behind_error()
+            return result if isinstance(result, RpcError) else ClientQueryResponse(head, result)
+        problem = f"the client of {self.rollup} has not answered within {QUERY_SECONDS} s"
+        raise RpcError(ErrorCode.UNAVAILABLE, f"{problem}; ask for less, or use another executor")
+
+    async def _call(self, method: str, params: list[Any]) -> object:
+        """Return the result of a query, or the `RpcError` that describes its failure."""
+        try:
+            return await self._connection.query(method, params)
+        except ResponseError as error:
+            message = f"{method}: {clean_message(error.message)}"
+            if error.code == ErrorCode.METHOD_NOT_FOUND:
+                return RpcError(ErrorCode.INVALID_PARAMS, message, {"path": "$.method"})
+            if error.code == ErrorCode.UNAVAILABLE:
+                return RpcError(ErrorCode.UNAVAILABLE, message)
+            return RpcError(ErrorCode.SERVER_ERROR, message)
+        except UnreachableError as error:
+            if error.check == "connect":
+                raise
+            if error.check == "response.size":
+                problem = f"the answer exceeds {MAX_QUERY_RESPONSE_BYTES} bytes"
+                return RpcError(ErrorCode.SERVER_ERROR, f"{method}: {problem}; ask for less")
+            return RpcError(ErrorCode.UNAVAILABLE, f"{method}: the client has sent no valid response; retry later")
+
+    def _make_behind_error(self) -> RpcError:
+        message = f"the client of {self.rollup} is starting, replaying or busy; retry later or use another executor"
+        return RpcError(ErrorCode.UNAVAILABLE, message, {"reason": BEHIND_REASON})
