@@ -29,6 +29,7 @@ export { decodeGenesis, type Genesis, type Rollup } from "./genesis.js";
 export type { ItemIdentity, SignedBundle } from "./item.js";
 export { LightClient, type LightClientOptions } from "./light.js";
 export type { SendOptions, TransactionRequest } from "./preparation.js";
+export { disclose, seal, type SealedTransaction } from "./private.js";
 export { verifyReceipt, type Inclusion, type Outcome, type Receipt } from "./receipts.js";
 export type { BundleOutcome, LegOutcome } from "./reports.js";
 export { verifyProof, type ProofKind, type ProofRequest, type Proven } from "./requests.js";

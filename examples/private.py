@@ -1,0 +1,161 @@
+"""Swap gold on a public rollup for shares on a private one.
+
+The example starts its own devnet. Alice pays Bob gold on `alpha`, and Bob pays her shares on `dark`. The swap aborts
+once on each rollup, and then commits. The example shows what a validator, the owners and an auditor can read.
+
+Run: `sequencer example private`.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from secrets import token_bytes
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from examples.clients import private_ledger
+from examples.session import describe_outcome
+from sequencer import sdk
+from sequencer.sdk import private
+from sequencer.sdk.rpc import methods
+from sequencer.testing import Devnet
+
+GOLD = 7
+SHARES = 4_217
+INITIAL_SHARES = 10_000
+OVERDRAFT = 10**15
+
+
+class Trade(NamedTuple):
+    """What a party keeps in order to prove a swap."""
+
+    bundle: sdk.Bundle
+    opening: bytes
+    receipt: sdk.VerifiedReceipt
+
+
+def read_payment(bundle: sdk.Bundle, opening: bytes) -> tuple[bytes, int]:
+    """Return the recipient and the amount of a swap's private leg, or raise `VerificationError`."""
+    leg = bundle.legs[1]
+    payment = private_ledger.parse_payment(private.disclose(leg.entries[0], opening))
+    if payment is None:
+        raise sdk.VerificationError("the entry is not a payment")
+    return bytes.fromhex(payment["recipient"]), int(payment["amount"])
+
+
+class Traders:
+    """Alice and Bob. `keys` has their keys on the private rollup, which differ from their public accounts."""
+
+    def __init__(self, client: sdk.SyncClient, public_key: bytes, keys: dict[str, sdk.Ed25519Signer]) -> None:
+        self.client = client
+        self.keys = keys
+        self._public_key = public_key
+        self._accounts = {entry.name: sdk.Account(entry.seed) for entry in client.get_dev_accounts()}
+
+    def read_account(self, name: str) -> dict[str, int]:
+        """Return a private account, which only its owner can read."""
+        query = private.SealedQuery(self.keys[name], self._public_key, "get_account")
+        return dict(query.open(self.client.query("dark", private.SEALED_QUERY, query.request)))
+
+    def read_gold(self, name: str) -> int:
+        """Return a public balance."""
+        key = sdk.make_balance_key("gold", self._accounts[name].address)
+        return int(self.client.request(methods.GET_STATE, methods.StateParams("alpha", key)).value or 0)
+
+    def swap(self, *, gold: int, shares: int) -> Trade:
+        """Send one swap, and wait for its outcome."""
+        alice = self._accounts["alice"]
+        recipient = self.keys["alice"].public_key
+        # The leg's signer is public but needs no funds, so Bob uses a new one for each trade.
+        signer = sdk.Account(token_bytes(32))
+        payment = private_ledger.sign_payment(
+            sender=self.keys["bob"],
+            recipient=recipient,
+            amount=shares,
+            sequence=self.read_account("bob")["sequence"],
+            memo=sdk.make_binding(signer.address),
+        )
+        sealed = private.seal(payment, self._public_key)
+
+        builder = sdk.BundleBuilder(self.client.fetch_genesis())
+        builder.add_leg("alpha", alice, [sdk.operation("transfer", "gold", self._accounts["bob"].address, gold)])
+        builder.add_transactions("dark", signer, [sealed.entry], gas=private_ledger.PAYMENT_GAS)
+        payer = self.client.get_account(alice.address)
+        valid_until = sdk.choose_valid_until(payer.time_ms)
+        bundle = builder.build(alice, payer.sequences[0], payer.height, valid_until=valid_until)
+
+        # Alice checks the entry against Bob's opening before she signs.
+        if read_payment(bundle, sealed.opening) != (recipient, shares):
+            raise sdk.VerificationError("the entry is not the agreed payment")
+        receipt = self.client.send_and_wait(sdk.sign_bundle(bundle, [alice, signer]))
+        return Trade(bundle, sealed.opening, receipt)
+
+
+def run(devnet: Devnet, traders: Traders, log: Callable[[str], object]) -> dict[str, object]:
+    """Send the three swaps, and return what each party has seen."""
+    initial_gold = traders.read_gold("bob")
+    reasons = []
+    for title, gold, shares in (
+        ("Bob offers more shares than he has.", GOLD, OVERDRAFT),
+        ("Alice offers more gold than she has.", OVERDRAFT, SHARES),
+        (f"Alice pays {GOLD} gold on alpha, and Bob pays {SHARES:,} shares on dark.", GOLD, SHARES),
+    ):
+        log(title)
+        trade = traders.swap(gold=gold, shares=shares)
+        log(f"  The swap {describe_outcome(trade.receipt)}")
+        reasons.append(trade.receipt.reason)
+
+    leg = trade.bundle.legs[1]
+    entry = leg.entries[0]
+    block = devnet.call("val0", "seq_getBlock", height=trade.receipt.height, items=True)
+    paid_gold = traders.read_gold("bob") - initial_gold
+    log(f"A validator sees that Bob has gained {paid_gold} gold, and this private leg:")
+    log(f"  signer  0x{leg.signer.hex()[:16]}…, which is used only once")
+    log(f"  gas     {leg.client_gas:,}")
+    log(f"  entry   0x{entry.hex()[:16]}…, {len(entry):,} bytes")
+
+    log("A signed query returns only its signer's account, and no node can read the answer:")
+    balances = {name: traders.read_account(name)["balance"] for name in traders.keys}
+    for name, balance in balances.items():
+        log(f"  {name:9}{balance:>6,} shares")
+
+    log("An auditor gets the bundle and its opening, and verifies the receipt:")
+    audited = traders.client.wait_for_final(trade.bundle.id)
+    recipient, disclosed = read_payment(trade.bundle, trade.opening)
+    log(f"  A payment of {disclosed:,} shares to 0x{recipient.hex()[:16]}… {describe_outcome(audited)}")
+
+    checks = (
+        reasons[0].startswith("NO:dark:REVERT"),
+        reasons[1].startswith("NO:alpha:"),
+        audited.status is sdk.Status.COMMIT,
+        entry.hex() in json.dumps(block),
+        paid_gold == GOLD,
+        balances == {"alice": SHARES, "bob": INITIAL_SHARES - SHARES, "stranger": 0},
+    )
+    return {"passed": all(checks), "reasons": reasons, "balances": balances, "disclosed": disclosed}
+
+
+def main(is_json: bool = False) -> int:
+    """Run the example and return its exit status."""
+    log: Callable[[str], object] = (lambda line: None) if is_json else partial(print, flush=True)
+    keys = {name: sdk.Ed25519Signer(token_bytes(32)) for name in ("alice", "bob", "stranger")}
+    with TemporaryDirectory() as directory:
+        public_key = private.create_secret(directory)
+        genesis = Path(directory, "genesis.json")
+        genesis.write_text(json.dumps({keys["bob"].public_key.hex(): INITIAL_SHARES}))
+        command = shlex.join([sys.executable, private_ledger.__file__, str(genesis), directory])
+        devnet = Devnet(validators=1, rollups="alpha,dark:client:executors=1", clients={"dark": command}, strict=False)
+        with devnet, devnet.client() as client:
+            result = run(devnet, Traders(client, public_key, keys), log)
+    if is_json:
+        print(json.dumps(result))
+    return 0 if result["passed"] else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

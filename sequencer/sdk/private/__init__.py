@@ -1,0 +1,31 @@
+"""Keep a client rollup's transactions and state from everyone except its own executors.
+
+The executors of a *private rollup* share a *secret*, and run their chain with `serve_private`. A sender *seals* a
+transaction to the secret's public key, and puts the resulting *entry* into her leg. The entry's *opening* lets a
+co-signer or an auditor check that one transaction. Users read the rollup with a `SealedQuery`, if its team allows it.
+
+The guide on encryption says who learns what, and specs/execution-protocol.md has the formats.
+
+Example:
+    from sequencer.sdk import private
+
+    sealed = private.seal(transaction, public_key)
+    builder.add_transactions("dark", signer, [sealed.entry], gas=50_000)
+    assert private.disclose(sealed.entry, sealed.opening) == transaction
+"""
+
+from sequencer.sdk.private.chain import serve_private
+from sequencer.sdk.private.entries import SealedTransaction, disclose, seal
+from sequencer.sdk.private.keys import create_secret
+from sequencer.sdk.private.queries import SEALED_QUERY, QueryRefusedError, SealedQuery
+
+__all__ = [
+    "SEALED_QUERY",
+    "QueryRefusedError",
+    "SealedQuery",
+    "SealedTransaction",
+    "create_secret",
+    "disclose",
+    "seal",
+    "serve_private",
+]

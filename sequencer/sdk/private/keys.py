@@ -1,0 +1,92 @@
+"""The secrets of a private rollup, their files, and encryption to them with HPKE (RFC 9180)."""
+
+from __future__ import annotations
+
+import hmac
+import os
+import re
+from functools import partial
+from hashlib import shake_256
+from pathlib import Path
+from secrets import token_bytes
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives import hpke
+from cryptography.hazmat.primitives.asymmetric.mlkem import MLKEM768PrivateKey, MLKEM768PublicKey
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+
+from sequencer.protocol.errors import LocalError
+
+# Ciphertexts stay public for ever, so they must also resist a future quantum computer.
+_SUITE = hpke.Suite(hpke.KEM.MLKEM768_X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.CHACHA20_POLY1305)
+_SECRET_BYTES = 32
+_X25519_BYTES = 32
+_MLKEM_SEED_BYTES = 64
+
+
+class Secret:
+    """The keys that follow from one secret of 32 bytes."""
+
+    def __init__(self, seed: bytes) -> None:
+        expanded = shake_256(seed).digest(_MLKEM_SEED_BYTES + _X25519_BYTES)
+        mlkem = MLKEM768PrivateKey.from_seed_bytes(expanded[:_MLKEM_SEED_BYTES])
+        x25519 = X25519PrivateKey.from_private_bytes(expanded[_MLKEM_SEED_BYTES:])
+        self._private_key = hpke.MLKEM768X25519PrivateKey(mlkem, x25519)
+        self.public_key = mlkem.public_key().public_bytes_raw() + x25519.public_key().public_bytes_raw()
+        self.hash_key = hmac.digest(seed, b"sequencer private hash 1", "sha256")
+
+    def decrypt(self, ciphertext: bytes, info: bytes) -> bytes | None:
+        """Return the plaintext, or None unless it was encrypted to this secret with the same `info`."""
+        try:
+            return _SUITE.decrypt(ciphertext, self._private_key, info=info)
+        except InvalidTag:
+            return None
+
+
+def encrypt(plaintext: bytes, public_key: bytes, info: bytes) -> bytes:
+    """Encrypt for the purpose that `info` names, or raise `LocalError` if the key is invalid."""
+    try:
+        mlkem = MLKEM768PublicKey.from_public_bytes(public_key[:-_X25519_BYTES])
+        x25519 = X25519PublicKey.from_public_bytes(public_key[-_X25519_BYTES:])
+        return _SUITE.encrypt(plaintext, hpke.MLKEM768X25519PublicKey(mlkem, x25519), info=info)
+    except (TypeError, ValueError):
+        raise LocalError("public_key: is invalid; pass the 1,216 bytes whose hex is in the .pub file") from None
+
+
+def create_secret(directory: Path | str, first_block: int = 0) -> bytes:
+    """Create a secret that applies from a block of the rollup on, and return its public key.
+
+    Both are written in hex to the directory, as `FIRST_BLOCK.secret` and `FIRST_BLOCK.pub`.
+
+    Raises:
+        LocalError: The number is negative or already has a secret.
+    """
+    if first_block < 0:
+        raise LocalError("first_block: must not be negative")
+    path = Path(directory, f"{first_block:d}.secret")
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    seed = token_bytes(_SECRET_BYTES)
+    try:
+        with open(path, "x", opener=partial(os.open, mode=0o600)) as file:
+            file.write(seed.hex())
+            file.flush()
+            os.fsync(file.fileno())
+    except FileExistsError:
+        raise LocalError(f"first_block: {path} exists; keep it, and name a future block to change the key") from None
+    public_key = Secret(seed).public_key
+    path.with_suffix(".pub").write_text(public_key.hex())
+    return public_key
+
+
+def read_secrets(directory: Path) -> dict[int, Secret]:
+    """Return the secrets in a directory by their first blocks, or raise `LocalError`."""
+    secrets = {}
+    for path in directory.glob("*.secret"):
+        digits = path.read_text(errors="replace").strip()
+        if not re.fullmatch("0|[1-9][0-9]*", path.stem) or not re.fullmatch("[0-9a-fA-F]{64}", digits):
+            raise LocalError(f"secrets: {path} must be named FIRST_BLOCK.secret and hold 64 hex digits; copy it again")
+        secrets[int(path.stem)] = Secret(bytes.fromhex(digits))
+    if 0 not in secrets:
+        remedy = "copy all secrets from another executor, or call create_secret for a new rollup"
+        raise LocalError(f"secrets: {directory.absolute() / '0.secret'} is missing; {remedy}")
+    return secrets
