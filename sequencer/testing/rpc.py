@@ -50,9 +50,7 @@ def send(
         raise ConnectionError(str(error)) from error
 
 
-def call_batch(
-    url: str, method: str, parameters: Sequence[object], max_seconds: float, headers: Mapping[str, str] | None = None
-) -> list[dict[str, Any]]:
+def call_batch(url: str, method: str, parameters: Sequence[object], max_seconds: float) -> list[dict[str, Any]]:
     """Call a method once for each entry of `parameters`, and return the responses in order, which may be errors.
 
     Raises:
@@ -63,7 +61,7 @@ def call_batch(
         for index, parameter in enumerate(parameters)
     ]
     try:
-        responses = json.loads(send(url, json.dumps(calls[0] if len(calls) == 1 else calls), max_seconds, headers)[1])
+        responses = json.loads(send(url, json.dumps(calls[0] if len(calls) == 1 else calls), max_seconds)[1])
     except (OSError, ValueError) as error:
         raise CallError(f"{method} at {url}: {error}") from error
     if isinstance(responses, list):

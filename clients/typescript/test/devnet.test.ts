@@ -327,6 +327,18 @@ test("a leg on a client rollup commits with other legs, aborts them, and can be 
   assert.equal((await client.sendEncrypted(encrypted)).status, "committed");
 });
 
+test("a query of a client rollup includes the payment that has just committed", async () => {
+  const executor = await Client.connect(process.env.BOOK_RPC!);
+  executor.minHeights.include(client.minHeights.get());
+  const legs = [clientLeg({ rollup: "book", transactions: [toHex("dave erin 5")], gas: 50_000n })];
+  for (const balance of [1_000_005, 1_000_010]) {
+    const bundle = await executor.prepareBundle({ payer: alice.address, legs, decideWithin: 0 });
+    await executor.sendAndWait(await signBundle(bundle, [alice]));
+    assert.equal(await executor.query("book", "query_balance", "erin"), balance);
+  }
+  client.minHeights.include(executor.minHeights.get());
+});
+
 test("a bundle for other recipients does not run, and a system item is not encrypted", async () => {
   const bundle = await client.prepareBundle({ payer: alice.address, legs: [pay("alpha", bob.address, 1n)] });
   const members = [...genesis.members, ...genesis.members];

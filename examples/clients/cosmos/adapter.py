@@ -14,7 +14,8 @@ import json
 import os
 import re
 import shutil
-from collections.abc import Sequence
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
@@ -26,8 +27,16 @@ from v4_proto.tendermint.types.params_pb2 import ConsensusParams
 
 from examples.clients.cosmos.application import Application
 from examples.clients.cosmos.transactions import check_leg
+from examples.clients.results import ResultIndex, TransactionResult
 from sequencer.sdk import LocalError
-from sequencer.sdk.execution_server import ExecutionBlock, ExecutionFailure, ExecutionHead, get_data_directory, serve
+from sequencer.sdk.execution_server import (
+    ExecutionBlock,
+    ExecutionFailure,
+    ExecutionHead,
+    FailureCode,
+    get_data_directory,
+    serve,
+)
 
 _WRAPPER_PROBE = "/sequencer/rewinds"
 _DECODING_ERROR = ("sdk", 2)
@@ -55,6 +64,8 @@ class CosmosChain:
     def __init__(self, binary: Path, genesis: str, directory: Path) -> None:
         self._home = directory.absolute() / "application"
         self._application = Application(binary.absolute(), self._home)
+        self._lock = threading.RLock()
+        """Queries have their own threads, but the application handles one request at a time."""
         self._initial_height = int(json.loads(genesis).get("initial_height", 1)) or 1
         self._uncommitted_request: dict[str, object] | None = None
         self._uncommitted_results: Sequence[Any] = ()
@@ -65,15 +76,22 @@ class CosmosChain:
         else:
             self._restart()
         self._has_wrapper = self._application.call("query", path=_WRAPPER_PROBE).value == _WRAPPER_PROBE.encode()
+        self._index = ResultIndex(self._home / "results.sqlite")
+        self.queries: dict[str, Callable[..., object]] = {
+            "query_module": self.query,
+            "query_transaction": self._index.find,
+        }
+        """The argument of `serve` that lets anybody read this chain."""
 
     def close(self) -> None:
         """Stop the application."""
         self._application.stop()
 
     def get_head(self) -> ExecutionHead:
-        if not self._application.is_running:
-            self._restart()
-        info = self._application.call("info")
+        with self._lock:
+            if not self._application.is_running:
+                self._restart()
+            info = self._application.call("info")
         number = info.last_block_height - self._initial_height
         failure_file = self._get_failure_file(number)
         failed = failure_file.read_bytes() if failure_file.exists() else None
@@ -84,23 +102,28 @@ class CosmosChain:
         if all(block.bundles[transaction.bundle].plain for transaction in transactions):
             # No result depends on the application, and a run might cost a restart.
             return results
-        return self._run(block, transactions, results)
+        with self._lock:
+            return self._run(block, transactions, results)
 
     def commit_block(self, block: ExecutionBlock) -> ExecutionHead:
-        results = self._run(block, *_select_transactions(block))
-        failed = next((bundle.id for bundle, result in zip(block.bundles, results, strict=False) if result), None)
-        self._store_failure(block.number, failed)
-        self._commit()
-        return self.get_head()
+        transactions, results = _select_transactions(block)
+        with self._lock:
+            results = self._run(block, transactions, results)
+            failed = next((bundle.id for bundle, result in zip(block.bundles, results, strict=False) if result), None)
+            self._store_failure(block.number, failed)
+            self._index.add(block.number, _list_results(block, transactions, self._uncommitted_results))
+            self._commit()
+            return self.get_head()
 
     def query(self, path: str, request: str) -> str:
         """Answer a module's gRPC query at the head, or raise `LocalError`. Both messages are protobuf in hex."""
         # Other paths, such as the one for simulations, can read the writes of a trial.
         if not _QUERY_PATH.fullmatch(path):
             raise LocalError("the path must name a module's query, such as /cosmos.bank.v1beta1.Query/Balance")
-        height = self._initial_height + self.get_head().number
         data = bytes.fromhex(request.removeprefix("0x"))
-        response = self._application.call("query", path=path, data=data, height=height)
+        with self._lock:
+            height = self._initial_height + self.get_head().number
+            response = self._application.call("query", path=path, data=data, height=height)
         if response.code:
             raise LocalError(f"{path} has failed: {response.log}")
         return f"0x{response.value.hex()}"
@@ -114,8 +137,7 @@ class CosmosChain:
         outcomes = self._finalize(block.number, time, [transaction.data for transaction in transactions])
         for transaction, outcome in zip(transactions, outcomes, strict=True):
             if outcome.code and not block.bundles[transaction.bundle].plain:
-                is_malformed = (outcome.codespace, outcome.code) == _DECODING_ERROR
-                failure = ExecutionFailure(transaction.leg, "MALFORMED" if is_malformed else "REVERT", outcome.log)
+                failure = ExecutionFailure(transaction.leg, _classify(outcome), outcome.log)
                 # The later bundles have seen this one's fees and sequence numbers, so their results are void.
                 return [*results[: transaction.bundle], failure]
         return results
@@ -196,6 +218,23 @@ def _select_transactions(block: ExecutionBlock) -> tuple[list[_Transaction], lis
     return transactions, results
 
 
+def _list_results(
+    block: ExecutionBlock, transactions: list[_Transaction], outcomes: Sequence[Any]
+) -> Iterator[TransactionResult]:
+    """Yield the results of the transactions that the application has run, and then of those that it has not seen."""
+    for transaction, outcome in zip(transactions, outcomes, strict=True):
+        yield TransactionResult(transaction.data, f"{_classify(outcome)}: {outcome.log}" if outcome.code else None)
+    for leg in (leg for bundle in block.bundles if bundle.plain for leg in bundle.legs):
+        for data, checked in zip(leg.transactions, check_leg(leg), strict=True):
+            if isinstance(checked, ExecutionFailure):
+                yield TransactionResult(data, f"{checked.code}: {checked.message}")
+
+
+def _classify(outcome: Any) -> FailureCode:
+    """Return the code of an `ExecTxResult` that reports a failure."""
+    return "MALFORMED" if (outcome.codespace, outcome.code) == _DECODING_ERROR else "REVERT"
+
+
 def _read_consensus_params(genesis: dict[str, Any]) -> Any:
     """Return the `ConsensusParams` of a genesis in CometBFT's or the SDK's format."""
     params = genesis.get("consensus_params") or genesis["consensus"]["params"]
@@ -211,7 +250,7 @@ def main() -> None:
     parser.add_argument("genesis", type=Path, help="the path of its genesis.json")
     arguments = parser.parse_args()
     chain = CosmosChain(arguments.binary, arguments.genesis.read_text(), get_data_directory())
-    serve(chain, {"cosmos_query": chain.query})
+    serve(chain, chain.queries)
 
 
 if __name__ == "__main__":

@@ -28,6 +28,7 @@ _START_OPTIONS = (
     "--api.enable=false",
     "--log_level=error",
     "--minimum-gas-prices=0stake",  # The SDK demands a value, which only its mempool uses.
+    "--query-gas-limit=3000000",  # A trial waits for a running query. wasmd gives contracts' queries the same limit.
     "--iavl-disable-fastnode",  # This index has no versions, so a crash in a commit can leave it ahead of the head.
 )
 

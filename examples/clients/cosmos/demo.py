@@ -44,7 +44,7 @@ _VALIDATOR_STAKE = 1_000_000
 def make_command(binary: Path, genesis: Path | None = None) -> str:
     """Return the `executor.command` that runs a binary, or raise `LocalError` if that is not a program.
 
-    Without a genesis, the chain funds `NAMES` and serves the query `get_balance(name)`.
+    Without a genesis, the chain funds `NAMES` and serves the query `query_balance(name)`.
     """
     if not binary.is_file() or not os.access(binary, os.X_OK):
         raise LocalError(f"{binary} is not a program; pass the path of a Cosmos SDK binary such as wasmd")
@@ -152,7 +152,7 @@ def main() -> None:
     binary = parser.parse_args().binary
     directory = get_data_directory()
     chain = CosmosChain(binary, make_genesis(binary, directory), directory)
-    serve(chain, {"cosmos_query": chain.query, "get_balance": partial(get_balance, chain)})
+    serve(chain, {**chain.queries, "query_balance": partial(get_balance, chain)})
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from solders.pubkey import Pubkey
 from solders.transaction import VersionedTransaction
 from solders.transaction_metadata import FailedTransactionMetadata
 
+from examples.clients.results import ResultIndex, TransactionResult
 from examples.clients.solana.genesis import ABSENT, Genesis
 from examples.clients.solana.overhead import FREE_OVERHEAD, compute_overhead
 from examples.clients.solana.transactions import (
@@ -31,6 +32,7 @@ from sequencer.sdk.execution_server import (
     ExecutionLeg,
 )
 
+MAX_QUERY_DATA_BYTES = 512 << 10
 LOADERS = frozenset(
     Pubkey.from_string(address)
     for address in (
@@ -64,7 +66,11 @@ class SolanaChain:
         self._sequences: dict[Pubkey, int] = {}
         self._cached_sizes: dict[Pubkey, int] = {}
         self._head = ExecutionHead(number=0, hash=genesis.compute_hash(), failed=None)
-        self.queries: dict[str, Callable[..., object]] = {"query_account": self.describe_account}
+        self._index = ResultIndex()
+        self.queries: dict[str, Callable[..., object]] = {
+            "query_account": self.describe_account,
+            "query_transaction": self._index.find,
+        }
         """The argument of `serve` that lets anybody read this chain."""
 
     def get_head(self) -> ExecutionHead:
@@ -78,21 +84,26 @@ class SolanaChain:
         """Return the sequence number of the next transaction that this address pays for."""
         return self._sequences.get(address, 0)
 
-    def describe_account(self, address: str) -> dict[str, object]:
-        """Answer the query `query_account`. Addresses are in base58, and the data is in base64."""
+    def describe_account(self, address: str, start: int = 0, end: int | None = None) -> dict[str, object]:
+        """Answer `query_account`. Addresses are in base58, and the data from `start` to `end` is in base64."""
         account, sequence = self._read(Pubkey.from_string(address))
-        data = b64encode(account.data).decode()
-        return {"lamports": account.lamports, "owner": str(account.owner), "data": data, "sequence": sequence}
+        data = account.data[start:end]
+        if len(data) > MAX_QUERY_DATA_BYTES:
+            raise ValueError(
+                f"the data has {len(data)} bytes; pass a start and an end at most {MAX_QUERY_DATA_BYTES} apart"
+            )
+        encoded = b64encode(data).decode()
+        return {"lamports": account.lamports, "owner": str(account.owner), "data": encoded, "sequence": sequence}
 
     def try_block(self, block: ExecutionBlock) -> list[ExecutionFailure | None]:
         clock = self._runtime.get_clock()
-        results, journal = self._run_block(block)
+        results, journal, _ = self._run_block(block)
         self._restore(journal)
         self._runtime.set_clock(clock)
         return results
 
     def commit_block(self, block: ExecutionBlock) -> ExecutionHead:
-        results, journal = self._run_block(block)
+        results, journal, transactions = self._run_block(block)
         digest = sha256(block.parent + block.time_ms.to_bytes(8))
         for address in sorted(journal, key=bytes):
             account, sequence = self._read(address)
@@ -103,10 +114,13 @@ class SolanaChain:
             digest.update(data)
         failed = next((bundle.id for bundle, result in zip(block.bundles, results, strict=True) if result), None)
         self._head = ExecutionHead(block.number, digest.digest(), failed)
+        self._index.add(block.number, transactions)
         return self._head
 
-    def _run_block(self, block: ExecutionBlock) -> tuple[list[ExecutionFailure | None], _Journal]:
-        """Apply the successful bundles. Return the result of each bundle, and the journal that undoes them."""
+    def _run_block(
+        self, block: ExecutionBlock
+    ) -> tuple[list[ExecutionFailure | None], _Journal, list[TransactionResult]]:
+        """Apply the successful bundles. Return each bundle's result, the journal, and each transaction's result."""
         clock = Clock(
             slot=self._genesis_clock.slot + block.number,  # A program cannot run before the slot of its deployment.
             epoch_start_timestamp=0,
@@ -116,6 +130,7 @@ class SolanaChain:
         )
         self._runtime.set_clock(clock)
         results = []
+        transactions: list[TransactionResult] = []
         block_journal: _Journal = {}
         for bundle in block.bundles:
             journal: _Journal = {}
@@ -123,7 +138,7 @@ class SolanaChain:
                 # After an error, the executor sends the block again. The callbacks run in reverse order.
                 on_error.callback(self._restore, block_journal)
                 on_error.callback(self._restore, journal)
-                failure = self._run_bundle(bundle, journal)
+                failure = self._run_bundle(bundle, journal, transactions)
                 on_error.pop_all()
             if failure is None:
                 for address, entry in journal.items():
@@ -131,17 +146,22 @@ class SolanaChain:
             else:
                 self._restore(journal)
             results.append(failure)
-        return results, block_journal
+        return results, block_journal, transactions
 
-    def _run_bundle(self, bundle: ExecutionBundle, journal: _Journal) -> ExecutionFailure | None:
+    def _run_bundle(
+        self, bundle: ExecutionBundle, journal: _Journal, transactions: list[TransactionResult]
+    ) -> ExecutionFailure | None:
+        """Run a bundle, append the results of its transactions to `transactions`, and return its failure."""
         for leg in bundle.legs:
-            for failure in self._run_leg(leg, journal):
-                if not bundle.plain:
+            for data, failure in zip(leg.transactions, self._run_leg(leg, journal), strict=True):
+                if failure is not None and not bundle.plain:
                     return failure
+                error = None if failure is None else f"{failure.code}: {failure.message}"
+                transactions.append(TransactionResult(data, error))
         return None
 
-    def _run_leg(self, leg: ExecutionLeg, journal: _Journal) -> Iterator[ExecutionFailure]:
-        """Run a leg's transactions, and yield each failure before the next transaction runs."""
+    def _run_leg(self, leg: ExecutionLeg, journal: _Journal) -> Iterator[ExecutionFailure | None]:
+        """Run a leg's transactions, and yield the failure of each, or None, before the next one runs."""
         gas = leg.gas
         for data in leg.transactions:
             try:
@@ -158,8 +178,8 @@ class SolanaChain:
                 yield ExecutionFailure(leg.index, "OUT_OF_GAS", f"the compute limit {limit} exceeds {gas}; {remedy}")
             else:
                 gas -= limit
-                if problem := self._run_transaction(transaction, limit, journal):
-                    yield ExecutionFailure(leg.index, "REVERT", problem)
+                problem = self._run_transaction(transaction, limit, journal)
+                yield ExecutionFailure(leg.index, "REVERT", problem) if problem else None
 
     def _run_transaction(self, transaction: VersionedTransaction, limit: int, journal: _Journal) -> str | None:
         """Run a transaction with this compute limit, and return why it has failed, if it has."""

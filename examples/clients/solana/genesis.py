@@ -9,13 +9,17 @@ from pathlib import Path
 from typing import Annotated
 
 import msgspec
-from solders import system_program
+from solders import system_program, token
 from solders.account import Account
 from solders.litesvm import LiteSVM
 from solders.pubkey import Pubkey
+from solders.token.state import Mint
 
 ABSENT = Account(0, b"", system_program.ID)
 """What an unused address holds. Storing it removes an account."""
+WRAPPED_SOL = Pubkey.from_string("So11111111111111111111111111111111111111112")
+"""SPL Token's native mint, which every Solana cluster has and LiteSVM lacks."""
+_LAMPORTS_PER_SOL = 10**9
 
 
 @dataclass(frozen=True)
@@ -37,6 +41,8 @@ class Genesis:
         # A trial could not be removed from LiteSVM's history, so sequence numbers prevent replay instead.
         runtime = LiteSVM().with_transaction_history(0).with_blockhash_check(False)
         runtime.set_account(runtime.airdrop_pubkey(), ABSENT)  # LiteSVM funds a random address.
+        mint = Mint(mint_authority=None, supply=0, decimals=9, is_initialized=True)
+        runtime.set_account(WRAPPED_SOL, Account(_LAMPORTS_PER_SOL, bytes(mint), token.ID))
         for address in sorted(self.accounts, key=bytes):
             runtime.set_account(address, self.accounts[address])
         for address in sorted(self.programs, key=bytes):

@@ -48,7 +48,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext
 from functools import partial
 from traceback import format_exception
-from typing import Self
+from typing import Any, Self
 
 import trio
 

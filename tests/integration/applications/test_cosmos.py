@@ -8,6 +8,7 @@ import shlex
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
@@ -126,7 +127,10 @@ def test_A59_queries_see_no_trial_and_only_a_discarded_trial_restarts_a_stock_bi
     assert demo.get_balance(chain, "carol") == 0
     with pytest.raises(LocalError, match="must name a module's query"):
         chain.query("/app/simulate", pay(6, sequence=1).hex())
+    payment_hash = sha256(pay(5)).hexdigest()
+    assert chain.queries["query_transaction"](payment_hash) is None
     chain.commit_block(make_block(chain, [pay(5)]))
+    assert chain.queries["query_transaction"](payment_hash) == {"block": head.number + 1, "error": None}
     assert find_application() == application
 
     assert try_bundles(chain, [pay(6, sequence=1)]) == [None]

@@ -15,6 +15,7 @@ from examples.solana import BUILT_IN, Swaps, load_demo
 from sequencer.cli.main import main
 from sequencer.node.home.config_file import override
 from sequencer.node.home.home import read_home, write_config
+from sequencer.sdk import SyncClient
 from sequencer.testing import Devnet, wait_until
 from sequencer.testing.devnet.ports import find_free_addresses
 from tests.support.cosmos import find_bank
@@ -88,6 +89,5 @@ def test_swap_on_four_chains_is_atomic_after_crashes_an_upgrade_and_a_new_execut
         executors[-1] = "solana-new"
         check_swaps()
         expected = swaps.expected["solana"].alice
-        wait_until(
-            lambda: devnet.call_client("solana-new", "get_balance", "alice") == expected, WAIT_SECONDS, "the state"
-        )
+        with SyncClient(devnet.get_url("solana-new")) as client:
+            wait_until(lambda: client.query("solana", "query_balance", "alice") == expected, WAIT_SECONDS, "the state")

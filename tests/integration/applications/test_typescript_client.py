@@ -100,8 +100,15 @@ def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
 def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(
     package: Path, rpc_url: str, ready: dict[str, Any]
 ) -> None:
-    gamma_url = next(executor["rpc"] for executor in ready["executors"] if executor["name"] == "gamma-0")
-    run_node(package, "--experimental-websocket", "dist/test/devnet.test.js", RPC=rpc_url, GAMMA_RPC=gamma_url)
+    urls = {executor["name"]: executor["rpc"] for executor in ready["executors"]}
+    run_node(
+        package,
+        "--experimental-websocket",
+        "dist/test/devnet.test.js",
+        RPC=rpc_url,
+        GAMMA_RPC=urls["gamma-0"],
+        BOOK_RPC=urls["book-0"],
+    )
 
 
 @pytest.mark.release

@@ -35,7 +35,8 @@ def alice(devnet: Devnet) -> sdk.Account:
 
 
 def get_gain(devnet: Devnet, account: str) -> int:
-    return int(devnet.call_client("book-1", "ledger_getBalance", account)) - ledger.INITIAL_BALANCE
+    with sdk.SyncClient(devnet.get_url("book-1")) as client:
+        return int(client.query("book", "query_balance", account)) - ledger.INITIAL_BALANCE
 
 
 @pytest.mark.guide("your-chain")
@@ -118,18 +119,18 @@ def test_checker_passes_with_a_killed_client_and_notices_a_client_that_differs(
         devnet.kill_client("book-0")
         wait_until(lambda: any("NO" in outcome for outcome in checker.count_outcomes()), 60, "an abort")
     assert "alpha+book" in checker.workload.groups
-    call_client = devnet.call_client
+    query_client = checker._query_client
 
-    def answer_wrongly(executor: str, method: str, **options: Any) -> Any:
-        answer = call_client(executor, method, **options)
-        if method == "execution_head":
-            return answer | {"hash": executor}
+    def answer_wrongly(_: Checker, executor: str, rollup: str, method: str | None = None) -> Any:
+        answer = query_client(executor, rollup, method)
+        if method is None:
+            return {"head": answer["head"] | {"hash": executor}}
         aborting = [
             submission.marker.key for submission in checker.workload.submissions if submission.marker.must_abort
         ]
-        return answer | dict.fromkeys(aborting, 1)
+        return {"result": answer["result"] | dict.fromkeys(aborting, 1)}
 
-    monkeypatch.setattr(devnet, "call_client", answer_wrongly)
+    monkeypatch.setattr(Checker, "_query_client", answer_wrongly)
     checker = Checker(devnet)
     expected = {"agreement", "atomicity", "conservation"}
     with pytest.raises(ViolationError), checker:

@@ -45,6 +45,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_getEpochChanges": [0],
         "seq_getRollupState": [0],
         "seq_getClientBlocks": [1, 1],
+        "seq_queryClient": ["alpha"],
         "dev_getEntries": ["system"],
         "dev_getRoots": [],
     }
@@ -54,6 +55,7 @@ async def test_response_of_every_method_matches_the_document(node: EthNode) -> N
         "seq_sendBundle": -32003,
         "seq_getRollupState": -32001,
         "seq_getClientBlocks": -32001,
+        "seq_queryClient": -32602,
         "seq_getBacklog": -32602,
         "seq_getProvenBalances": -32602,
         "seq_subscribe": -32004,

@@ -145,7 +145,7 @@ DIFFERENCES = (
     ),
     Difference(
         "Transactions without a chain id",
-        "Yes",
+        "Only on a development network",
         "Refused",
         "Refused",
         kinds=EXTERNAL,

@@ -27,6 +27,7 @@ DOCUMENT = read_document("specs/rpc.md")
 EXPECTED_ERRORS = {
     "seq_getRollupState": -32001,
     "seq_getClientBlocks": -32001,
+    "seq_queryClient": -32602,
     "seq_sendTransaction": -32003,
     "seq_sendBundle": -32003,
     "seq_subscribe": -32004,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from hashlib import sha256
 from itertools import product
 from pathlib import Path
 from random import Random
@@ -16,11 +17,14 @@ from solders.instruction import AccountMeta, Instruction
 from solders.keypair import Keypair
 from solders.message import Message, MessageV0
 from solders.pubkey import Pubkey
+from solders.token.associated import get_associated_token_address
+from solders.token.state import TokenAccount
 from solders.transaction import VersionedTransaction
 
+from examples.clients import results
 from examples.clients.solana import demo
 from examples.clients.solana.chain import LOADERS, SolanaChain
-from examples.clients.solana.genesis import ABSENT, Genesis, read_genesis
+from examples.clients.solana.genesis import ABSENT, WRAPPED_SOL, Genesis, read_genesis
 from examples.clients.solana.overhead import PRECOMPILES
 from examples.clients.solana.transactions import LEGACY_MEMO_PROGRAM, MEMO_PROGRAM, encode_sequence
 from sequencer.api.execution import ExecutionBlock, ExecutionBundle, ExecutionLeg
@@ -261,3 +265,42 @@ def test_program_of_a_genesis_file_runs(chain: SolanaChain, tmp_path: Path) -> N
     path.write_text("{}")
     with pytest.raises(ValueError, match="accounts"):
         read_genesis(path)
+
+
+def test_lamports_in_a_token_account_of_the_native_mint_become_wrapped_sol(chain: SolanaChain) -> None:
+    wrapped = get_associated_token_address(BOB, WRAPPED_SOL)
+    addresses = [BOB, wrapped, BOB, WRAPPED_SOL, system_program.ID, token.ID]
+    accounts = [AccountMeta(address, address == BOB, address in (BOB, wrapped)) for address in addresses]
+    create = Instruction(Pubkey.from_string("ATokenGPvbdGVxr1b2hvZbsiqW5xWH25efTNsLJA8knL"), b"", accounts)
+    sync_native = Instruction(token.ID, b"\x11", [accounts[1]])
+    commit_plain(chain, sign(create, send_lamports(wrapped, 700), sync_native))
+    assert TokenAccount.from_bytes(chain.get_account(wrapped).data).amount == 700
+
+
+def test_result_of_a_transaction_ignores_trials_and_replays_and_is_finally_forgotten(
+    chain: SolanaChain, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    first, second = (demo.sign_payment("bob", "alice", 5, sequence=sequence) for sequence in range(2))
+
+    def find(transaction: bytes) -> object:
+        return chain.queries["query_transaction"](sha256(transaction).hexdigest())
+
+    chain.try_block(make_block(chain, first, binding=None))
+    assert find(first) is None
+    commit_plain(chain, second, b"junk", first)
+    assert "sequence number" in str(find(second))
+    assert "MALFORMED" in str(find(b"junk"))
+    commit_plain(chain, first, second)
+    assert find(first) == {"block": 1, "error": None}
+    assert find(second) == {"block": 2, "error": None}
+    monkeypatch.setattr(results, "MAX_RESULTS", 1)
+    commit_plain(chain)
+    assert find(first) is None
+    assert find(second) is not None
+
+
+def test_large_account_is_read_in_parts() -> None:
+    chain = SolanaChain(Genesis({LARGE: Account(10**12, bytes(MAX_ACCOUNT_BYTES), STRANGER)}))
+    with pytest.raises(ValueError, match="a start and an end"):
+        chain.describe_account(str(LARGE))
+    assert chain.describe_account(str(LARGE), 1, 4)["data"] == "AAAA"

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
@@ -18,83 +16,20 @@ from msgspec import structs
 from trio.testing import MockClock
 
 from sequencer.api import execution
-from sequencer.api.encoding import encode_json
-from sequencer.node.executor.block_store import RollupBlockStore, read_page
-from sequencer.node.executor.block_transfer import PageSource
 from sequencer.node.executor.client_process import PID_FILE
-from sequencer.node.executor.execution_client import ExecutionClient
 from sequencer.node.executor.remote import connection
-from sequencer.node.executor.remote.adapter import ClientBlockRecord, RemoteAdapter
+from sequencer.node.executor.remote.adapter import ClientBlockRecord
 from sequencer.node.executor.remote.connection import RemoteClient
 from sequencer.node.executor.remote.process import RemoteProcess
 from sequencer.protocol.codec import decode, encode
 from sequencer.protocol.errors import LocalError, StoreError
 from sequencer.protocol.host import execution_api as api
-from sequencer.protocol.items.bundle import Bundle
-from sequencer.protocol.items.client_legs import make_binding, make_client_leg
 from sequencer.sdk.errors import UnreachableError
-from sequencer.sdk.transport import Endpoint, Params
+from sequencer.sdk.transport import Endpoint
 from sequencer.testing import ledger
+from tests.support.remote_client import Executor, LocalClient, make_bundle
 
-ROLLUP = 1
-SIGNER = bytes(32)
 OVERDRAFT = ledger.INITIAL_BALANCE + 1
-
-
-class LocalClient(RemoteClient):
-    """A ledger in this process, whose answers a test can replace."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.ledger = ledger.Ledger()
-        self.answers: dict[str, object] = {}
-
-    async def call(self, method: str, parameters: Params, path: str = "") -> Any:
-        if method in self.answers:
-            return self.answers[method]
-        names = {execution.HEAD: "get_head", execution.TRY: "try_block", execution.COMMIT: "commit_block"}
-        assert isinstance(parameters, list)
-        return json.loads(encode_json(getattr(self.ledger, names[method])(*parameters)))
-
-
-class Executor:
-    """The host's side of an executor."""
-
-    def __init__(self, path: Path, client: RemoteClient, process: RemoteProcess | None = None) -> None:
-        self.path = path
-        self.store = RollupBlockStore(path, RemoteAdapter.first_hash)
-        self.sources: dict[str, PageSource] = {}
-        self.perform = ExecutionClient(RemoteAdapter(ROLLUP, client, process), self.store, self.sources, Mock()).perform
-
-    def close(self) -> None:
-        self.store.close()
-
-    async def get_head(self, call: api.ExecutionCall) -> api.ClientHead:
-        result = await self.perform(call)
-        assert isinstance(result, api.ClientHead), result
-        return result
-
-    async def get_error(self, call: api.ExecutionCall | None) -> str:
-        result = await self.perform(call)
-        assert isinstance(result, api.ExecutionCallError), result
-        return result.message
-
-    async def make_block(self, *amounts: int) -> api.ClientBlock:
-        """Return the next block, with one bundle for each payment."""
-        head = await self.get_head(api.OpenClient())
-        return api.ClientBlock(head.number + 1, head.hash, head.number + 1, b"", tuple(map(make_bundle, amounts)))
-
-    async def commit(self, *amounts: int) -> api.ClientHead:
-        return await self.get_head(api.CommitBlock(await self.make_block(*amounts)))
-
-    async def read_page(self, first: int, last: int) -> list[bytes]:
-        return read_page(self.path, first, last)
-
-
-def make_bundle(amount: int) -> Bundle:
-    payment = ledger.make_payment("alice", "bob", amount, make_binding(SIGNER))
-    leg = make_client_leg(ROLLUP, SIGNER, [payment], ledger.PAYMENT_GAS)
-    return Bundle(bytes(32), SIGNER, 0, 0, 0, 2**40, decide_within=64, deps=(), legs=(leg,))
 
 
 @pytest.fixture
