@@ -12,6 +12,9 @@ from typing import Any
 
 import pytest
 
+from sequencer.sdk import private
+from sequencer.sdk.private.entries import open_entry
+from sequencer.sdk.private.keys import Secret
 from sequencer.testing import ledger
 from sequencer.testing.conformance.vectors import DEFAULT_DIRECTORY
 from tests.support.devnet import start_devnet
@@ -95,6 +98,24 @@ def test_proof_file_above_the_size_limit_is_refused_before_decoding(package: Pat
 @pytest.mark.release
 def test_wait_ends_correctly_when_a_node_fails_or_lies(package: Path) -> None:
     run_node(package, "dist/test/waiting.test.js")
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("size", [991, 992])
+def test_sealed_entry_opens_in_python_and_one_from_python_is_disclosed(package: Path, size: int) -> None:
+    secret = Secret(bytes(32))
+    transaction = b"\x80".ljust(size, b"\0")
+    (package / "seal.js").write_text(
+        """import assert from "node:assert";
+        import { disclose, seal, VerificationError } from "sequencer-client";
+        const [publicKey, entry, opening] = process.argv.slice(2);
+        const sealed = await seal(disclose(entry, opening), publicKey);
+        assert.throws(() => disclose(entry, sealed.opening), VerificationError);
+        console.log(sealed.entry.slice(2));"""
+    )
+    arguments = (secret.public_key, *private.seal(transaction, secret.public_key))
+    entry = run_node(package, "seal.js", *(f"0x{argument.hex()}" for argument in arguments))
+    assert open_entry(bytes.fromhex(entry), [secret]) == transaction
 
 
 def test_bundles_commit_and_abort_on_a_devnet_with_verified_receipts(

@@ -9,7 +9,9 @@ from pathlib import Path
 from random import Random
 from unittest.mock import patch
 
+import msgspec
 import pytest
+from msgspec.structs import asdict
 from solders import compute_budget, system_program, sysvar, token
 from solders.account import Account
 from solders.address_lookup_table_account import AddressLookupTableAccount
@@ -26,8 +28,10 @@ from examples.clients.solana import demo
 from examples.clients.solana.chain import LOADERS, SolanaChain
 from examples.clients.solana.genesis import ABSENT, WRAPPED_SOL, Genesis, read_genesis
 from examples.clients.solana.overhead import PRECOMPILES
+from examples.clients.solana.owners import describe_own_account
 from examples.clients.solana.transactions import LEGACY_MEMO_PROGRAM, MEMO_PROGRAM, encode_sequence
 from sequencer.api.execution import ExecutionBlock, ExecutionBundle, ExecutionLeg
+from sequencer.sdk.private import QueryRefusedError, create_secret, seal
 from sequencer.testing.conformance.client.samples import BINDING, Samples
 from tests.support.client_conformance import check_client
 
@@ -79,7 +83,10 @@ def commit_plain(chain: SolanaChain, *transactions: bytes) -> None:
 
 
 @pytest.mark.release
-def test_A59_A60_solana_passes_every_check_from_any_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("is_private", [False, True])
+def test_A59_A60_solana_passes_every_check_from_any_directory(
+    tmp_path: Path, is_private: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("PYTHONPATH", raising=False)
     samples = Samples(
@@ -91,8 +98,27 @@ def test_A59_A60_solana_passes_every_check_from_any_directory(tmp_path: Path, mo
         misbound=demo.sign_payment("bob", "alice", 5, sequence=0, memo=f"see {BINDING}"),
         forged=forge(FIRST),
     )
-    report = check_client(tmp_path, demo.make_command(), samples)
+    command = demo.make_command()
+    if is_private:
+        public_key = create_secret("secrets")
+        entries = {name: seal(value, public_key).entry for name, value in asdict(samples).items() if name != "gas"}
+        samples = Samples(gas=samples.gas, **entries)
+        accounts = {
+            str(address): {"lamports": account.lamports, "owner": str(account.owner), "data": account.data}
+            for address, account in demo.make_genesis().accounts.items()
+        }
+        Path("genesis.json").write_bytes(msgspec.json.encode({"accounts": accounts}))
+        command = demo.make_command(Path("genesis.json")) + " --secrets secrets"
+    report = check_client(tmp_path, command, samples)
     assert (report["failures"], report["skipped"]) == ([], 0)
+
+
+def test_private_rollup_shows_an_account_only_to_its_owner(chain: SolanaChain) -> None:
+    for address in (BOB, demo.TOKEN_ACCOUNTS["bob"]):
+        assert describe_own_account(chain, bytes(BOB), str(address)) == chain.queries["query_account"](str(address))
+    for address in (demo.KEYS["alice"].pubkey(), demo.TOKEN_ACCOUNTS["alice"], demo.MINT, STRANGER):
+        with pytest.raises(QueryRefusedError):
+            describe_own_account(chain, bytes(BOB), str(address))
 
 
 def test_A59_bound_transaction_runs_only_in_its_leg_in_every_encoding(chain: SolanaChain) -> None:
