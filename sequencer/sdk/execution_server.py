@@ -75,8 +75,8 @@ def serve(chain: Chain, queries: Mapping[str, Callable[..., object]] | None = No
     their JSON parameters as arguments. Callers see the text of their exceptions. A query must only read, because it
     runs in its own thread and a trial or a commit does not wait for it. The executor then discards its answer.
     """
-    queries = queries or {}
-    for name in queries:
+    public_methods = queries or {}
+    for name in public_methods:
         if not name.startswith(execution.QUERY_PREFIX):
             raise LocalError(f"queries: {name} must start with {execution.QUERY_PREFIX}, which makes it public")
     secret = bytes.fromhex(_read_path(execution.SECRET_FILE_VARIABLE).read_text().strip().removeprefix("0x"))
@@ -99,7 +99,7 @@ def serve(chain: Chain, queries: Mapping[str, Callable[..., object]] | None = No
                 return
             request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
             if request["method"].startswith(execution.QUERY_PREFIX):
-                answer = _answer_query(queries, request, query_slots)
+                answer = _answer_query(public_methods, request, query_slots)
             else:
                 with lock:
                     answer = _answer(methods, request)
