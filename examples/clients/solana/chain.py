@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -62,6 +63,8 @@ class SolanaChain:
 
     def __init__(self, genesis: Genesis) -> None:
         self._runtime = genesis.make_runtime()
+        self._lock = threading.RLock()
+        """LiteSVM refuses concurrent calls. A query holds this lock only while it copies one account."""
         self._genesis_clock = self._runtime.get_clock()
         self._sequences: dict[Pubkey, int] = {}
         self._cached_sizes: dict[Pubkey, int] = {}
@@ -77,8 +80,14 @@ class SolanaChain:
         return self._head
 
     def get_account(self, address: Pubkey) -> Account:
-        """Return the account at an address, or `ABSENT`."""
-        return self._runtime.get_account(address) or ABSENT
+        """Return the account at an address, or `ABSENT`. Raise `RuntimeError` while another thread runs a block."""
+        # The executor repeats a query that overlaps a block, so its caller should not pay for waiting.
+        if not self._lock.acquire(blocking=False):
+            raise RuntimeError("the chain is running a block; retry later")
+        try:
+            return self._runtime.get_account(address) or ABSENT
+        finally:
+            self._lock.release()
 
     def get_sequence(self, address: Pubkey) -> int:
         """Return the sequence number of the next transaction that this address pays for."""
@@ -96,22 +105,24 @@ class SolanaChain:
         return {"lamports": account.lamports, "owner": str(account.owner), "data": encoded, "sequence": sequence}
 
     def try_block(self, block: ExecutionBlock) -> list[ExecutionFailure | None]:
-        clock = self._runtime.get_clock()
-        results, journal, _ = self._run_block(block)
-        self._restore(journal)
-        self._runtime.set_clock(clock)
+        with self._lock:
+            clock = self._runtime.get_clock()
+            results, journal, _ = self._run_block(block)
+            self._restore(journal)
+            self._runtime.set_clock(clock)
         return results
 
     def commit_block(self, block: ExecutionBlock) -> ExecutionHead:
-        results, journal, transactions = self._run_block(block)
-        digest = sha256(block.parent + block.time_ms.to_bytes(8))
-        for address in sorted(journal, key=bytes):
-            account, sequence = self._read(address)
-            data = account.data
-            digest.update(bytes(address) + bytes(account.owner))
-            for number in (sequence, account.lamports, account.executable, account.rent_epoch, len(data)):
-                digest.update(number.to_bytes(8))
-            digest.update(data)
+        with self._lock:
+            results, journal, transactions = self._run_block(block)
+            digest = sha256(block.parent + block.time_ms.to_bytes(8))
+            for address in sorted(journal, key=bytes):
+                account, sequence = self._read(address)
+                data = account.data
+                digest.update(bytes(address) + bytes(account.owner))
+                for number in (sequence, account.lamports, account.executable, account.rent_epoch, len(data)):
+                    digest.update(number.to_bytes(8))
+                digest.update(data)
         failed = next((bundle.id for bundle, result in zip(block.bundles, results, strict=True) if result), None)
         self._head = ExecutionHead(block.number, digest.digest(), failed)
         self._index.add(block.number, transactions)

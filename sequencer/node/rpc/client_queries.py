@@ -61,6 +61,8 @@ class ClientQueries:
         with trio.CancelScope(deadline=trio.current_time() + QUERY_SECONDS, shield=True):
             try:
                 result = None if method is None else await self._call(method, params)
+                if self._client.idle_period is not period:  # The caller would pay while the head waits for a block.
+                    return self._make_behind_error()
                 # A client that its operator runs can restart and lose blocks before the executor notices.
                 head = from_json(await self._connection.query(execution.HEAD, []), execution.ExecutionHead)
             except (UnreachableError, ResponseError, DecodeError, LocalError):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from hashlib import sha256
 from itertools import product
 from pathlib import Path
@@ -330,3 +331,13 @@ def test_large_account_is_read_in_parts() -> None:
     with pytest.raises(ValueError, match="a start and an end"):
         chain.describe_account(str(LARGE))
     assert chain.describe_account(str(LARGE), 1, 4)["data"] == "AAAA"
+
+
+def test_query_during_a_trial_does_not_reach_the_runtime(chain: SolanaChain) -> None:
+    def query(*_: object) -> None:
+        with ThreadPoolExecutor() as pool, pytest.raises(RuntimeError, match="running a block"):
+            pool.submit(chain.describe_account, str(BOB)).result()
+
+    with patch.object(chain, "_run_transaction", side_effect=query) as run_transaction:
+        assert try_bound(chain, FIRST) is None
+    run_transaction.assert_called_once()
