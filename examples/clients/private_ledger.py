@@ -26,7 +26,7 @@ _PAYMENT = re.compile(
 
 
 class LedgerAccount(NamedTuple):
-    """A key's funds, and the number of payments that it has made."""
+    """A key's funds, and the sequence number of its next payment."""
 
     balance: int = 0
     sequence: int = 0
@@ -107,7 +107,11 @@ def _pay(payment: re.Match[str], accounts: dict[str, LedgerAccount]) -> bool:
         return False
     amount = int(payment["amount"])
     sender = accounts.get(payment["sender"], LedgerAccount())
-    if int(payment["sequence"]) != sender.sequence or not 0 < amount <= sender.balance:
+    if int(payment["sequence"]) != sender.sequence:
+        return False
+    if not 0 < amount <= sender.balance:
+        # Anyone can copy a plain entry. If it stayed valid, its recipient could find the deposit that makes it succeed.
+        accounts[payment["sender"]] = sender._replace(sequence=sender.sequence + 1)
         return False
     accounts[payment["sender"]] = LedgerAccount(sender.balance - amount, sender.sequence + 1)
     recipient = accounts.get(payment["recipient"], LedgerAccount())

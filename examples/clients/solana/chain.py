@@ -194,6 +194,9 @@ class SolanaChain:
 
     def _run_transaction(self, transaction: VersionedTransaction, limit: int, journal: _Journal) -> str | None:
         """Run a transaction with this compute limit, and return why it has failed, if it has."""
+        # This check comes first, or the time of a forgery would reveal a private account's sequence number.
+        if not all(transaction.verify_with_results()):
+            return "a signature is invalid; sign the final message with each required key"
         message = transaction.message
         payer = message.account_keys[0]
         sequence = self.get_sequence(payer)
@@ -222,7 +225,7 @@ class SolanaChain:
         if lamports == 0:
             self._runtime.set_account(payer, ABSENT)  # LiteSVM keeps an account that a fee has emptied.
         problem = _explain(result) if isinstance(result, FailedTransactionMetadata) else None
-        # A failure that has paid no fee may be a forgery, which must not use up the sequence number.
+        # A failure that has paid no fee must not add a sequence number to the state.
         if problem is None or lamports < before[payer].account.lamports:
             self._sequences[payer] = sequence + 1
         return problem

@@ -37,9 +37,10 @@ class Genesis:
         return sha256(msgspec.msgpack.encode((accounts, programs))).digest()
 
     def make_runtime(self) -> LiteSVM:
-        """Return a runtime with this state that checks signatures. Raise `ValueError` for an invalid program."""
+        """Return a runtime with this state that trusts signatures. Raise `ValueError` for an invalid program."""
         # A trial could not be removed from LiteSVM's history, so sequence numbers prevent replay instead.
         runtime = LiteSVM().with_transaction_history(0).with_blockhash_check(False)
+        runtime = runtime.with_sigverify(False)  # The chain checks them before it reads any state.
         runtime.set_account(runtime.airdrop_pubkey(), ABSENT)  # LiteSVM funds a random address.
         mint = Mint(mint_authority=None, supply=0, decimals=9, is_initialized=True)
         runtime.set_account(WRAPPED_SOL, Account(_LAMPORTS_PER_SOL, bytes(mint), token.ID))

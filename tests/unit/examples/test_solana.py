@@ -122,6 +122,21 @@ def test_private_rollup_shows_an_account_only_to_its_owner(chain: SolanaChain) -
             describe_own_account(chain, bytes(BOB), str(address))
 
 
+def test_transaction_fails_without_its_second_signature(chain: SolanaChain) -> None:
+    message = Message.new_with_blockhash([demo.make_transfer("alice", "bob", 1), MEMO], BOB, encode_sequence(0))
+    signed = bytes(VersionedTransaction(message, [KEY, demo.KEYS["alice"]]))
+    assert try_bound(chain, signed) is None
+    assert try_bound(chain, signed[:65] + bytes(64) + signed[129:]) == "REVERT"
+    assert try_bound(chain, b"\x01" + signed[1:65] + signed[129:]) == "MALFORMED"
+
+
+def test_forgery_fails_before_any_state_can_affect_its_time(chain: SolanaChain) -> None:
+    with patch.object(chain, "get_sequence") as get_sequence, patch.object(chain, "get_account") as get_account:
+        assert try_bound(chain, forge(FIRST)) == "REVERT"
+    get_sequence.assert_not_called()
+    get_account.assert_not_called()
+
+
 def test_A59_bound_transaction_runs_only_in_its_leg_in_every_encoding(chain: SolanaChain) -> None:
     for program, is_legacy in product((MEMO_PROGRAM, LEGACY_MEMO_PROGRAM), (True, False)):
         bound = sign(TRANSFER, Instruction(program, BINDING.encode(), []), is_legacy=is_legacy)

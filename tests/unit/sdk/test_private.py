@@ -8,6 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
+from examples.clients.private_ledger import SignedLedger, sign_payment
 from sequencer.api.execution import ExecutionBlock, ExecutionBundle, ExecutionFailure, ExecutionHead, ExecutionLeg
 from sequencer.sdk import Ed25519Signer, LocalError, VerificationError, make_binding
 from sequencer.sdk.execution_server import Chain
@@ -77,6 +78,17 @@ def test_entry_that_does_not_open_aborts_on_a_chain_that_accepts_anything() -> N
     entry = seal(PAYMENT, KEY).entry
     with patch.object(Ledger, "try_block", return_value=[None] * 3):
         assert chain.try_block(make_block(chain, entry, b"junk", entry)) == [None, MALFORMED]
+
+
+def test_failed_plain_payment_of_the_example_cannot_be_repeated_to_probe_its_sender() -> None:
+    victim = Ed25519Signer(b"v" * 32)
+    attacker = Ed25519Signer(b"x" * 32)
+    ledger = SignedLedger({victim.public_key.hex(): 7, attacker.public_key.hex(): 3})
+    chain = PrivateChain(ledger, {0: SECRET})
+    overdraft = seal(sign_payment(victim, attacker.public_key, 10, sequence=0), KEY).entry
+    deposit = seal(sign_payment(attacker, victim.public_key, 3, sequence=0), KEY).entry
+    chain.commit_block(make_block(chain, overdraft, deposit, overdraft, binding=None))
+    assert ledger.get_account(victim.public_key) == {"balance": 10, "sequence": 1}
 
 
 def test_plain_bundle_runs_a_sealed_transaction_and_skips_junk_and_stolen_ones() -> None:
