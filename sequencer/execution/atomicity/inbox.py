@@ -14,6 +14,7 @@ from sequencer.execution.transfers import reserves
 from sequencer.protocol.codec import U64_MAX
 from sequencer.protocol.committee import Committee
 from sequencer.protocol.crypto.hashing import ZERO_DIGEST
+from sequencer.protocol.ethereum.l1_messages import compute_message_slot
 from sequencer.protocol.items import inbox
 from sequencer.protocol.items.assets import make_size_key
 from sequencer.protocol.items.inbox import AcceptedCheckpoint, Deposit, Freeze, ListedEntry
@@ -83,9 +84,10 @@ def apply_entry(block: OpenBlock, listed: ListedEntry) -> BundleOutcome | Transf
     elif entry.gwei and _takes_delivery(entry, block.config):
         system.add(reserves.make_in_transit_key(inbox.ETHER), entry.gwei)
         return entry.to_transfer(listed.index)
-    elif entry.gwei and entry.rollup in block.evm.vms and entry.evm_address is not None:
+    elif entry.gwei and entry.rollup in block.evm.vms and (entry.evm_address or entry.is_l1_message):
+        target = entry.evm_address or compute_message_slot(listed.index, entry.sender, entry.recipient)
         system.add(reserves.make_reserve_key(entry.rollup, inbox.ETHER), entry.gwei)
-        growth = block.evm.deposit(entry.rollup, entry.evm_address, entry.gwei * inbox.WEI_PER_GWEI)
+        growth = block.evm.deposit(entry.rollup, target, entry.gwei * inbox.WEI_PER_GWEI)
         system.add(make_size_key(entry.rollup), growth)
     else:
         reserves.record_withdrawal(system, entry.sender, entry.gwei)

@@ -42,7 +42,7 @@ class BlockInputs:
     """
 
     deposits: dict[int, list[tuple[bytes, int]]] = field(default_factory=dict)
-    """The recipient and the wei of each L1 deposit, by the number of transactions that preceded it (B5)."""
+    """The address or L1 message slot and the wei of each deposit, by the number of transactions before it (B5)."""
     messages: dict[bytes, Messages] = field(default_factory=dict)
     """The messages that a leg could take, by its hash (A35)."""
     aborted: dict[bytes, bool] = field(default_factory=dict)

@@ -88,6 +88,11 @@ class Deposit(NamedTuple):
         """The recipient as an Ethereum address, or None if its padding is not zero."""
         return None if any(self.recipient[:12]) else self.recipient[12:]
 
+    @property
+    def is_l1_message(self) -> bool:
+        """Whether an embedded EVM rollup takes this as an L1 message. It refunds a greater amount as a mistake."""
+        return self.gwei == 1 and self.evm_address is None
+
     def to_bytes(self) -> bytes:
         """Return the encoding of the entry in the contract's inbox."""
         return _DEPOSIT.pack(EntryKind.DEPOSIT, *self)

@@ -39,7 +39,7 @@ class ClaimKind(enum.IntEnum):
     """What a claim stands for. The contract pays withdrawals at any time, and the other kinds only after a freeze."""
 
     WITHDRAWAL = 1
-    """Everything that has ever been withdrawn to one payee from one rollup."""
+    """Everything that has ever been withdrawn to one payee from one rollup. An L1 message has the amount zero."""
     BALANCE = 2
     """An account's balance."""
     IN_TRANSIT = 3

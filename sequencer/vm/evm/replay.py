@@ -39,7 +39,7 @@ class ReplayedLeg(NamedTuple):
 
 class _Deposit(NamedTuple):
     chain: ReplayedChain
-    address: bytes
+    target: bytes
     wei: int
 
 
@@ -115,7 +115,7 @@ class HeightReplay:
 
     def _apply_deposits(self) -> None:
         while self._actions and isinstance(deposit := self._actions[0], _Deposit):
-            deposit.chain.vm.deposit(deposit.address, deposit.wei)
+            deposit.chain.vm.deposit(deposit.target, deposit.wei)
             self._actions.popleft()
 
     def _abort(self) -> None:
