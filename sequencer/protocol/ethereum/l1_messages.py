@@ -1,4 +1,4 @@
-"""The contract that holds the L1 messages of an embedded EVM rollup (B5, S2).
+"""The contract that holds the L1 messages of an embedded EVM rollup (B11).
 
 An *L1 message* is a hash that a contract leaves for a contract on the other layer. In either direction it is one
 storage slot of `L1Messages`. A deposit sets the slot of a message from the L1, and every slot becomes a claim without

@@ -88,7 +88,8 @@ class SettlementAudit:
         totals: Counter[str | None] = Counter()
         for entry in self.entries[:count]:
             if isinstance(entry, Deposit):
-                totals[None if entry.evm_address is None else self._evm_rollups.get(entry.rollup)] += entry.gwei
+                suits_evm = entry.evm_address is not None or entry.is_l1_message
+                totals[self._evm_rollups.get(entry.rollup) if suits_evm else None] += entry.gwei
         return Deposits({name: totals[name] for name in self._evm_rollups.values()}, totals[None])
 
     def check(self, sample: Sample, chain: ObservedChain) -> Iterator[Violation]:

@@ -25,6 +25,7 @@ from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.proofs import list_chain_rows
 from sequencer_spec.generators.samples import ALICE, ALPHA, BETA, BOB, EVM, EXTERNAL, TRANSFER, fill, to_wire
 from sequencer_spec.generators.variants import list_tamperings, name_positions, put
+from sequencer_spec.l1_messages import make_message_key
 from sequencer_spec.merkle import MerklePath, compute_root
 from sequencer_spec.proofs import CertifiedChain, KeyProof, SolvencyProof, verify_file
 from sequencer_spec.signatures import SignatureKind
@@ -164,6 +165,11 @@ def _list_assignments() -> list[Case]:
         ),
         case(
             "An EVM account that delegates to a contract keeps its claim", "S2.1", {0: deposit(EVM, 7), EVM: delegated}
+        ),
+        case(
+            "Each L1 message is a claim without an amount",
+            "S2.1 B11.3",
+            {0: deposit(EVM, 2), EVM: {make_message_key(index, bytes(20), bytes(32)): b"\x01" for index in range(2)}},
         ),
         case("The state of an external rollup is ignored", "S3.1", {0: deposit(EXTERNAL, 8), EXTERNAL: {ether: 8}}),
         case("The state of a plug-in rollup is ignored", "S3.1", {0: deposit(PLUGIN, 8), PLUGIN: {ether: 900}}),

@@ -29,6 +29,7 @@ from sequencer_spec.generators.evm_programs import PROGRAMS, encode_crossing, ru
 from sequencer_spec.generators.execution.run import Chain
 from sequencer_spec.generators.inbox import add_l1, certify, deposit, force
 from sequencer_spec.generators.samples import authorize, fill, make_delegation, make_transaction, to_wire
+from sequencer_spec.l1_messages import L1_MESSAGES_ADDRESS
 from sequencer_spec.types.bundle import Bundle
 from sequencer_spec.types.encryption import compute_payer_marker
 from sequencer_spec.types.genesis import EVM_VM, Genesis
@@ -174,6 +175,27 @@ def _make_inbox_case() -> Case:
     ]
     name = "A deposit seals a block, and forced transactions ignore the gas budget, the base fee and a full state"
     return Case(name, "B5.2 B8.3 B8.4 B8.6 B8.7", {"genesis": to_wire(genesis), "blocks": listed}, True)
+
+
+def _make_l1_message_case() -> Case:
+    genesis = _make_genesis()
+    rollups = tuple(replace(rollup, state=(), state_quota=0) for rollup in genesis.rollups)
+    genesis = add_l1(replace(genesis, rollups=rollups))
+    message = deposit(samples.EVM, fill(0x80), 1)
+    other_deposits = (
+        deposit(samples.EVM, L1_MESSAGES_ADDRESS, 1),
+        deposit(samples.EVM, fill(0x80), 0),
+        deposit(samples.EVM, fill(0x80), 2),
+        deposit(999, fill(0x80), 1),
+    )
+    first = InboxBody(0, 0, bytes(32), other_deposits, ())
+    second = InboxBody(0, len(other_deposits), first.inbox_hash, (message, message), ())
+    blocks = [
+        {"time_ms": str(genesis.time_ms + time), "items": [to_hex(certify(genesis.hash, body, ["v0"]))]}
+        for time, body in enumerate((first, second), 1)
+    ]
+    name = "Only a deposit of 1 gwei without an address is an L1 message, and equal ones are stored in a full state"
+    return Case(name, "B5.3 B11.1 B11.2", {"genesis": to_wire(genesis), "blocks": blocks}, True)
 
 
 def _list_encrypted_cases() -> list[Case]:
@@ -430,6 +452,7 @@ def _list_cases() -> list[Case]:
     aborted = "A32.2 A32.4 A32.5 A32.6"
     return [
         _make_inbox_case(),
+        _make_l1_message_case(),
         *_list_encrypted_cases(),
         *_list_delegation_cases(),
         *_list_base_fee_cases(),

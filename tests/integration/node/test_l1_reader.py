@@ -24,7 +24,7 @@ from sequencer.testing.devnet.fault_types import ProviderFaults
 from sequencer.testing.devnet.l1.anvil import Anvil
 from sequencer.testing.devnet.l1.provider import L1Provider, serve_provider
 from tests.support.core.committee import VERIFY, make_genesis
-from tests.support.core.inbox import add_l1
+from tests.support.core.inbox import add_l1, make_l1_message
 from tests.support.tools import needs_foundry
 
 pytestmark = [needs_foundry, pytest.mark.usefixtures("no_retry_delays")]
@@ -115,6 +115,21 @@ async def test_B4_deposit_that_a_reorganization_removes_is_never_read(harness: H
     assert harness.state == "connected"
     harness.restart((2, harness.blocks[0].inbox_hash))
     assert await harness.read() == [[3], [4]]
+
+
+async def test_B11_message_takes_the_index_of_one_that_a_reorganization_has_removed(harness: Harness) -> None:
+    removed, kept = (make_l1_message(1, bytes(20), number.to_bytes(32)).recipient for number in range(2))
+    snapshot = await harness.l1.call("evm_snapshot", [])
+    await broadcast(harness.l1, await harness.contract.prepare_deposit(KEY, 1, removed, 1))
+    await harness.mine(2)
+    assert await harness.read() == []
+
+    await harness.l1.call("evm_revert", [snapshot])
+    await broadcast(harness.l1, await harness.contract.prepare_deposit(KEY, 1, kept, 1))
+    await harness.mine(3)
+    assert await harness.read() == [[1]]
+    assert harness.blocks[0].first_index == 0
+    assert kept in harness.blocks[0].entries[0]
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])

@@ -9,8 +9,9 @@ from sequencer.execution.atomicity.inbox import read_inbox_position
 from sequencer.execution.engine.engine import ExecutionEngine
 from sequencer.protocol.chain.genesis import Genesis
 from sequencer.protocol.chain.l1 import L1Config
+from sequencer.protocol.ethereum.hashing import keccak
 from sequencer.protocol.ethereum.transaction import get_address
-from sequencer.protocol.items.inbox import Entry, InboxRange, encode_inbox_item
+from sequencer.protocol.items.inbox import Deposit, Entry, InboxRange, encode_inbox_item
 from tests.support.core.execution import sign_token
 
 L1_KEYS = [bytes([index + 1]) * 32 for index in range(4)]
@@ -24,6 +25,12 @@ def add_l1(genesis: Genesis) -> Genesis:
     validators = tuple(replace(validator, l1_address=get_address(key)) for validator, key in keys)
     rollups = tuple(replace(rollup, state=()) if rollup.vm == "evm" else rollup for rollup in genesis.rollups)
     return replace(genesis, validators=validators, rollups=rollups, l1=L1)
+
+
+def make_l1_message(rollup: int, recipient: bytes, message: bytes) -> Deposit:
+    """Return the deposit with which an `L1Messenger` at `L1_SENDER` sends a message."""
+    digest = int.from_bytes(keccak(recipient.rjust(32, b"\0") + message))
+    return Deposit(L1_SENDER, rollup, (digest | 1 << 255).to_bytes(32), gwei=1)
 
 
 def make_next_range(engine: ExecutionEngine, *entries: Entry) -> InboxRange:

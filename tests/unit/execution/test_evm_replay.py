@@ -13,6 +13,7 @@ from sequencer.protocol.errors import InvariantViolation
 from sequencer.protocol.ethereum.block import EvmBlock
 from sequencer.protocol.ethereum.block_inputs import BlockInputs, Linkage
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
+from sequencer.protocol.ethereum.l1_messages import L1_MESSAGES_ADDRESS
 from sequencer.protocol.ethereum.mailbox import MAILBOX_ADDRESS
 from sequencer.protocol.ethereum.state import list_account_entries, read_head
 from sequencer.protocol.ethereum.transaction import Transaction
@@ -26,7 +27,7 @@ from sequencer.vm.evm.vm import EvmVM
 from sequencer.vm.interface import BlockContext
 from tests.support.core.claims import ClaimsHarness
 from tests.support.core.evm import ALICE, BOB, CHAIN_A, CHAIN_B, ROLLUPS, EvmHarness, encode_plain, make_evm_genesis
-from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_next_range
+from tests.support.core.inbox import L1_SENDER, add_l1, certify_range, make_l1_message, make_next_range
 from tests.support.tools import needs_engine
 
 pytestmark = needs_engine
@@ -137,6 +138,20 @@ def test_replay_reproduces_chains_whose_calls_deposits_and_aborts_interleave() -
     assert inputs is not None
     assert inputs.linkage == Linkage(chain.engine.height, chain.engine.time_ms, frozenset(ROLLUPS))
     assert BlockInputs.from_bytes(inputs.to_bytes()) == inputs
+
+
+def test_B11_replay_stores_an_l1_message_between_the_same_transactions() -> None:
+    chain, wallet = start_chain()
+    entries = make_next_range(chain.engine, make_l1_message(ROLLUP, ALICE, bytes(32)))
+    data = encode_call("consume(uint64,address,bytes32)", entries.first_index, L1_SENDER, bytes(32))
+    early, timely, repeated = (encode_plain(wallet.make(to=L1_MESSAGES_ADDRESS, data=data)) for _ in range(3))
+    results = chain.run_bytes(early, certify_range(chain.genesis, entries), timely, repeated)
+    assert [result == "COMMIT" for result in results[-2:]] == [True, False]
+
+    inputs = chain.engine.capture_states().evm_inputs[ROLLUP]
+    assert inputs is not None
+    replayed, _ = replay(chain, ROLLUP, deposits=BlockInputs.from_bytes(inputs.to_bytes()).deposits)
+    assert replayed == [chain.blocks[-1].evm_blocks[0]]
 
 
 def test_inputs_count_towards_the_size_of_the_history_and_leave_with_the_parent_state() -> None:

@@ -43,4 +43,6 @@ def _draw_entry(log: Log) -> tuple[bytes, str]:
     recipient = rng.choice(SENDERS if has_ethereum_recipient else USERS)
     destination = rng.integer(0, 50) if log.errs() else rollup.id
     gwei = rng.integer(1 if rng.chance(0.2) else 10**7, 2**54)
+    if rollup.chain_id and gwei % 4 == 2:
+        return deposit(destination, USERS[0], 1), f"L1 message to {destination}"
     return deposit(destination, recipient, gwei), f"deposit of {gwei} on {destination}"

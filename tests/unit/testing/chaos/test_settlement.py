@@ -107,6 +107,14 @@ def find_violations(sample: Sample, chain: ObservedChain | None = None) -> list[
 
 
 @pytest.mark.usefixtures("l1")
+def test_gwei_of_an_l1_message_is_expected_on_its_rollup() -> None:
+    audit = make_audit()
+    audit.entries[:] = [Deposit(PAYEE, rollup=2, recipient=b"\xff" * 32, gwei=gwei) for gwei in (1, 5)]
+    deposits = audit.sum_deposits({"inbox_count": "2"})
+    assert (deposits.evm_rollups, deposits.elsewhere) == ({"evm": 1}, 5)
+
+
+@pytest.mark.usefixtures("l1")
 def test_deposits_withdrawals_and_burned_fees_are_no_violation() -> None:
     assert find_violations(make_sample()) == []
 
