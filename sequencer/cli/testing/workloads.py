@@ -46,6 +46,7 @@ def example(
             "solana",
             "staking",
             "bridge",
+            "erc20",
             "frontrun",
             "private",
             "fraud",
@@ -84,6 +85,7 @@ def example(
     solana         A Solana token is swapped for assets on other chains (starts its own devnet)
     staking        A validator joins, and a double voter is slashed (starts its own devnet)
     bridge         Deposits, withdrawals and an exit on an L1 (starts its own devnet and anvil)
+    erc20          A token goes from the L1 through two rollups and back (starts its own devnet and anvil)
     frontrun       A validator sandwiches plain swaps, but not encrypted ones (starts its own devnet)
     private        A swap between a public and a private rollup, and who can read it (starts its own devnet)
     fraud          A fraud proof stops a theft by most of a rollup's executors (starts its own devnet and anvil)
@@ -98,7 +100,7 @@ def example(
         reject_options("applies only to the example solana", wasmd=wasmd)
     if name not in ("mixed", "solana"):
         reject_options("applies only to the examples mixed and solana", geth=geth or None)
-    if name in ("fork", "mixed", "solana", "staking", "bridge", "frontrun", "private", "fraud", "validity"):
+    if name in ("fork", "mixed", "solana", "staking", "bridge", "erc20", "frontrun", "private", "fraud", "validity"):
         reject_options("cannot be used with an example that starts its own devnet", rpc=url)
         given = {"uses_geth": geth, "wasmd": wasmd, "swaps": swaps}
         options = {option: value for option, value in given.items() if value}

@@ -12,8 +12,10 @@ from sequencer.testing.devnet.api import wait_until
 from sequencer.testing.devnet.l1.anvil import Anvil
 from tests.support.cli import JsonCli
 from tests.support.geth import needs_geth
+from tests.support.guides import read_blocks
+from tests.support.repository import ROOT
 from tests.support.terminal import Terminal
-from tests.support.tools import needs_engine, needs_foundry
+from tests.support.tools import NODE_MODULES, SOLC, needs_engine, needs_foundry, needs_node
 
 pytestmark = [needs_engine, needs_foundry, pytest.mark.release]
 KEY = f"0x{derive_key(0).hex()}"
@@ -66,6 +68,28 @@ def test_A57_new_account_on_a_registered_geth_rollup_receives_swaps_and_withdraw
     terminal.follow(before="withdraw --to")
     wait_until(lambda: terminal.run("withdraw --to")["status"] == "paid", 120, "the payment")
     assert float(terminal.enter(f"cast balance $NEW --ether --rpc-url {terminal.devnet['l1']['rpc']}").output) == 1
+
+
+@needs_node
+@pytest.mark.guide("bridge", "Send a message")
+def test_contracts_from_forge_exchange_a_message_in_each_direction_through_viem(terminal: Terminal) -> None:
+    Path("sequencer").symlink_to(ROOT / "sequencer")
+    terminal.follow(before="npm install")
+    terminal.run("npm install", replace={"npm install --prefix greeter viem": f"ln -s {NODE_MODULES} greeter"})
+    for language, path in (("solidity", "greeter/src/Greeters.sol"), ("js", "greeter/greet.mjs")):
+        (source,) = read_blocks("bridge", "Send a message", language)
+        Path(path).write_text(source)
+    terminal.enter(f"export FOUNDRY_SOLC={SOLC} L1_URL={terminal.devnet['l1']['rpc']}")
+    terminal.follow()
+
+
+@needs_node
+@pytest.mark.guide("bridge", "Bridge an ERC-20 token")
+def test_token_example_asks_for_its_packages_and_then_deposits_moves_withdraws_and_exits(terminal: Terminal) -> None:
+    assert "npm install" in terminal.run("example", code=2).output
+    Path("node_modules").symlink_to(NODE_MODULES)
+    checks = "deposited", "moved", "withdrawn", "exited"
+    assert terminal.run("example", "--json").result["checks"] == dict.fromkeys(checks, True)
 
 
 @pytest.mark.guide("bridge", "Use an existing chain", "Relay checkpoints")

@@ -1,0 +1,45 @@
+"""Compile the bridge's contracts with the npm packages `solc` and `@openzeppelin/contracts`."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from importlib.resources import files
+from pathlib import Path
+
+from sequencer.sdk import LocalError
+
+_REMEDY = "install Node.js, and run `npm install` in a checkout or `npm install solc @openzeppelin/contracts` elsewhere"
+_COMPILE = """
+require.resolve("@openzeppelin/contracts/package.json");
+const locate = (name) => require.resolve(name.replace(/^sequencer/, () => process.argv[1]));
+const load = (name) => ({ contents: fs.readFileSync(locate(name), "utf8") });
+process.stdout.write(require("solc").compile(fs.readFileSync(0, "utf8"), { import: load }));
+"""
+
+
+def compile_contracts(*others: Path) -> dict[str, bytes]:
+    """Return the initcode of the bridge's contracts, and of the one that each other file is named after, by name.
+
+    Raises:
+        LocalError: Node.js does not find the packages from the working directory, or a source has an error.
+    """
+    if shutil.which("node") is None:
+        raise LocalError(f"this example compiles Solidity; {_REMEDY}")
+    paths = [*Path(__file__).parent.glob("*.sol"), *others]
+    sources = {path.name: {"content": path.read_text()} for path in paths}
+    selection = {path.name: {path.stem: ["evm.bytecode.object"]} for path in paths}
+    settings = {"evmVersion": "cancun", "optimizer": {"enabled": True}, "outputSelection": selection}
+    request = json.dumps({"language": "Solidity", "sources": sources, "settings": settings})
+    command = ["node", "-e", _COMPILE, str(files("sequencer") / "api/contracts/src")]
+    process = subprocess.run(command, input=request, capture_output=True, text=True, check=False)
+    if "MODULE_NOT_FOUND" in process.stderr:
+        raise LocalError(f"this example needs solc and OpenZeppelin's contracts; {_REMEDY}")
+    if process.returncode != 0:
+        raise LocalError(f"the Solidity compiler failed: {process.stderr[-1000:]}")
+    output = json.loads(process.stdout)
+    if errors := [error["formattedMessage"] for error in output.get("errors", ()) if error["severity"] == "error"]:
+        raise LocalError("\n".join(errors))
+    contracts = {path.stem: output["contracts"][path.name][path.stem] for path in paths}
+    return {name: bytes.fromhex(contract["evm"]["bytecode"]["object"]) for name, contract in contracts.items()}
