@@ -40,13 +40,13 @@ async def freeze(bridge: Bridge) -> None:
             await bridge.contract.freeze(OPERATOR_KEY)
             return
         except L1Error as error:
-            if error.reason != "FreezeTooEarly":  # The relayer may have posted one more checkpoint.
+            if error.reason not in ("FreezeTooEarly", "reverted"):  # The relayer may have posted one more checkpoint.
                 raise
 
 
 async def run(devnet: Devnet, escrow_code: bytes, log: Callable[[str], object]) -> dict[str, bool]:
     """Go through the steps, and return for each whether the balances were the expected ones."""
-    checks = {}
+    checks: dict[str, bool] = {}
 
     async def check(name: str, expected: dict[str, int]) -> None:
         balances = {rollup: await gold.get_balance(rollup, ERIN) for rollup in ROLLUPS}
