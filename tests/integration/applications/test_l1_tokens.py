@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
-from contextlib import chdir, contextmanager
+from contextlib import asynccontextmanager, chdir, contextmanager
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
@@ -49,17 +49,17 @@ def initcodes() -> dict[str, bytes]:
         return compile_contracts(Path(__file__).with_name("OddToken.sol"))
 
 
-@pytest.fixture
-def network(monkeypatch: pytest.MonkeyPatch) -> Iterator[Devnet]:
+@pytest.fixture(autouse=True)
+def _anvil_on_path(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", TOOL_PATH)
+
+
+@asynccontextmanager
+async def open_network() -> AsyncIterator[tuple[Devnet, Bridge]]:
+    """Run a devnet. In a fixture it would not see the test's failure, and would therefore delete its logs."""
     with make_devnet((*ROLLUPS, UNLISTED)) as devnet:
-        yield devnet
-
-
-@pytest.fixture
-async def bridge(network: Devnet) -> AsyncIterator[Bridge]:
-    async with connect(network, "val0") as connected:
-        yield connected
+        async with connect(devnet, "val0") as bridge:
+            yield devnet, bridge
 
 
 async def deploy(bridge: Bridge, initcodes: dict[str, bytes], fee_percent: int) -> EscrowClient:
@@ -92,40 +92,39 @@ async def wait_for_checkpoint(client: EscrowClient) -> None:
     await client.bridge.wait_until_anchored(status.height, WAIT_SECONDS)
 
 
-async def test_forged_repeated_early_and_outdated_requests_pay_nothing(
-    bridge: Bridge, initcodes: dict[str, bytes]
-) -> None:
-    client = await deploy(bridge, initcodes, fee_percent=1)
-    minted = await client.deposit(KEYS[ALICE], "evm-a", ALICE, 1_000)
-    unminted = await client.deposit(KEYS[ALICE], "evm-b", BOB, 100)
-    await check_minting(client, minted)
-    await check_destinations(client)
-    await client.move(KEYS[ALICE], source="evm-a", target="evm-b", recipient=ALICE, amount=600)
-    await check_withdrawals(client)
-    with reverts("NotFrozen()"):
-        await claim(client, "evm-a", ClaimKind.BALANCE, ALICE, 390)
-    with reverts("NotFrozen()"):
-        await client.refund(unminted)
+async def test_forged_repeated_early_and_outdated_requests_pay_nothing(initcodes: dict[str, bytes]) -> None:
+    async with open_network() as (_, bridge):
+        client = await deploy(bridge, initcodes, fee_percent=1)
+        minted = await client.deposit(KEYS[ALICE], "evm-a", ALICE, 1_000)
+        unminted = await client.deposit(KEYS[ALICE], "evm-b", BOB, 100)
+        await check_minting(client, minted)
+        await check_destinations(client)
+        await client.move(KEYS[ALICE], source="evm-a", target="evm-b", recipient=ALICE, amount=600)
+        await check_withdrawals(client)
+        with reverts("NotFrozen()"):
+            await claim(client, "evm-a", ClaimKind.BALANCE, ALICE, 390)
+        with reverts("NotFrozen()"):
+            await client.refund(unminted)
 
-    # The network keeps running, but nothing that it does after the freeze may count.
-    await freeze(bridge)
-    await client.finalize_deposit(unminted)
-    await client.withdraw(KEYS[ALICE], "evm-a", ALICE, 90)
-    for kind, amount in ((ClaimKind.BALANCE, 990), (ClaimKind.BALANCE, 300), (ClaimKind.WITHDRAWN, 90)):
-        with reverts("MessageNotProven()"):
-            await claim(client, "evm-a", kind, ALICE, amount)
-    for deposit in (minted, unminted._replace(sender=MALLORY), unminted._replace(inbox_index=10**6)):
-        with reverts("MessageNotProven()"):
-            await client.refund(deposit)
-    await client.refund(unminted)
-    with reverts("MessageAlreadySpent()"):
+        # The network keeps running, but nothing that it does after the freeze may count.
+        await freeze(bridge)
+        await client.finalize_deposit(unminted)
+        await client.withdraw(KEYS[ALICE], "evm-a", ALICE, 90)
+        for kind, amount in ((ClaimKind.BALANCE, 990), (ClaimKind.BALANCE, 300), (ClaimKind.WITHDRAWN, 90)):
+            with reverts("MessageNotProven()"):
+                await claim(client, "evm-a", kind, ALICE, amount)
+        for deposit in (minted, unminted._replace(sender=MALLORY), unminted._replace(inbox_index=10**6)):
+            with reverts("MessageNotProven()"):
+                await client.refund(deposit)
         await client.refund(unminted)
-    await client.collect("evm-a", ClaimKind.BALANCE, ALICE)
-    with reverts("MessageAlreadySpent()"):
-        await claim(client, "evm-a", ClaimKind.BALANCE, ALICE, 390)
-    await client.collect("evm-b", ClaimKind.BALANCE, ALICE)
-    assert await client.get_l1_balance(client.escrow) == 0
-    assert await client.l1.get_balance(client.escrow) == 0, "the escrow has kept a surplus fee"
+        with reverts("MessageAlreadySpent()"):
+            await client.refund(unminted)
+        await client.collect("evm-a", ClaimKind.BALANCE, ALICE)
+        with reverts("MessageAlreadySpent()"):
+            await claim(client, "evm-a", ClaimKind.BALANCE, ALICE, 390)
+        await client.collect("evm-b", ClaimKind.BALANCE, ALICE)
+        assert await client.get_l1_balance(client.escrow) == 0
+        assert await client.l1.get_balance(client.escrow) == 0, "the escrow has kept a surplus fee"
 
 
 async def check_minting(client: EscrowClient, deposit: Deposit) -> None:
@@ -295,24 +294,25 @@ class RandomUsers:
 
 @pytest.mark.parametrize(("seed", "fee_percent"), [(1, 0), (2, 3)])
 async def test_random_deposits_moves_withdrawals_and_a_freeze_conserve_the_token(
-    network: Devnet, bridge: Bridge, initcodes: dict[str, bytes], seed: int, fee_percent: int
+    initcodes: dict[str, bytes], seed: int, fee_percent: int
 ) -> None:
-    client = await deploy(bridge, initcodes, fee_percent)
-    rng = random.Random(seed)
-    users = RandomUsers(client, rng, fee_percent)
-    counts = {users.deposit: 6, users.mint: 4, users.move: 16, users.withdraw: 8, users.collect_withdrawals: 3}
-    for action in rng.sample(list(counts), counts=counts.values(), k=sum(counts.values())):
-        await action()
-        await users.check_l1()
-        await users.check_rollups()
+    async with open_network() as (network, bridge):
+        client = await deploy(bridge, initcodes, fee_percent)
+        rng = random.Random(seed)
+        users = RandomUsers(client, rng, fee_percent)
+        counts = {users.deposit: 6, users.mint: 4, users.move: 16, users.withdraw: 8, users.collect_withdrawals: 3}
+        for action in rng.sample(list(counts), counts=counts.values(), k=sum(counts.values())):
+            await action()
+            await users.check_l1()
+            await users.check_rollups()
 
-    await wait_for_checkpoint(client)
-    await trio.to_thread.run_sync(network.kill, "val1")
-    await users.deposit()
-    await freeze(bridge)
-    await users.exit()
-    await users.check_l1()
-    await users.block(NOBODY)
-    await users.exit()
-    await users.check_l1()
-    assert await client.get_l1_balance(client.escrow) == 0
+        await wait_for_checkpoint(client)
+        await trio.to_thread.run_sync(network.kill, "val1")
+        await users.deposit()
+        await freeze(bridge)
+        await users.exit()
+        await users.check_l1()
+        await users.block(NOBODY)
+        await users.exit()
+        await users.check_l1()
+        assert await client.get_l1_balance(client.escrow) == 0
