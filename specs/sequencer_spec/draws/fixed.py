@@ -8,6 +8,6 @@ from sequencer_spec.draws.sampler import Sampler
 from sequencer_spec.generators.case import Case, Json
 
 
-def fix_cases(draw: Callable[[Sampler], Json], rules: str, count: int) -> Callable[[], list[Case]]:
-    """Return a handler's `list_cases`, which always draws the same inputs."""
-    return lambda: [Case(f"Drawn input {number}", rules, draw(Sampler(f"vector {number}"))) for number in range(count)]
+def list_drawn_cases(draw: Callable[[Sampler], Json], rules: str, count: int) -> list[Case]:
+    """Return cases whose inputs are drawn from fixed seeds. A suite lists them after its worked examples."""
+    return [Case(f"Drawn input {number}", rules, draw(Sampler(f"vector {number}"))) for number in range(count)]

@@ -1,10 +1,10 @@
 """Vectors for Merkle lists and the state tree."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from sequencer_spec.claims import Claim, ClaimKind, encode_pages
-from sequencer_spec.draws.fixed import fix_cases
+from sequencer_spec.draws.fixed import list_drawn_cases
 from sequencer_spec.draws.functions import draw_merkle_list
 from sequencer_spec.encoding import U64_MAX, decode, require
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
@@ -18,6 +18,23 @@ def _build_list(given: Json) -> Json:
     elements = [from_hex(element) for element in given["elements"]]
     paths = [to_wire(MerklePath.build(elements, index)) for index in range(len(elements))]
     return {"root": to_hex(compute_root(elements)), "paths": paths}
+
+
+def _list_merkle_lists() -> Iterator[Case]:
+    """Yield the shortest list of each shape, and then drawn lists."""
+    rule = "objects#merkle-lists"
+
+    def case(name: str, *, elements: list[bytes]) -> Case:
+        return Case(name, rule, {"elements": [to_hex(element) for element in elements]})
+
+    yield case("An empty list has a root and no paths", elements=[])
+    yield case("A list of one empty element has another root than the empty list", elements=[b""])
+    yield case("The path of an only element has no siblings", elements=[b"a"])
+    yield case("Two elements are each other's siblings", elements=[b"a", b"b"])
+    yield case("The last of three elements is promoted, and has one sibling", elements=[b"a", b"b", b"c"])
+    yield case("Repeating the last of three elements changes the root", elements=[b"a", b"b", b"c", b"c"])
+    yield case("The last of five elements is promoted twice", elements=[b"a", b"b", b"c", b"d", b"e"])
+    yield from list_drawn_cases(draw_merkle_list, rule, count=10)
 
 
 @report_validity
@@ -200,7 +217,7 @@ HANDLERS = [
         """Build a Merkle list (objects.md, "Merkle lists").
         Input: {elements}. Output: {root, paths (the encoded path of each element)}.""",
         _build_list,
-        fix_cases(draw_merkle_list, "objects#merkle-lists", count=10),
+        _list_merkle_lists,
     ),
     Handler(
         "merkle_path",

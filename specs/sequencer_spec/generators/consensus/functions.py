@@ -5,10 +5,10 @@ from collections.abc import Iterator, Sequence
 from sequencer_spec.consensus import spam
 from sequencer_spec.consensus.ordering import order_positions
 from sequencer_spec.consensus.signed_heights import is_signed_height
-from sequencer_spec.draws.fixed import fix_cases
+from sequencer_spec.draws.fixed import list_drawn_cases
 from sequencer_spec.draws.functions import draw_batch_order, draw_leader_schedule
 from sequencer_spec.encoding import decode
-from sequencer_spec.generators.case import Case, Handler, Json, from_hex
+from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.samples import fill, to_wire
 from sequencer_spec.types.block import BlockHeader, Tip
 from sequencer_spec.types.committee import Committee, Validator
@@ -69,8 +69,41 @@ def _run_leaders(given: Json) -> Json:
     return {"leaders": leaders, "faulty_run": committee.max_faulty_leader_run}
 
 
+def _list_leader_schedules() -> Iterator[Case]:
+    """Yield the schedules of small committees, and then drawn ones."""
+
+    def case(name: str, *, powers: list[int], views: Sequence[int], seed: bytes = fill(1)) -> Case:
+        return Case(name, "E7.1", {"powers": powers, "seed": to_hex(seed), "views": [str(view) for view in views]})
+
+    yield case("An empty list of views has no leaders", powers=[1], views=[])
+    yield case("A single validator leads every view", powers=[1], views=[1, 2, 3])
+    yield case("Two equal validators alternate", powers=[1, 1], views=range(1, 5))
+    yield case("Four equal validators take turns", powers=[1, 1, 1, 1], views=range(1, 9))
+    yield case("Another seed changes the order of the turns", powers=[1, 1, 1, 1], views=range(1, 9), seed=fill(2))
+    yield case("A validator with 3 of 4 units of power leads three views in four", powers=[3, 1], views=range(1, 9))
+    yield case("The schedule of two validators repeats after 32 views", powers=[2, 1], views=[1, 2, 3, 33, 34, 35])
+    yield from list_drawn_cases(draw_leader_schedule, "E7.1", count=12)
+
+
 def _run_order(given: Json) -> Json:
     return {"batches": order_positions(from_hex(given["seed"]), *_read_headers(given))}
+
+
+def _list_batch_orders() -> Iterator[Case]:
+    """Yield blocks of a few batches, and then drawn ones."""
+
+    def case(name: str, *, before: list[int], after: list[int], seed: bytes = fill(1)) -> Case:
+        """Return a block that moves the tips of the lanes from the positions `before` to the positions `after`."""
+        return Case(name, "O3.1", {"seed": to_hex(seed), **_make_headers(before, after, times=(1, 2))})
+
+    yield case("A block that advances no lane has no batches", before=[0], after=[0])
+    yield case("The first batch of a lane has position 1", before=[0], after=[1])
+    yield case("The batches of one lane follow the parent's tip in order", before=[2], after=[5])
+    yield case("A round has one batch of each lane", before=[0, 0, 0], after=[1, 1, 1])
+    yield case("Another seed changes the order of the lanes", before=[0, 0, 0], after=[1, 1, 1], seed=fill(2))
+    yield case("Every round has the same order of lanes", before=[0, 10, 20], after=[2, 12, 22])
+    yield case("A round skips the lanes that have no further batch", before=[0, 10, 20], after=[3, 10, 21])
+    yield from list_drawn_cases(draw_batch_order, "O3.1", count=10)
 
 
 def _run_signed_height(given: Json) -> Json:
@@ -178,14 +211,14 @@ HANDLERS = [
         """Return {leaders, faulty_run} for a committee with these `powers` and the epoch `seed`.
         `leaders` has the leader of each of the `views` (E7). T1 defines `faulty_run`.""",
         _run_leaders,
-        fix_cases(draw_leader_schedule, "E7.1", count=12),
+        _list_leader_schedules,
     ),
     Handler(
         "batch_order",
         """Return {batches}, the [lane, position] of each batch that the encoded BlockHeader `header` adds to `parent`,
         in execution order for the epoch `seed` (O2, O3).""",
         _run_order,
-        fix_cases(draw_batch_order, "O3.1", count=10),
+        _list_batch_orders,
     ),
     Handler(
         "signed_height",

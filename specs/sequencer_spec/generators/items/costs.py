@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from sequencer_spec.draws.fixed import fix_cases
+from sequencer_spec.draws.fixed import list_drawn_cases
 from sequencer_spec.draws.functions import draw_state_price
 from sequencer_spec.encoding import decode
 from sequencer_spec.execution.charges import compute_step_fees, list_paid_uses
@@ -55,6 +55,34 @@ def _price_state(given: Json) -> Json:
     return {"price": str(get_price(state, given["rollup"], "state"))}
 
 
+def _list_state_prices() -> Iterator[Case]:
+    """Yield the prices of a rollup with a quota of 32 MiB, and then drawn ones."""
+    genesis = samples.SMALL_GENESIS
+    (rollup,) = genesis.rollups
+    tolerance = rollup.state_quota // 16
+    adjustment = 2**19
+
+    def case(name: str, *, growth: int, elapsed_ms: int = 0) -> Case:
+        given = {"genesis": to_wire(genesis), "rollup": rollup.id, "bytes": growth, "elapsed_ms": elapsed_ms}
+        return Case(name, "A54", given)
+
+    yield case("Without growth, state has the lowest price of 10^9", growth=0)
+    yield case("One byte of growth keeps the lowest price", growth=1)
+    yield case("Growth by the tolerance, a sixteenth of the quota, keeps the lowest price", growth=tolerance)
+    yield case("One byte beyond the tolerance raises the price", growth=tolerance + 1)
+    yield case("2^19 bytes beyond the tolerance multiply the price by e", growth=tolerance + adjustment)
+    yield case(
+        "Of 129 bytes beyond the tolerance, one remains after a second", growth=tolerance + 129, elapsed_ms=1_000
+    )
+    yield case(
+        "A price of e times the lowest falls to the lowest in 4,096 seconds",
+        growth=tolerance + adjustment,
+        elapsed_ms=4_096_000,
+    )
+    yield case("The price stops rising at e^22 times the lowest", growth=tolerance + 23 * adjustment)
+    yield from list_drawn_cases(draw_state_price, "A54", count=20)
+
+
 HANDLERS = [
     Handler(
         "bundle_costs",
@@ -69,6 +97,6 @@ HANDLERS = [
         """Add bytes to the empty state meter of a rollup, and read its price after some time (A54).
         Input: {genesis (encoded), rollup (its id), bytes, elapsed_ms}. Output: {price (decimal)}.""",
         _price_state,
-        fix_cases(draw_state_price, "A54", count=20),
+        _list_state_prices,
     ),
 ]
