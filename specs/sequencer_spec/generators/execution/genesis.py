@@ -20,93 +20,136 @@ from sequencer_spec.generators.execution.network import (
 from sequencer_spec.generators.execution.plugins import make_plugin_genesis
 from sequencer_spec.generators.execution.security.network import make_secured_genesis
 from sequencer_spec.generators.execution.validity import make_validity_genesis
+from sequencer_spec.generators.execution.wrappers import REMOTE
 from sequencer_spec.generators.inbox import add_l1
 from sequencer_spec.generators.samples import list_validators
 from sequencer_spec.types.genesis import Genesis, Plugin
 from sequencer_spec.types.primitives import StateValue
 
 _STAKE = 1_000_000
-"""That of the only validator."""
-
-
-def _share_account() -> Genesis:
-    return replace(
-        make_genesis(), validators=tuple(replace(validator, account=ALICE) for validator in list_validators(1, 1))
-    )
-
-
-def _name_hosts() -> Genesis:
-    return replace(make_genesis(), validators=(replace(list_validators(1)[0], votes="host", data="no key"),))
-
-
-def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:
-    """Return a genesis whose embedded rollups hold 12,100 usd, and whose external rollup has this state."""
-    genesis = make_genesis()
-    return replace(genesis, rollups=(*genesis.rollups, make_rollup(9, "extra", vm, state, executors=1)))
-
-
-def _fund_secured_evm() -> Genesis:
-    genesis = make_secured_genesis(has_evm=True, has_l1=True)
-    funded = make_secured_genesis(has_evm=True)
-    rollups = (
-        funded.get_rollup(rollup.id) if rollup.is_secured and rollup.chain_id else rollup for rollup in genesis.rollups
-    )
-    return replace(genesis, rollups=tuple(rollups))
-
-
-def _change_validity(rollup: int, key: str, value: int) -> Genesis:
-    genesis = make_validity_genesis()
-    rollups = (
-        replace(definition, state=((key, value),)) if definition.id == rollup else definition
-        for definition in genesis.rollups
-    )
-    return replace(genesis, rollups=tuple(rollups))
+"""The stake of the only validator."""
+_EMBEDDED_SUPPLY = 12_100
+"""The usd that the embedded rollups hold together."""
 
 
 def list_cases() -> Iterator[Case]:
     """Return genesis files that differ in whether a node may start from them."""
-    for name, rules, genesis, is_valid in (
-        ("the network of the execution vectors is valid", "A24 A28 A11.6", make_genesis(has_executors=True), True),
-        ("a fee balance of 0 is absent", "A28", make_genesis(fee_balances={ALICE: U64_MAX - _STAKE, CAROL: 0}), True),
-        (
-            "fee balances and stakes above 2^64 - 1 in total are invalid",
-            "A19.6 K1.2",
-            make_genesis(fee_balances={ALICE: U64_MAX - _STAKE, BOB: 1}),
-            False,
-        ),
-        ("two validators with one stake account are invalid", "K1.2", _share_account(), False),
-        ("a peer id has a record only if it can be part of a key", "K1.1", _name_hosts(), True),
-        ("a supply of 2^64 - 1 is valid", "A19.6", _add_rollup({balance(BOB): U64_MAX - 12_100}), True),
-        ("a supply of 2^64 is invalid", "A19.6", _add_rollup({balance(BOB): U64_MAX - 12_099}), False),
-        ("a balance that holds bytes is invalid", "A19.6", _add_rollup({balance(BOB): b"1"}), False),
-        ("a pool reserve that holds bytes is invalid", "A19.6", _add_rollup({"pool/eth-usd/eth": b"1"}), False),
-        ("an asset of 17 characters is invalid", "A19.6", _add_rollup({balance(BOB, "a" * 17): 1}), False),
-        ("a network with an L1 and no ether is valid", "B5.4", make_genesis(has_l1=True), True),
-        ("a network with an L1 and ether is invalid", "B5.4", add_l1(make_genesis()), False),
-        ("secured rollups start with bonds and roots", "W5.1 W14.1", make_secured_genesis(True, has_l1=True), True),
-        ("a secured EVM rollup with an L1 and ether is invalid", "W14.1", _fund_secured_evm(), False),
-        (
-            "bonds count towards the total of fee units",
-            "W5.1",
-            make_secured_genesis(fee_balances={ALICE: U64_MAX - _STAKE}),
-            False,
-        ),
-        ("a key under withdrawn/ is invalid", "S10.3", _add_rollup({"withdrawn/00": 1}), False),
-        ("a validity rollup starts with a proven state", "Z1.2 Z2.3", make_validity_genesis(), True),
-        (
-            "a validity rollup with a key that is no balance is invalid",
-            "Z1.2",
-            _change_validity(DELTA, "kv/a", 1),
-            False,
-        ),
-        (
-            "a supply of 2^62 beside a validity rollup is invalid",
-            "Z1.2",
-            _change_validity(ALPHA, balance(BOB, "gold"), 2**62),
-            False,
-        ),
-        ("an embedded rollup with an installed plug-in is valid", "A40.1 A40.2", make_plugin_genesis(), True),
-        ("one with another version of it is invalid", "A40.1", make_plugin_genesis(Plugin("2", True)), False),
-        ("an external data rollup is invalid", "A22.1", _add_rollup({}, "data"), False),
-    ):
-        yield Case(name, rules, {"genesis": to_hex(encode(genesis))}, not is_valid)
+    yield _accept(
+        "the network of the execution vectors is valid", rules="A24 A28 A11.6", genesis=make_genesis(has_executors=True)
+    )
+    yield from _list_account_cases()
+    yield from _list_supply_cases()
+    yield from _list_settlement_cases()
+    yield from _list_validity_rollup_cases()
+    yield from _list_vm_cases()
+
+
+def _accept(name: str, *, rules: str, genesis: Genesis) -> Case:
+    return Case(name, rules, {"genesis": to_hex(encode(genesis))})
+
+
+def _refuse(name: str, *, rules: str, genesis: Genesis) -> Case:
+    return Case(name, rules, {"genesis": to_hex(encode(genesis))}, is_negative=True)
+
+
+def _list_account_cases() -> Iterator[Case]:
+    """Vary the fee balances and the validators."""
+    yield _accept(
+        "a fee balance of 0 is absent",
+        rules="A28",
+        genesis=make_genesis(fee_balances={ALICE: U64_MAX - _STAKE, CAROL: 0}),
+    )
+    yield _refuse(
+        "fee balances and stakes above 2^64 - 1 in total are invalid",
+        rules="A19.6 K1.2",
+        genesis=make_genesis(fee_balances={ALICE: U64_MAX - _STAKE, BOB: 1}),
+    )
+    owned_by_alice = tuple(replace(validator, account=ALICE) for validator in list_validators(1, 1))
+    yield _refuse(
+        "two validators with one stake account are invalid",
+        rules="K1.2",
+        genesis=replace(make_genesis(), validators=owned_by_alice),
+    )
+    with_peer_ids = replace(list_validators(1)[0], votes="host", data="no key")
+    yield _accept(
+        "a peer id has a record only if it can be part of a key",
+        rules="K1.1",
+        genesis=replace(make_genesis(), validators=(with_peer_ids,)),
+    )
+
+
+def _list_supply_cases() -> Iterator[Case]:
+    """Vary the balances and the pools of a rollup."""
+    largest_balance = U64_MAX - _EMBEDDED_SUPPLY
+    yield _accept("a supply of 2^64 - 1 is valid", rules="A19.6", genesis=_add_rollup({balance(BOB): largest_balance}))
+    yield _refuse(
+        "a supply of 2^64 is invalid", rules="A19.6", genesis=_add_rollup({balance(BOB): largest_balance + 1})
+    )
+    yield _refuse("a balance that holds bytes is invalid", rules="A19.6", genesis=_add_rollup({balance(BOB): b"1"}))
+    yield _refuse(
+        "a pool reserve that holds bytes is invalid", rules="A19.6", genesis=_add_rollup({"pool/eth-usd/eth": b"1"})
+    )
+    yield _refuse(
+        "an asset of 17 characters is invalid", rules="A19.6", genesis=_add_rollup({balance(BOB, "a" * 17): 1})
+    )
+
+
+def _list_settlement_cases() -> Iterator[Case]:
+    """Vary the ether, the bonds and the withdrawals with which a network starts."""
+    yield _accept("a network with an L1 and no ether is valid", rules="B5.4", genesis=make_genesis(has_l1=True))
+    yield _refuse("a network with an L1 and ether is invalid", rules="B5.4", genesis=add_l1(make_genesis()))
+    secured = make_secured_genesis(has_evm=True, has_l1=True)
+    yield _accept("secured rollups start with bonds and roots", rules="W5.1 W14.1", genesis=secured)
+    funded_rollup = make_secured_genesis(has_evm=True).get_rollup(REMOTE)
+    yield _refuse(
+        "a secured EVM rollup with an L1 and ether is invalid",
+        rules="W14.1",
+        genesis=_set_state(secured, REMOTE, dict(funded_rollup.state)),
+    )
+    yield _refuse(
+        "bonds count towards the total of fee units",
+        rules="W5.1",
+        genesis=make_secured_genesis(fee_balances={ALICE: U64_MAX - _STAKE}),
+    )
+    yield _refuse("a key under withdrawn/ is invalid", rules="S10.3", genesis=_add_rollup({"withdrawn/00": 1}))
+
+
+def _list_validity_rollup_cases() -> Iterator[Case]:
+    """Vary the states of a network in which delta is a validity rollup."""
+    genesis = make_validity_genesis()
+    yield _accept("a validity rollup starts with a proven state", rules="Z1.2 Z2.3", genesis=genesis)
+    yield _refuse(
+        "a validity rollup with a key that is no balance is invalid",
+        rules="Z1.2",
+        genesis=_set_state(genesis, DELTA, {"kv/a": 1}),
+    )
+    yield _refuse(
+        "a supply of 2^62 beside a validity rollup is invalid",
+        rules="Z1.2",
+        genesis=_set_state(genesis, ALPHA, {balance(BOB, "gold"): 2**62}),
+    )
+
+
+def _list_vm_cases() -> Iterator[Case]:
+    """Vary the VM of a rollup."""
+    yield _accept(
+        "an embedded rollup with an installed plug-in is valid", rules="A40.1 A40.2", genesis=make_plugin_genesis()
+    )
+    yield _refuse(
+        "one with another version of it is invalid",
+        rules="A40.1",
+        genesis=make_plugin_genesis(Plugin(version="2", has_balances=True)),
+    )
+    yield _refuse("an external data rollup is invalid", rules="A22.1", genesis=_add_rollup({}, vm="data"))
+
+
+def _add_rollup(state: Mapping[str, StateValue], vm: str = "amm") -> Genesis:
+    """Return the default genesis with an external rollup that has this state."""
+    genesis = make_genesis()
+    return replace(genesis, rollups=(*genesis.rollups, make_rollup(9, "extra", vm, state, executors=1)))
+
+
+def _set_state(genesis: Genesis, rollup_id: int, state: Mapping[str, StateValue]) -> Genesis:
+    """Return the genesis with the whole state of one rollup replaced."""
+    changed = replace(genesis.get_rollup(rollup_id), state=tuple(sorted(state.items())))
+    return replace(genesis, rollups=tuple(changed if rollup.id == rollup_id else rollup for rollup in genesis.rollups))

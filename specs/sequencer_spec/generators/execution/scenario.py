@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import astuple, replace
 from fnmatch import fnmatchcase
 from itertools import groupby
-from typing import Any
+from typing import Any, NamedTuple
 
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.access import read_access
@@ -59,7 +59,7 @@ from sequencer_spec.types.genesis import Genesis
 from sequencer_spec.types.inbox import DEPOSIT, InboxBody, ListedEntry
 from sequencer_spec.types.item import CheckedItem, SignedBundle
 from sequencer_spec.types.outcome import ItemResult, Status
-from sequencer_spec.types.primitives import Digest, Height, RollupId
+from sequencer_spec.types.primitives import SYSTEM_NAMESPACE, Digest, Height, RollupId
 
 READ = AccessMode.READ
 WRITE = AccessMode.WRITE
@@ -91,6 +91,11 @@ def leg(
         access=None if access is None else tuple(sorted(access.items())),
         entries=tuple(entries),
     )
+
+
+def system_leg(name: str, *arguments: Argument, signer: bytes = ALICE, entries: Sequence[bytes] = ()) -> Leg:
+    """Return the leg of a system item with this operation."""
+    return leg(SYSTEM_NAMESPACE, op(name, *arguments), signer=signer, entries=entries)
 
 
 def put(rollup: RollupId, key: str = "kv/a", value: Argument = 1) -> Leg:
@@ -361,7 +366,12 @@ class Scenario:
         is_false: bool = False,
         **options: Any,
     ) -> Digest:
-        """Certify a NO. It assumes that undecided ancestors commit, except for those listed as `aborted`."""
+        """Certify a NO, or a YES if `reason` is empty. The further options are those of `certify`.
+
+        The verdict assumes that undecided ancestors commit, except for those listed as `aborted`. `inputs` replaces
+        the assumed outputs of other rollups, and `assumption` the whole digest. An input or output consists of a
+        leg's index, a name and a value. With `is_false`, the case expects the verdict to be found false.
+        """
         answer = f"NO {reason}" if reason else "YES"
         text = f"verdict {answer} on {_shorten(bundle)}"
         if assumption is None:
@@ -423,28 +433,39 @@ class Scenario:
         return self.add(item, f"{rollup.name} executors {', '.join(names)}: {text}", expect)
 
 
+class _CaseDefinition(NamedTuple):
+    name: str
+    rules: str
+    options: dict[str, Any]
+    build: Callable[[Scenario], object]
+
+
 class Suite:
-    """The cases of one vector file. Options other than `make`, `executes` and `is_negative` go to `make`."""
+    """The cases of one vector file.
+
+    The options of a case override those of its suite. `make` returns the genesis, `executes` is an external rollup
+    that the node executes, and `is_negative` marks a negative case in which no item fails. All others go to `make`.
+    """
 
     def __init__(self, make: Callable[..., Genesis] = make_genesis, **options: Any) -> None:
         self._make = make
         self._options = options
-        self._cases: list[tuple[str, str, dict[str, Any], Callable[[Scenario], object]]] = []
+        self._cases: list[_CaseDefinition] = []
 
     def case(self, name: str, rules: str, **options: Any) -> Callable[[Callable[[Scenario], object]], None]:
         """Return a decorator that registers the function which builds the case."""
-        return lambda build: self._cases.append((name, rules, self._options | options, build))
+        return lambda build: self._cases.append(_CaseDefinition(name, rules, self._options | options, build))
 
     def list_cases(self) -> Iterator[Case]:
         """Build the cases."""
-        for name, rules, options, build in self._cases:
-            options = dict(options)
+        for definition in self._cases:
+            options = dict(definition.options)
             executes = options.pop("executes", None)
             is_negative = options.pop("is_negative", False)
             make = options.pop("make", self._make)
             scenario = Scenario(make(**options))
-            build(scenario)
-            is_negative |= scenario.finish(name)
+            definition.build(scenario)
+            is_negative |= scenario.finish(definition.name)
             given: Json = {"genesis": to_hex(encode(scenario.first_genesis))}
             text = _describe_options(options)
             if text:
@@ -453,7 +474,7 @@ class Suite:
                 given["executes"] = executes
             given["blocks"] = scenario.blocks
             given |= render_results(scenario.code_results)
-            yield Case(name, rules, given, is_negative)
+            yield Case(definition.name, definition.rules, given, is_negative)
 
 
 def _describe_options(options: Mapping[str, Any]) -> str:

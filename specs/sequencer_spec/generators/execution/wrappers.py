@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from eth_hash.auto import keccak
 
@@ -23,9 +23,9 @@ from sequencer_spec.evm_calls import CALLS_ADDRESS
 from sequencer_spec.evm_mailbox import MAILBOX_ADDRESS, Message
 from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.evm.vault import RELEASE_SELECTOR, VAULT_ADDRESS
-from sequencer_spec.execution.vm import measure
+from sequencer_spec.execution.vm import State, measure
 from sequencer_spec.generators.evm_programs import MARKER_CONTRACT, PROGRAMS, encode_crossing, encode_send, encode_take
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, DELTA, FEED, make_genesis
+from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB, DELTA, FEED, balance, make_genesis
 from sequencer_spec.generators.execution.scenario import WRITE, Scenario, Suite, fail, leg, op, put, ref
 from sequencer_spec.generators.samples import (
     authorize,
@@ -35,13 +35,14 @@ from sequencer_spec.generators.samples import (
     make_transaction,
     sign_as_sender,
 )
-from sequencer_spec.types.bundle import Leg, Operation, TimeWindow
+from sequencer_spec.types.bundle import Leg, TimeWindow
 from sequencer_spec.types.genesis import GETH_VM, Genesis, Rollup, RollupKind
 from sequencer_spec.types.inbox import FORCED_ONLY_ADDRESS
+from sequencer_spec.types.item import EvmBundle
 from sequencer_spec.types.primitives import Digest, RollupId
 from sequencer_spec.wrappers import COURIER_KEY, PERMIT_GAS, compute_delivery_gas, compute_extra
 
-# Two embedded EVM rollups in a call group, an external one, and a geth rollup. Their chain ids are 900 more.
+# Two embedded EVM rollups in a call group, an external one, and a geth rollup.
 ONE = 8
 TWO = 9
 REMOTE = 10
@@ -49,34 +50,79 @@ GETH = 11
 RELEASE_GAS = 50_000
 RELEASE_COST = RELEASE_GAS * MIN_BASE_FEE
 DECLARED_PUT = leg(ALPHA, op("set", "kv/a", 1), access={"kv/a": WRITE})
+ALICE_ADDRESS = make_transaction("alice").sender
+_CHAIN_ID_OFFSET = 900
+
+
+def get_chain_id(rollup: RollupId) -> int:
+    """Return the chain id of one of the Ethereum rollups."""
+    return _CHAIN_ID_OFFSET + rollup
+
+
+def make_contract_state(address: bytes, code: bytes) -> State:
+    """Return the state entries of a contract whose code fits in one chunk."""
+    code_hash = keccak(code)
+    return {f"a/{address.hex()}": Account(nonce=1, code_hash=code_hash).to_bytes(), f"c/{code_hash.hex()}/0": code}
+
+
+def make_embedded_evm(rollup: RollupId, name: str, state: State, quota: int) -> Rollup:
+    """Return an embedded EVM rollup in call group 1."""
+    return Rollup(
+        id=rollup,
+        name=name,
+        vm="evm",
+        kind=RollupKind.EMBEDDED,
+        state=tuple(sorted(state.items())),
+        chain_id=get_chain_id(rollup),
+        state_quota=quota,
+        call_group=1,
+    )
+
+
+def _make_external_rollup(rollup: RollupId, name: str, vm: str, state: State) -> Rollup:
+    return Rollup(
+        id=rollup,
+        name=name,
+        vm=vm,
+        kind=RollupKind.EXTERNAL,
+        state=tuple(sorted(state.items())),
+        executors=list_executors(f"{name}-", 1),
+        chain_id=get_chain_id(rollup),
+        gas_per_second=2**22,
+    )
 
 
 def make_ethereum_genesis(
     is_full: bool = False, has_l1: bool = False, has_vault: bool = False, **parameters: Any
 ) -> Genesis:
     """Add the Ethereum rollups, on which Alice is rich and Carol has code. With `is_full`, they have no room."""
-    alice, carol = (make_transaction(name).sender for name in ("alice", "carol"))
-    state = {f"a/{alice.hex()}": Account(0, 10**18).to_bytes()}
-    for address, code in {**PROGRAMS, carol: b"\0"}.items():
-        state |= {f"a/{address.hex()}": Account(1, 0, keccak(code)).to_bytes(), f"c/{keccak(code).hex()}/0": code}
+    state: State = {f"a/{ALICE_ADDRESS.hex()}": Account(balance=10**18).to_bytes()}
+    state |= make_contract_state(make_transaction("carol").sender, b"\0")
+    for address, code in PROGRAMS.items():
+        state |= make_contract_state(address, code)
     if has_vault:  # Nodes do not interpret its code, so any program that succeeds can stand for it.
-        state[f"a/{VAULT_ADDRESS.hex()}"] = Account(1, RELEASE_COST, keccak(PROGRAMS[MAILBOX_ADDRESS])).to_bytes()
-    entries = tuple(sorted(state.items()))
-    quota = measure(dict(state)) + (0 if is_full else 10**6)
-    rollups = [
-        Rollup(key, name, "evm", RollupKind.EMBEDDED, () if has_l1 else entries, (), 900 + key, None, b"", quota, 1)
-        for key, name in ((ONE, "one"), (TWO, "two"))
-    ]
-    for key, name, vm in ((REMOTE, "remote", "evm"), (GETH, "geth", "geth")):
-        executors = list_executors(f"{name}-", 1)
-        rollups.append(Rollup(key, name, vm, RollupKind.EXTERNAL, entries, executors, 900 + key, gas_per_second=2**22))
+        vault = Account(nonce=1, balance=RELEASE_COST, code_hash=keccak(PROGRAMS[MAILBOX_ADDRESS]))
+        state[f"a/{VAULT_ADDRESS.hex()}"] = vault.to_bytes()
+    quota = measure(state) + (0 if is_full else 10**6)
+    embedded_state = {} if has_l1 else state
+    rollups = (
+        make_embedded_evm(ONE, "one", embedded_state, quota),
+        make_embedded_evm(TWO, "two", embedded_state, quota),
+        _make_external_rollup(REMOTE, "remote", vm="evm", state=state),
+        _make_external_rollup(GETH, "geth", vm="geth", state=state),
+    )
     genesis = make_genesis(has_executors=True, has_l1=has_l1, **parameters)
     return replace(genesis, rollups=(*genesis.rollups, *rollups))
 
 
 def pay(rollup: RollupId, nonce: int = 0, **changes: Any) -> Transaction:
     """Return an unsigned ether transfer of Alice."""
-    return make_transaction(**{"chain_id": 900 + rollup, "nonce": nonce, **changes})
+    return make_transaction(**{"chain_id": get_chain_id(rollup), "nonce": nonce, **changes})
+
+
+def encode_plain(transaction: Transaction) -> bytes:
+    """Sign a transaction for an embedded rollup, and return it as an item without conditions."""
+    return encode((EvmBundle.KIND, EvmTerms(), [sign_as_sender(transaction).raw]))
 
 
 def release(rollup: RollupId, advance: int) -> Transaction:
@@ -100,17 +146,20 @@ def _revert(rollup: RollupId, nonce: int = 0) -> Transaction:
 
 def make_message(destination: RollupId, topic: int = 0, payload: bytes = b"x") -> Message:
     """Return a mailbox message."""
-    return Message(bytes(20), 900 + destination, bytes(20), fill(topic), payload)
+    return Message(
+        sender=bytes(20), chain_id=get_chain_id(destination), receiver=bytes(20), topic=fill(topic), payload=payload
+    )
 
 
 def send_message(rollup: RollupId, message: Message, nonce: int = 0) -> Transaction:
     """Return a call with which the mailbox sends the message."""
-    return pay(rollup, nonce, to=MAILBOX_ADDRESS, data=encode_send(900 + rollup, message))
+    return pay(rollup, nonce, to=MAILBOX_ADDRESS, data=encode_send(get_chain_id(rollup), message))
 
 
 def take_message(source: RollupId, message: Message, nonce: int = 0) -> Transaction:
-    """Return a call with which the mailbox takes the message."""
-    return pay(message.chain_id - 900, nonce, to=MAILBOX_ADDRESS, data=encode_take(900 + source, message))
+    """Return a call with which the mailbox of the destination takes the message."""
+    destination = message.chain_id - _CHAIN_ID_OFFSET
+    return pay(destination, nonce, to=MAILBOX_ADDRESS, data=encode_take(get_chain_id(source), message))
 
 
 def make_plain_leg(*transactions: Transaction, rollup: RollupId = REMOTE) -> Leg:
@@ -123,15 +172,62 @@ def make_plain_leg(*transactions: Transaction, rollup: RollupId = REMOTE) -> Leg
     )
 
 
-def publish(s: Scenario, *transactions: Transaction, **options: Any) -> Digest:
+def make_opaque_leg(rollup: RollupId, gas: int, *entries: Transaction | bytes) -> Leg:
+    """Return the leg of a plain wrapper with any declared gas and any entries."""
+    encoded = [entry if isinstance(entry, bytes) else sign_as_sender(entry).raw for entry in entries]
+    return leg(rollup, op("transact", gas), entries=encoded)
+
+
+class BadEntry(NamedTuple):
+    """An entry that no plain wrapper can run, and the reason of its failure."""
+
+    description: str
+    reason: str
+    data: bytes
+
+
+def list_bad_entries(rollup: RollupId) -> list[BadEntry]:
+    """Return entries that each fail one check on the rollup."""
+
+    def sign_payment(**changes: Any) -> bytes:
+        return sign_as_sender(pay(rollup, **changes)).raw
+
+    def sign_marked(address: bytes) -> bytes:
+        return sign_payment(access_list=((address, (fill(1),)),))
+
+    valid = sign_as_sender(pay(rollup))
+    high_s = replace(valid, s=CURVE_ORDER - valid.s, v=1 - valid.v)
+    from_courier = sign_transaction(pay(rollup, nonce=128), COURIER_KEY)
+    return [
+        BadEntry("a truncated transaction", reason="MALFORMED", data=valid.raw[:-1]),
+        BadEntry("a signature with a high s", reason="MALFORMED", data=high_s.raw),
+        BadEntry("too little intrinsic gas", reason="MALFORMED", data=sign_payment(gas=20_999)),
+        BadEntry(
+            "an initcode of 49,153 bytes",
+            reason="MALFORMED",
+            data=sign_payment(to=b"", data=bytes(49_153), gas=2_000_000),
+        ),
+        BadEntry("another chain id", reason="WRONG_CHAIN", data=sign_payment(chain_id=get_chain_id(ONE))),
+        BadEntry("no chain id", reason="WRONG_CHAIN", data=sign_payment(type=0, chain_id=None)),
+        BadEntry("the courier as the sender", reason="BAD_SIGNATURE", data=from_courier.raw),
+        BadEntry("a bundle marker", reason="BAD_BINDING", data=sign_marked(MARKER_ADDRESS)),
+        BadEntry("a payer marker", reason="BAD_BINDING", data=sign_marked(PAYER_MARKER_ADDRESS)),
+        BadEntry("a forced marker", reason="BAD_BINDING", data=sign_marked(FORCED_ONLY_ADDRESS)),
+    ]
+
+
+def publish(scenario: Scenario, *transactions: Transaction, **options: Any) -> Digest:
     """Add a plain wrapper on the external EVM rollup."""
-    return s.bundle(make_plain_leg(*transactions), **options)
+    return scenario.bundle(make_plain_leg(*transactions), **options)
 
 
 def bind_legs(
     genesis: Genesis, *parts: Leg | Transaction, messages: Mapping[int, Sequence[Message]] = {}, until: int = 1_000
 ) -> list[Leg]:
-    """Return the legs of a wrapper. Their gas leaves out deliveries to the geth rollup."""
+    """Return the legs of a wrapper that is valid through the second `until`.
+
+    `messages` has the declared messages by the index of the sending leg. The gas leaves out deliveries to geth.
+    """
     extra = compute_extra([(index, part) for index, part in enumerate(parts) if isinstance(part, Leg)])
     transactions = [part for part in parts if isinstance(part, Transaction)]
     marker = MARKER_ADDRESS, (compute_binding(genesis.network_id, EvmTerms(until), transactions, extra),)
@@ -157,332 +253,364 @@ def add_courier_gas(genesis: Genesis, legs: list[Leg], declared: dict[int, list[
         waiting = [message for message in waiting if message not in arriving] + sent
         if rollup.vm == GETH_VM:
             gas = bound.gas + sum(map(compute_delivery_gas, arriving)) + PERMIT_GAS * bool(sent)
-            legs[index] = replace(bound, operations=(Operation("transact", (gas,)),))
+            legs[index] = _declare_gas(bound, gas)
 
 
-def _add(s: Scenario, legs: Sequence[Leg], **options: Any) -> Digest:
-    is_external = any(s.state.amended_genesis.get_rollup(part.rollup).executors for part in legs)
-    return s.bundle(*legs, **{"within": 20 * is_external, "undeclared": range(12), **options})
+def _declare_gas(wrapped: Leg, gas: int) -> Leg:
+    return replace(wrapped, operations=(op("transact", gas),))
 
 
-def wrap(s: Scenario, *parts: Leg | Transaction, **options: Any) -> Digest:
-    """Add a wrapper that is not plain."""
-    binding = {name: options.pop(name) for name in ("messages", "until") if name in options}
-    return _add(s, bind_legs(s.state.amended_genesis, *parts, **binding), **options)
+def _add_legs(scenario: Scenario, legs: Sequence[Leg], **options: Any) -> Digest:
+    """Add a bundle without filling in access sets. By default, it waits up to 20 heights for external rollups."""
+    is_external = any(scenario.state.amended_genesis.get_rollup(part.rollup).executors for part in legs)
+    options.setdefault("within", 20 if is_external else 0)
+    options.setdefault("undeclared", range(GETH + 1))
+    return scenario.bundle(*legs, **options)
 
 
-def _refuse(s: Scenario, legs: Sequence[Leg], reason: str = "INVALID_WRAPPER@legs[0]") -> None:
+def wrap(
+    scenario: Scenario,
+    *parts: Leg | Transaction,
+    messages: Mapping[int, Sequence[Message]] = {},
+    until: int = 1_000,
+    **options: Any,
+) -> Digest:
+    """Add a wrapper with the legs that `bind_legs` returns. The options are those of `Scenario.bundle`."""
+    legs = bind_legs(scenario.state.amended_genesis, *parts, messages=messages, until=until)
+    return _add_legs(scenario, legs, **options)
+
+
+def _refuse(scenario: Scenario, legs: Sequence[Leg], reason: str = "INVALID_WRAPPER@legs[0]") -> None:
     """Add a wrapper, and the NO that the external EVM rollup gives on it."""
-    bundle = _add(s, legs, expect=f"NO:remote:{reason}")
-    s.no(bundle, REMOTE, reason)
+    bundle = _add_legs(scenario, legs, expect=f"NO:remote:{reason}")
+    scenario.no(bundle, REMOTE, reason)
 
 
 WRAPPERS = Suite(make_ethereum_genesis, executes=REMOTE)
 
 
 @WRAPPERS.case("a leg must have the format of its rollup, and kind 7 is the only form of embedded legs", "A36.1")
-def _(s: Scenario) -> None:
-    _add(s, [put(REMOTE)], expect="UNKNOWN_ROLLUP")
-    _add(s, [make_plain_leg(pay(REMOTE), rollup=FEED)], expect="UNKNOWN_ROLLUP")
-    _add(s, [make_plain_leg(pay(ONE), rollup=ONE)], expect="UNKNOWN_ROLLUP")
-    wrap(s, pay(ONE), pay(TWO), expect="UNKNOWN_ROLLUP")
-
-
-def list_bad_entries(rollup: RollupId) -> list[tuple[str, str, bytes]]:
-    """Return entries that no plain wrapper can run, each after a description and the reason of its failure."""
-    valid = sign_as_sender(pay(rollup))
-    creation = pay(rollup, to=b"", data=bytes(49_153), gas=2_000_000)
-    entries = [
-        ("a truncated transaction", "MALFORMED", valid.raw[:-1]),
-        ("a signature with a high s", "MALFORMED", replace(valid, s=CURVE_ORDER - valid.s, v=1 - valid.v).raw),
-        ("too little intrinsic gas", "MALFORMED", sign_as_sender(pay(rollup, gas=20_999)).raw),
-        ("an initcode of 49,153 bytes", "MALFORMED", sign_as_sender(creation).raw),
-        ("another chain id", "WRONG_CHAIN", sign_as_sender(pay(ONE)).raw),
-        ("no chain id", "WRONG_CHAIN", sign_as_sender(pay(rollup, type=0, chain_id=None)).raw),
-        ("the courier as the sender", "BAD_SIGNATURE", sign_transaction(pay(rollup, 128), COURIER_KEY).raw),
-    ]
-    for name, address in (("bundle", MARKER_ADDRESS), ("payer", PAYER_MARKER_ADDRESS), ("forced", FORCED_ONLY_ADDRESS)):
-        marked = sign_as_sender(pay(rollup, access_list=((address, (fill(1),)),)))
-        entries.append((f"a {name} marker", "BAD_BINDING", marked.raw))
-    return entries
-
-
-def make_opaque_leg(rollup: RollupId, gas: int, *entries: Transaction | bytes) -> Leg:
-    """Return the leg of a plain wrapper with any declared gas and any entries."""
-    raws = [entry if isinstance(entry, bytes) else sign_as_sender(entry).raw for entry in entries]
-    return leg(rollup, op("transact", gas), entries=raws)
+def _(scenario: Scenario) -> None:
+    _add_legs(scenario, [put(REMOTE)], expect="UNKNOWN_ROLLUP")
+    _add_legs(scenario, [make_plain_leg(pay(REMOTE), rollup=FEED)], expect="UNKNOWN_ROLLUP")
+    _add_legs(scenario, [make_plain_leg(pay(ONE), rollup=ONE)], expect="UNKNOWN_ROLLUP")
+    wrap(scenario, pay(ONE), pay(TWO), expect="UNKNOWN_ROLLUP")
 
 
 @WRAPPERS.case("an opaque wrapper commits, and executors skip the entries that fail the checks", "A36.9")
-def _(s: Scenario) -> None:
-    junk = [entry for _, _, entry in list_bad_entries(REMOTE)]
-    s.bundle(make_opaque_leg(REMOTE, 3_000_000, *junk, pay(REMOTE, value=5)))
-    s.bundle(make_opaque_leg(REMOTE, 21_000, b"\2"))
+def _(scenario: Scenario) -> None:
+    junk = [entry.data for entry in list_bad_entries(REMOTE)]
+    scenario.bundle(make_opaque_leg(REMOTE, 3_000_000, *junk, pay(REMOTE, value=5)))
+    scenario.bundle(make_opaque_leg(REMOTE, 21_000, b"\2"))
 
 
 @WRAPPERS.case("the leg of a bundle does not run in an opaque wrapper, and its bundle still commits", "A36.9")
-def _(s: Scenario) -> None:
-    legs = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(GETH))
-    s.bundle(replace(legs[0], conditions=()))
-    s.advance()
-    bundle = _add(s, legs)
-    s.yes(bundle, GETH)
-    s.yes(bundle, REMOTE)
+def _(scenario: Scenario) -> None:
+    legs = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
+    scenario.bundle(replace(legs[0], conditions=()))
+    scenario.advance()
+    bundle = _add_legs(scenario, legs)
+    scenario.yes(bundle, GETH)
+    scenario.yes(bundle, REMOTE)
 
 
 @WRAPPERS.case("an opaque wrapper declares the entry gas of all its entries", "A36.2")
-def _(s: Scenario) -> None:
-    publish(s, pay(REMOTE), pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
-    s.bundle(make_opaque_leg(REMOTE, 42_003, b"\2", bytes(5_251)), expect="MALFORMED")
-    s.bundle(make_opaque_leg(REMOTE, 42_004, b"\2", bytes(5_251)))
+def _(scenario: Scenario) -> None:
+    publish(scenario, pay(REMOTE), pay(REMOTE, gas=7_950_001), expect="OVERSIZE")
+    entries = [b"\2", bytes(5_251)]
+    entry_gas = 21_000 + 4 * 5_251
+    scenario.bundle(make_opaque_leg(REMOTE, entry_gas - 1, *entries), expect="MALFORMED")
+    scenario.bundle(make_opaque_leg(REMOTE, entry_gas, *entries))
 
 
 @WRAPPERS.case("a transaction is skipped if junk and earlier transactions leave too little declared gas", "A36.10")
-def _(s: Scenario) -> None:
-    for nonce, gas in enumerate((141_999, 142_000)):
-        entries = pay(REMOTE, 9), pay(REMOTE, nonce), pay(REMOTE, nonce, gas=21_000), b"\2"
-        s.bundle(make_opaque_leg(REMOTE, gas, *entries))
+def _(scenario: Scenario) -> None:
+    for nonce, declared_gas in enumerate((141_999, 142_000)):
+        entries = pay(REMOTE, nonce=9), pay(REMOTE, nonce), pay(REMOTE, nonce, gas=21_000), b"\2"
+        scenario.bundle(make_opaque_leg(REMOTE, declared_gas, *entries))
 
 
 @WRAPPERS.case("the form of a plain wrapper", "A36.2")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     plain = make_plain_leg(pay(REMOTE))
-    for changes in ({"signer": BOB}, {"access": ()}, {"operations": (op("transact", 20_999),)}):
-        s.bundle(replace(plain, **changes), expect="MALFORMED")
-    s.bundle(plain, DECLARED_PUT, expect="MALFORMED")
-    s.bundle(plain, deps=[fill(1)], expect="MALFORMED")
-    s.bundle(plain, within=20, expect="BAD_DECIDE_WITHIN")
+    scenario.bundle(replace(plain, signer=BOB), expect="MALFORMED")
+    scenario.bundle(replace(plain, access=()), expect="MALFORMED")
+    scenario.bundle(_declare_gas(plain, 20_999), expect="MALFORMED")
+    scenario.bundle(plain, DECLARED_PUT, expect="MALFORMED")
+    scenario.bundle(plain, deps=[fill(1)], expect="MALFORMED")
+    scenario.bundle(plain, within=20, expect="BAD_DECIDE_WITHIN")
 
 
 @WRAPPERS.case("the form and the binding of a wrapper that needs verdicts", "A36.2")
-def _(s: Scenario) -> None:
-    first, second, third = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(ONE), DECLARED_PUT)
-    for changes in ({"signer": BOB}, {"access": ()}, {"conditions": (TimeWindow(0, 1_000_000),)}):
-        _add(s, [replace(first, **changes), second, third], expect="MALFORMED")
-    _add(s, [first, replace(second, access=None), third], expect="MALFORMED")
-    _add(s, [first, replace(second, operations=(op("transact", 50_001),)), third], expect="MALFORMED")
-    for legs in ([first, second], [second, first, third], [third, first, second], [first, second, third, third]):
-        _add(s, legs, expect="BAD_BINDING")
-    _add(s, [first, second, replace(third, signer=BOB)], expect="BAD_BINDING")
-    wrap(s, pay(REMOTE), pay(REMOTE, 2), pay(ONE), expect="BAD_BINDING")
-    _add(s, [first, second, third], within=0, expect="BAD_DECIDE_WITHIN")
-    wrap(s, pay(ONE), leg(ALPHA, op("set", "kv/a", ref(0, "value"))), expect="BAD_REFERENCE")
+def _(scenario: Scenario) -> None:
+    remote, embedded, built_in = bind_legs(scenario.genesis, pay(REMOTE), pay(ONE), DECLARED_PUT)
+    for legs in (
+        [replace(remote, signer=BOB), embedded, built_in],
+        [replace(remote, access=()), embedded, built_in],
+        [replace(remote, conditions=(TimeWindow(0, 1_000_000),)), embedded, built_in],
+        [remote, replace(embedded, access=None), built_in],
+        [remote, _declare_gas(embedded, 50_001), built_in],
+    ):
+        _add_legs(scenario, legs, expect="MALFORMED")
+    for legs in (
+        [remote, embedded],
+        [embedded, remote, built_in],
+        [built_in, remote, embedded],
+        [remote, embedded, built_in, built_in],
+        [remote, embedded, replace(built_in, signer=BOB)],
+    ):
+        _add_legs(scenario, legs, expect="BAD_BINDING")
+    wrap(scenario, pay(REMOTE), pay(REMOTE, nonce=2), pay(ONE), expect="BAD_BINDING")
+    _add_legs(scenario, [remote, embedded, built_in], within=0, expect="BAD_DECIDE_WITHIN")
+    wrap(scenario, pay(ONE), put(ALPHA, value=ref(0, "value")), expect="BAD_REFERENCE")
 
 
 @WRAPPERS.case("declared messages are distinct, few, takeable, and paid for on a geth rollup", "A36.2")
-def _(s: Scenario) -> None:
-    message = make_message(GETH, payload=bytes(33))
-    parts = (pay(REMOTE), pay(GETH))
-    many = [make_message(REMOTE, topic) for topic in range(17)]
-    wrap(s, *reversed(parts), messages={0: many}, expect="MALFORMED")
-    for messages in ({1: [message]}, {0: [make_message(ONE)]}, {0: [message]}):
-        _refuse(s, bind_legs(s.state.amended_genesis, *parts, messages=messages))
-    repeated = [many[0], many[0]._replace(payload=b"y")]
-    _refuse(s, bind_legs(s.state.amended_genesis, pay(REMOTE), pay(REMOTE, 1), messages={0: repeated}))
-    first, second = bind_legs(s.state.amended_genesis, *parts, messages={0: [message]})
-    _refuse(s, [first, replace(second, operations=(op("transact", 170_000),))], "MESSAGE_MISMATCH@legs[0]")
-    first, second = bind_legs(s.state.amended_genesis, *reversed(parts), messages={0: many[:16]})
-    _refuse(s, [first, second])
-    _refuse(s, [replace(first, operations=(op("transact", 100_000),)), second], "UNTAKEN_MESSAGE@legs[0]")
+def _(scenario: Scenario) -> None:
+    genesis = scenario.genesis
+    to_geth = make_message(GETH, payload=bytes(33))
+    too_many = [make_message(REMOTE, topic) for topic in range(17)]
+    wrap(scenario, pay(GETH), pay(REMOTE), messages={0: too_many}, expect="MALFORMED")
+
+    # No later leg could take these messages.
+    _refuse(scenario, bind_legs(genesis, pay(REMOTE), pay(GETH), messages={1: [to_geth]}))
+    _refuse(scenario, bind_legs(genesis, pay(REMOTE), pay(GETH), messages={0: [make_message(ONE)]}))
+
+    remote_sender, unpaid_receiver = bind_legs(genesis, pay(REMOTE), pay(GETH), messages={0: [to_geth]})
+    _refuse(scenario, [remote_sender, unpaid_receiver])
+    same_key = [make_message(REMOTE), make_message(REMOTE, payload=b"y")]
+    _refuse(scenario, bind_legs(genesis, pay(REMOTE), pay(REMOTE, nonce=1), messages={0: same_key}))
+    # With gas for the courier, the wrapper is valid and fails only when it runs.
+    _refuse(scenario, [remote_sender, _declare_gas(unpaid_receiver, 170_000)], "MESSAGE_MISMATCH@legs[0]")
+
+    unpaid_sender, remote_receiver = bind_legs(genesis, pay(GETH), pay(REMOTE), messages={0: too_many[:16]})
+    _refuse(scenario, [unpaid_sender, remote_receiver])
+    _refuse(scenario, [_declare_gas(unpaid_sender, 100_000), remote_receiver], "UNTAKEN_MESSAGE@legs[0]")
 
 
 @WRAPPERS.case("every node checks the form of an opaque wrapper that needs verdicts", "A36.2")
-def _(s: Scenario) -> None:
-    first, second = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(GETH))
-    for changes in ({"signer": BOB}, {"access": ()}, {"conditions": ()}, {"entries": (bytes(12_501),)}):
-        _add(s, [first, replace(second, **changes)], expect="MALFORMED")
-    _refuse(s, [first, replace(second, entries=(bytes(12_500),))])
+def _(scenario: Scenario) -> None:
+    remote, geth = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
+    for malformed in (
+        replace(geth, signer=BOB),
+        replace(geth, access=()),
+        replace(geth, conditions=()),
+        replace(geth, entries=(bytes(12_501),)),
+    ):
+        _add_legs(scenario, [remote, malformed], expect="MALFORMED")
+    _refuse(scenario, [remote, replace(geth, entries=(bytes(12_500),))])
 
 
 @WRAPPERS.case("an invalid wrapper gets NO, and the bundle whose leg it has still commits", "A36.11")
-def _(s: Scenario) -> None:
-    first, second = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(GETH))
-    _refuse(s, [first])
-    _refuse(s, [second, first])
-    _refuse(s, [first, replace(second, entries=(*second.entries, b"junk"))])
-    _refuse(s, [DECLARED_PUT, first, second], "INVALID_WRAPPER@legs[1]")
-    _refuse(s, bind_legs(s.state.amended_genesis, pay(REMOTE, max_fee=1, priority_fee=1)))
-    bundle = _add(s, [first, second])
-    s.yes(bundle, GETH)
-    s.yes(bundle, REMOTE)
+def _(scenario: Scenario) -> None:
+    remote, geth = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH))
+    _refuse(scenario, [remote])
+    _refuse(scenario, [geth, remote])
+    _refuse(scenario, [remote, replace(geth, entries=(*geth.entries, b"junk"))])
+    _refuse(scenario, [DECLARED_PUT, remote, geth], "INVALID_WRAPPER@legs[1]")
+    _refuse(scenario, bind_legs(scenario.genesis, pay(REMOTE, max_fee=1, priority_fee=1)))
+    bundle = _add_legs(scenario, [remote, geth])
+    scenario.yes(bundle, GETH)
+    scenario.yes(bundle, REMOTE)
 
 
 @WRAPPERS.case("a timeout suspends a geth rollup that has had its assumption for the grace period", "A13.1")
-def _(s: Scenario) -> None:
-    wrap(s, pay(GETH), within=6, expect="TIMEOUT:geth")
-    s.advance(7)
-    wrap(s, pay(GETH), expect="SUSPENDED:geth")
+def _(scenario: Scenario) -> None:
+    wrap(scenario, pay(GETH), within=6, expect="TIMEOUT:geth")
+    scenario.advance(7)
+    wrap(scenario, pay(GETH), expect="SUSPENDED:geth")
 
 
 @WRAPPERS.case("declared gas is paid for and limited, even if the wrapper aborts", "A36.3 A36.4 A36.5")
-def _(s: Scenario) -> None:
-    wrap(s, pay(REMOTE, gas=7_000_000), deps=[fill(1)], expect="DEP:*")
-    publish(s, pay(REMOTE, gas=340_033), expect="GAS_FULL")
-    publish(s, pay(REMOTE, gas=340_032))
-    publish(s, pay(REMOTE, 1), expect="GAS_FULL")
-    wrap(s, pay(GETH), pay(REMOTE, 1), expect="GAS_FULL")
-    s.advance()
-    publish(s, pay(REMOTE, 1))
+def _(scenario: Scenario) -> None:
+    wrap(scenario, pay(REMOTE, gas=7_000_000), deps=[fill(1)], expect="DEP:*")
+    remaining_gas = 340_032
+    publish(scenario, pay(REMOTE, gas=remaining_gas + 1), expect="GAS_FULL")
+    publish(scenario, pay(REMOTE, gas=remaining_gas))
+    publish(scenario, pay(REMOTE, nonce=1), expect="GAS_FULL")
+    wrap(scenario, pay(GETH), pay(REMOTE, nonce=1), expect="GAS_FULL")
+    scenario.advance()
+    publish(scenario, pay(REMOTE, nonce=1))
 
 
 @WRAPPERS.case("a plain wrapper waits for its ancestors, needs no verdict and ignores a suspension", "A36.6 A47.3")
-def _(s: Scenario) -> None:
-    wrap(s, pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
-    plain = publish(s, pay(REMOTE, value=1), at=7)
-    s.yes(plain, REMOTE, expect="STALE")
-    s.advance(3, restart=True)
-    s.advance(4)
-    wrap(s, pay(REMOTE, 1), expect="SUSPENDED:remote")
-    publish(s, pay(REMOTE, 1), at=8)
+def _(scenario: Scenario) -> None:
+    wrap(scenario, pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
+    plain = publish(scenario, pay(REMOTE, value=1), at=7)
+    scenario.yes(plain, REMOTE, expect="STALE")
+    scenario.advance(3, restart=True)
+    scenario.advance(4)
+    wrap(scenario, pay(REMOTE, nonce=1), expect="SUSPENDED:remote")
+    publish(scenario, pay(REMOTE, nonce=1), at=8)
 
 
 @WRAPPERS.case("each valid plain transaction is a block, and the others are skipped", "A47.3")
-def _(s: Scenario) -> None:
-    invalid = pay(REMOTE, 1), pay(REMOTE, value=10**18), pay(REMOTE, 1, sender="carol")
-    delegation = make_delegation(authorize(chain_id=910), chain_id=910, nonce=3)
-    valid = pay(REMOTE), _revert(REMOTE, 1), send_message(REMOTE, make_message(ONE), 2), delegation
-    publish(s, *invalid, valid[0], *valid)
+def _(scenario: Scenario) -> None:
+    chain_id = get_chain_id(REMOTE)
+    publish(
+        scenario,
+        pay(REMOTE, nonce=1),  # Its nonce is too high.
+        pay(REMOTE, value=10**18),  # Alice cannot afford it.
+        pay(REMOTE, nonce=1, sender="carol"),  # Carol has code.
+        pay(REMOTE),
+        pay(REMOTE),  # Its nonce is used.
+        _revert(REMOTE, nonce=1),
+        send_message(REMOTE, make_message(ONE), nonce=2),
+        make_delegation(authorize(chain_id=chain_id), chain_id=chain_id, nonce=3),
+    )
 
 
 @WRAPPERS.case("a committed wrapper is one block, and its transactions cannot commit again", "A47.1 A47.2")
-def _(s: Scenario) -> None:
-    legs = bind_legs(s.state.amended_genesis, pay(REMOTE), pay(GETH), pay(REMOTE, 1))
-    first = _add(s, legs)
-    second = _add(s, legs, expect="NO:remote:NONCE@legs[0]")
-    s.advance(restart=True)
-    s.yes(first, GETH)
-    s.yes(first, REMOTE)
-    s.no(second, REMOTE, "NONCE@legs[0]")
+def _(scenario: Scenario) -> None:
+    legs = bind_legs(scenario.genesis, pay(REMOTE), pay(GETH), pay(REMOTE, nonce=1))
+    original = _add_legs(scenario, legs)
+    replay = _add_legs(scenario, legs, expect="NO:remote:NONCE@legs[0]")
+    scenario.advance(restart=True)
+    scenario.yes(original, GETH)
+    scenario.yes(original, REMOTE)
+    scenario.no(replay, REMOTE, "NONCE@legs[0]")
 
 
 @WRAPPERS.case("the failures of a leg on an external EVM rollup", "A47.1")
-def _(s: Scenario) -> None:
-    for transaction, code in (
-        (pay(REMOTE, 5, sender="carol"), "NOT_EOA"),
-        (pay(REMOTE, 5, value=10**18), "NONCE"),
-        (pay(REMOTE, value=10**18), "INSUFFICIENT"),
-        (_revert(REMOTE), "REVERT"),
-        (replace(_revert(REMOTE), gas=30_000), "HALT"),
-    ):
-        s.no(wrap(s, pay(GETH), transaction, expect=f"NO:remote:{code}@legs[1]"), REMOTE, f"{code}@legs[1]")
-    s.advance(2)
-    reason = "OUTSIDE_TIMES@legs[0].conditions[0]"
-    s.no(wrap(s, pay(REMOTE), until=2, expect=f"NO:remote:{reason}"), REMOTE, reason)
+def _(scenario: Scenario) -> None:
+    transactions_by_code = {
+        "NOT_EOA": pay(REMOTE, nonce=5, sender="carol"),
+        "NONCE": pay(REMOTE, nonce=5, value=10**18),
+        "INSUFFICIENT": pay(REMOTE, value=10**18),
+        "REVERT": _revert(REMOTE),
+        "HALT": replace(_revert(REMOTE), gas=30_000),
+    }
+    for code, transaction in transactions_by_code.items():
+        _refuse(scenario, bind_legs(scenario.genesis, pay(GETH), transaction), f"{code}@legs[1]")
+    scenario.advance(2)
+    expired = bind_legs(scenario.genesis, pay(REMOTE), until=2)
+    _refuse(scenario, expired, "OUTSIDE_TIMES@legs[0].conditions[0]")
 
 
 @WRAPPERS.case("a message makes a round trip in one round of verdicts", "A36.7 A36.8 A48.2")
-def _(s: Scenario) -> None:
-    there = make_message(REMOTE)
-    back = make_message(ONE)
-    parts = (
-        send_message(ONE, there),
-        take_message(ONE, there),
-        send_message(REMOTE, back, 1),
-        take_message(REMOTE, back, 1),
+def _(scenario: Scenario) -> None:
+    request = make_message(REMOTE)
+    reply = make_message(ONE)
+    bundle = wrap(
+        scenario,
+        send_message(ONE, request),
+        take_message(ONE, request),
+        send_message(REMOTE, reply, nonce=1),
+        take_message(REMOTE, reply, nonce=1),
+        messages={0: [request], 2: [reply]},
     )
-    s.yes(wrap(s, *parts, messages={0: [there], 2: [back]}), REMOTE)
+    scenario.yes(bundle, REMOTE)
 
 
 @WRAPPERS.case("a message that is forged, changed, omitted or left untaken aborts", "A36.7 A36.8")
-def _(s: Scenario) -> None:
-    message = make_message(ONE)
+def _(scenario: Scenario) -> None:
+    outgoing = make_message(ONE)
+    send = send_message(REMOTE, outgoing)
+
+    def refuse_mismatch(sender: Transaction, declared: list[Message]) -> None:
+        legs = bind_legs(scenario.genesis, sender, take_message(REMOTE, outgoing), messages={0: declared})
+        _refuse(scenario, legs, "MESSAGE_MISMATCH@legs[0]")
+
+    refuse_mismatch(pay(REMOTE), declared=[outgoing])
+    refuse_mismatch(send, declared=[outgoing._replace(payload=b"y")])
+    refuse_mismatch(send, declared=[])
+    send_with_false_source = replace(send_message(TWO, outgoing), chain_id=get_chain_id(REMOTE))
+    refuse_mismatch(send_with_false_source, declared=[outgoing])
+
     incoming = make_message(REMOTE)
-    for sender, declared in (
-        (pay(REMOTE), [message]),
-        (send_message(REMOTE, message), [message._replace(payload=b"y")]),
-        (send_message(REMOTE, message), []),
-        (replace(send_message(TWO, message), chain_id=910), [message]),  # It names another source chain.
-    ):
-        bundle = wrap(
-            s, sender, take_message(REMOTE, message), messages={0: declared}, expect="NO:remote:MESSAGE_MISMATCH*"
-        )
-        s.no(bundle, REMOTE, "MESSAGE_MISMATCH@legs[0]")
-    bundle = wrap(s, send_message(ONE, incoming), pay(REMOTE), messages={0: [incoming]}, expect="NO:remote:UNTAKEN*")
-    s.no(bundle, REMOTE, "UNTAKEN_MESSAGE@legs[0]")
-    parts = send_message(REMOTE, message), take_message(TWO, message)
-    s.yes(wrap(s, *parts, messages={0: [message]}, expect="NO:one:UNTAKEN_MESSAGE@legs[0]"), REMOTE)
+    untaken = bind_legs(scenario.genesis, send_message(ONE, incoming), pay(REMOTE), messages={0: [incoming]})
+    _refuse(scenario, untaken, "UNTAKEN_MESSAGE@legs[0]")
+    take_with_false_source = take_message(TWO, outgoing)
+    bundle = wrap(
+        scenario, send, take_with_false_source, messages={0: [outgoing]}, expect="NO:one:UNTAKEN_MESSAGE@legs[0]"
+    )
+    scenario.yes(bundle, REMOTE)
 
 
 @WRAPPERS.case("a mixed bundle on embedded rollups commits before the next item, and can make calls", "A48.2 A48.4")
-def _(s: Scenario) -> None:
-    call = pay(ONE, to=CALLS_ADDRESS, data=encode_crossing(900 + TWO, fill(1)), gas=90_000, value=0)
-    wrap(s, call, put(ALPHA), leg(FEED, entries=[b"data"]), at=1)
+def _(scenario: Scenario) -> None:
+    call = pay(ONE, to=CALLS_ADDRESS, data=encode_crossing(get_chain_id(TWO), fill(1)), gas=90_000, value=0)
+    wrap(scenario, call, put(ALPHA), leg(FEED, entries=[b"data"]), at=1)
 
 
 @WRAPPERS.case("any failing leg of a mixed bundle undoes all, and uses no nonce", "A48.2 A48.5")
-def _(s: Scenario) -> None:
-    wrap(s, pay(ONE), fail(ALPHA), expect="NO:alpha:*")
-    wrap(s, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
-    s.no(wrap(s, pay(ONE), _revert(REMOTE), DECLARED_PUT, expect="NO:remote:*"), REMOTE, "REVERT@legs[1]")
-    s.yes(wrap(s, _revert(ONE), pay(REMOTE), DECLARED_PUT, expect="NO:one:REVERT@legs[0]"), REMOTE)
+def _(scenario: Scenario) -> None:
+    wrap(scenario, pay(ONE), fail(ALPHA), expect="NO:alpha:*")
+    wrap(scenario, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
+    fails_on_remote = wrap(scenario, pay(ONE), _revert(REMOTE), DECLARED_PUT, expect="NO:remote:*")
+    scenario.no(fails_on_remote, REMOTE, "REVERT@legs[1]")
+    fails_on_one = wrap(scenario, _revert(ONE), pay(REMOTE), DECLARED_PUT, expect="NO:one:REVERT@legs[0]")
+    scenario.yes(fails_on_one, REMOTE)
     burn = leg(DELTA, op("burn", "usd", 5_000))
-    mint = leg(ALPHA, op("mint", "usd", ALICE, 5_000), access={})
-    mint = replace(mint, access=((f"balance/usd/{ALICE.hex()}", WRITE),))
-    s.yes(wrap(s, pay(ONE), burn, mint, expect="RESERVE:delta"), is_false=True)
-    s.yes(wrap(s, pay(ONE), pay(REMOTE), DECLARED_PUT), REMOTE)
+    mint = leg(ALPHA, op("mint", "usd", ALICE, 5_000), access={balance(ALICE): WRITE})
+    overdraft = wrap(scenario, pay(ONE), burn, mint, expect="RESERVE:delta")
+    scenario.yes(overdraft, is_false=True)
+    with_same_nonces = wrap(scenario, pay(ONE), pay(REMOTE), DECLARED_PUT)
+    scenario.yes(with_same_nonces, REMOTE)
 
 
 @WRAPPERS.case("the EVM legs of a mixed bundle see the state and the time of its decision", "A48.2 A48.4")
-def _(s: Scenario) -> None:
-    overtaken = wrap(s, pay(ONE), pay(REMOTE), expect="NO:one:NONCE@legs[0]")
-    late = wrap(s, pay(TWO), pay(REMOTE), until=2, expect="NO:two:OUTSIDE_TIMES@legs[0].conditions[0]")
-    s.add(encode((7, EvmTerms(), [sign_as_sender(pay(ONE)).raw])), "a plain transaction with the same nonce")
-    s.advance(2, restart=True)
-    s.yes(overtaken, REMOTE)
-    s.yes(late, REMOTE)
+def _(scenario: Scenario) -> None:
+    overtaken = wrap(scenario, pay(ONE), pay(REMOTE), expect="NO:one:NONCE@legs[0]")
+    late = wrap(scenario, pay(TWO), pay(REMOTE), until=2, expect="NO:two:OUTSIDE_TIMES@legs[0].conditions[0]")
+    scenario.add(encode_plain(pay(ONE)), "a plain transaction with the same nonce")
+    scenario.advance(2, restart=True)
+    scenario.yes(overtaken, REMOTE)
+    scenario.yes(late, REMOTE)
 
 
 @WRAPPERS.case("a mixed bundle waits at most for the blocking limit, and a timeout can release one", "A48.1 A48.4")
-def _(s: Scenario) -> None:
-    dep = s.bundle(put(DELTA), within=100, expect="PENDING")
-    wrap(s, pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=11)
-    wrap(s, pay(ONE), pay(REMOTE), DECLARED_PUT, within=100, expect="TIMEOUT:remote", at=11)
-    wrap(s, pay(ONE), put(ALPHA), at=11)
-    s.advance(10)
+def _(scenario: Scenario) -> None:
+    dep = scenario.bundle(put(DELTA), within=100, expect="PENDING")
+    wrap(scenario, pay(TWO), put(ALPHA, "kv/b"), deps=[dep], expect="DEP:*", at=11)
+    wrap(scenario, pay(ONE), pay(REMOTE), DECLARED_PUT, within=100, expect="TIMEOUT:remote", at=11)
+    wrap(scenario, pay(ONE), put(ALPHA), at=11)
+    scenario.advance(10)
 
 
 @WRAPPERS.case("a mixed bundle aborts if an EVM rollup has no room", "A48.3 A48.5", is_full=True)
-def _(s: Scenario) -> None:
-    wrap(s, pay(ONE), put(ALPHA), expect="STATE_FULL")
+def _(scenario: Scenario) -> None:
+    wrap(scenario, pay(ONE), put(ALPHA), expect="STATE_FULL")
 
 
 @WRAPPERS.case("the gas of waiting mixed bundles is limited", "A48", evm_gas_burst=112_000)
-def _(s: Scenario) -> None:
-    wrap(s, pay(ONE), pay(REMOTE), expect="PENDING")
-    s.advance()
-    wrap(s, pay(ONE), put(ALPHA), expect="PENDING_FULL")
-    wrap(s, pay(TWO), put(ALPHA))
+def _(scenario: Scenario) -> None:
+    wrap(scenario, pay(ONE), pay(REMOTE), expect="PENDING")
+    scenario.advance()
+    wrap(scenario, pay(ONE), put(ALPHA), expect="PENDING_FULL")
+    wrap(scenario, pay(TWO), put(ALPHA))
 
 
 @WRAPPERS.case("a wrapper can be forced unless it is mixed or declares too much gas", "A36", has_l1=True)
-def _(s: Scenario) -> None:
-    with s.inbox_range():
-        publish(s, pay(REMOTE))
-        publish(s, pay(REMOTE, 1, gas=500_001), expect="OVERSIZE")
-        wrap(s, pay(ONE), put(ALPHA), expect="UNKNOWN_ROLLUP")
+def _(scenario: Scenario) -> None:
+    with scenario.inbox_range():
+        publish(scenario, pay(REMOTE))
+        publish(scenario, pay(REMOTE, nonce=1, gas=500_001), expect="OVERSIZE")
+        wrap(scenario, pay(ONE), put(ALPHA), expect="UNKNOWN_ROLLUP")
 
 
 @WRAPPERS.case("the NO of an EVM leg precedes STATE_FULL", "A48.3 A41.1", is_full=True)
-def _(s: Scenario) -> None:
-    wrap(s, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
+def _(scenario: Scenario) -> None:
+    wrap(scenario, pay(ONE), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
 
 
 @WRAPPERS.case("a mixed bundle keeps a deadline below the blocking limit", "A48.1")
-def _(s: Scenario) -> None:
-    wrap(s, pay(ONE), pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
-    s.advance(6)
+def _(scenario: Scenario) -> None:
+    wrap(scenario, pay(ONE), pay(REMOTE), within=6, expect="TIMEOUT:remote", at=7)
+    scenario.advance(6)
 
 
 @WRAPPERS.case("a leg gets an advance that the vault covers, and an abort undoes it", "A57.1 A57.2", has_vault=True)
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     for advance in (RELEASE_COST - 1, RELEASE_COST + 1):
-        wrap(s, release(ONE, advance), put(ALPHA), expect="NO:one:INSUFFICIENT@legs[0]")
-    wrap(s, release(ONE, RELEASE_COST), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
-    publish(s, release(REMOTE, RELEASE_COST))
-    s.yes(wrap(s, release(ONE, RELEASE_COST), release(REMOTE, RELEASE_COST)), REMOTE)
+        wrap(scenario, release(ONE, advance), put(ALPHA), expect="NO:one:INSUFFICIENT@legs[0]")
+    wrap(scenario, release(ONE, RELEASE_COST), _revert(TWO), put(ALPHA), expect="NO:two:REVERT@legs[1]")
+    publish(scenario, release(REMOTE, RELEASE_COST))
+    bundle = wrap(scenario, release(ONE, RELEASE_COST), release(REMOTE, RELEASE_COST))
+    scenario.yes(bundle, REMOTE)
 
 
 @WRAPPERS.case("a vault without code grants no advance", "A57.1")
-def _(s: Scenario) -> None:
+def _(scenario: Scenario) -> None:
     donation = pay(ONE, to=VAULT_ADDRESS, value=RELEASE_COST)
-    wrap(s, donation, release(ONE, RELEASE_COST), put(ALPHA), expect="NO:one:INSUFFICIENT@legs[1]")
+    wrap(scenario, donation, release(ONE, RELEASE_COST), put(ALPHA), expect="NO:one:INSUFFICIENT@legs[1]")

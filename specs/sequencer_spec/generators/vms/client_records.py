@@ -6,9 +6,9 @@ from sequencer_spec.client_records import BlockRecord, compute_block_hash, descr
 from sequencer_spec.encoding import decode, encode
 from sequencer_spec.generators.case import Case, Handler, Json, from_hex, to_hex
 from sequencer_spec.generators.execution.client_legs import LEDGER, OTHER_LEDGER, execute
-from sequencer_spec.generators.execution.network import ALICE, ALPHA, BOB
+from sequencer_spec.generators.execution.network import ALPHA, BOB
 from sequencer_spec.generators.execution.scenario import put
-from sequencer_spec.generators.samples import fill
+from sequencer_spec.generators.samples import fill, make_bundle
 from sequencer_spec.hashing import ZERO_DIGEST
 from sequencer_spec.types.bundle import Bundle, Leg
 
@@ -26,20 +26,21 @@ def _run(given: Json) -> Json:
 
 
 def _make_bundle(*legs: Leg, within: int) -> Bundle:
-    return Bundle(fill(1), ALICE, 0, 0, 1, 9999, within, (), legs, False, 100)
+    return make_bundle(*legs, network_id=fill(1), valid_until=9999, decide_within=within)
 
 
 def _list_cases() -> Iterator[Case]:
-    plain = _make_bundle(execute(50_000, entries=[b"first", b"second"]), within=0)
-    shared = _make_bundle(put(ALPHA), execute(signer=BOB), execute(rollup=OTHER_LEDGER), execute(30_000), within=20)
-    rows: tuple[tuple[str, list[Bundle]], ...] = (
-        ("A block whose items have all aborted has a record", []),
-        ("A plain bundle has no binding", [plain]),
-        ("A single leg with a deadline has a binding", [_make_bundle(execute(), within=20)]),
-        ("Legs keep their indices and signers, and those of other rollups are left out", [shared, plain]),
-    )
+    """Return the consecutive blocks of one chain."""
+    plain = _make_bundle(execute(gas=50_000, entries=[b"first", b"second"]), within=0)
+    shared = _make_bundle(put(ALPHA), execute(signer=BOB), execute(rollup=OTHER_LEDGER), execute(gas=30_000), within=20)
+    bundles_by_case: dict[str, list[Bundle]] = {
+        "A block whose items have all aborted has a record": [],
+        "A plain bundle has no binding": [plain],
+        "A single leg with a deadline has a binding": [_make_bundle(execute(), within=20)],
+        "Legs keep their indices and signers, and those of other rollups are left out": [shared, plain],
+    }
     parent = to_hex(ZERO_DIGEST)
-    for number, (name, bundles) in enumerate(rows, 1):
+    for number, (name, bundles) in enumerate(bundles_by_case.items(), start=1):
         given = {
             "rollup": LEDGER,
             "parent": parent,

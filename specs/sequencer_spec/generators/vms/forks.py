@@ -1,5 +1,6 @@
 """Vectors for forked rollups (A56)."""
 
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from sequencer_spec.encoding import encode
@@ -13,76 +14,128 @@ from sequencer_spec.state_tree import compute_state_root
 from sequencer_spec.types.genesis import Genesis, Pin
 
 _LOCAL = "11" * 20
+"""An address whose account is in the genesis state."""
 _REMOTE = "22" * 20
-_SLOT = "00" * 32
+"""An address whose account only the upstream has."""
+_ZERO_WORD = "00" * 32
+_REMOTE_SLOT_KEY = f"s/{_REMOTE}/{_ZERO_WORD}"
+_ACCOUNT_AND_SLOT_KEYS = (f"a/{_LOCAL}", f"s/{_LOCAL}/{_ZERO_WORD}", f"a/{_REMOTE}", _REMOTE_SLOT_KEY)
+_UPSTREAM_KEYS = (*_ACCOUNT_AND_SLOT_KEYS, "h/3", f"c/{_ZERO_WORD}/0", "settings")
+_ABSENT_KEY = f"c/{_ZERO_WORD}/1"
+_AWAITED_KEY = f"a/{'33' * 20}"
+
+_PIN = Pin(
+    chain_id=1,
+    number=500,
+    hash=fill(1),
+    timestamp=1_000,
+    gas_limit=30_000,
+    gas_used=21_000,
+    base_fee=7,
+    coinbase=b"\3" * 20,
+    prev_randao=fill(4),
+)
+_LATEST_PIN = _PIN._replace(chain_id=10, number=2**53, hash=fill(2), timestamp=2**40)
+_MALFORMED_PIN = 1
 
 
 @samples.report_validity
 def _run(given: Json) -> Json:
+    """Start the EVM rollups of the genesis, and apply the steps to them."""
     genesis = samples.read_genesis(given)
     evms = {rollup.id: make_evm_rollup(rollup, genesis) for rollup in genesis.rollups if rollup.chain_id}
     heads = [to_hex(evm.head_hash) for evm in evms.values()]
     reads = []
-    for number, key, *written in given["steps"]:
-        values = given["upstreams"][str(number)]
+    for rollup_id, key, *written in given["steps"]:
         if written:
-            write_key(evms[number], key, from_hex(written[0]))
-        value = read_key(evms[number], {name: text and from_hex(text) for name, text in values.items()}, key)
+            write_key(evms[rollup_id], key, from_hex(written[0]))
+        upstream = _read_upstream(given["upstreams"][str(rollup_id)])
+        value = read_key(evms[rollup_id], upstream, key)
         reads.append(None if value is None else to_hex(value))
     return {"heads": heads, "reads": reads, "roots": [to_hex(compute_state_root(evm.state)) for evm in evms.values()]}
 
 
+def _read_upstream(values: Json) -> dict[str, bytes | None]:
+    return {key: None if value is None else from_hex(value) for key, value in values.items()}
+
+
+def _make_upstream(rollup_id: int) -> Json:
+    """Return values that show from which rollup's upstream they come."""
+    account = Account(nonce=rollup_id).to_bytes()
+    values = {key: to_hex(account if key.startswith("a/") else fill(rollup_id)) for key in _UPSTREAM_KEYS}
+    return values | {_AWAITED_KEY: None}
+
+
 def _fork(*pins: object, first: int = EVM) -> Genesis:
-    account = f"a/{_LOCAL}", Account(1).to_bytes()
+    """Return a development network of two rollups, which get the pins in order."""
     rollups = [samples.GENESIS.get_rollup(rollup_id) for rollup_id in (first, OTHER_EVM)]
     for index, pin in enumerate(pins):
-        rollups[index] = replace(
-            rollups[index], state=(account, ("pin", encode(pin)), (f"s/{_REMOTE}/{'01' * 32}", b"\1"))
-        )
+        state = {f"a/{_LOCAL}": Account(nonce=1).to_bytes(), "pin": encode(pin), f"s/{_REMOTE}/{'01' * 32}": b"\1"}
+        rollups[index] = replace(rollups[index], state=tuple(state.items()))
     return replace(samples.GENESIS, validators=samples.list_validators(1), rollups=tuple(rollups), is_development=True)
 
 
-def _list_cases() -> list[Case]:
-    pin = Pin(
-        1, 500, fill(1), 1_000, gas_limit=30_000, gas_used=21_000, base_fee=7, coinbase=b"\3" * 20, prev_randao=fill(4)
+def _read(rollup_id: int, key: str) -> Json:
+    return [rollup_id, key]
+
+
+def _write(rollup_id: int, key: str, value: bytes) -> Json:
+    return [rollup_id, key, to_hex(value)]
+
+
+def _accept(subject: str, *, rules: str, genesis: Genesis, steps: Sequence[Json] = ()) -> Case:
+    upstreams = {}
+    if steps:
+        upstreams = {str(rollup_id): _make_upstream(rollup_id) for rollup_id in (EVM, OTHER_EVM)}
+    given = {"genesis": to_wire(genesis), "upstreams": upstreams, "steps": steps}
+    assert _run(given)["valid"], subject
+    return Case(f"{subject} is valid", rules, given)
+
+
+def _refuse(subject: str, genesis: Genesis) -> Case:
+    given = {"genesis": to_wire(genesis), "upstreams": {}, "steps": []}
+    assert not _run(given)["valid"], subject
+    return Case(f"{subject} is invalid", "A56.1", given, is_negative=True)
+
+
+def _list_cases() -> Iterator[Case]:
+    two_forks = _fork(_PIN, _LATEST_PIN)
+    yield _accept("A fork beside an ordinary rollup, which takes its time,", rules="A56.4 A56.5", genesis=_fork(_PIN))
+    yield _accept(
+        "A fork that reads only covered keys upstream",
+        rules="A56.2",
+        genesis=two_forks,
+        steps=[_read(OTHER_EVM, key) for key in (*_UPSTREAM_KEYS, _ABSENT_KEY)],
     )
-    later = pin._replace(chain_id=10, number=2**53, hash=fill(2), timestamp=2**40)
-    accounts = [key for address in (_LOCAL, _REMOTE) for key in (f"a/{address}", f"s/{address}/{_SLOT}")]
-    keys = [*accounts, "h/3", f"c/{_SLOT}/0", "settings"]
-    absent = f"c/{_SLOT}/1"
-    slow = f"a/{'33' * 20}"
+    yield _accept(
+        "A fork with tombstones for covered keys",
+        rules="A56.3",
+        genesis=two_forks,
+        steps=[_write(EVM, key, b"") for key in _ACCOUNT_AND_SLOT_KEYS],
+    )
+    yield _accept(
+        "A fork that overwrites a slot",
+        rules="A56.2",
+        genesis=two_forks,
+        steps=[_write(EVM, _REMOTE_SLOT_KEY, b"\7"), _read(OTHER_EVM, _REMOTE_SLOT_KEY)],
+    )
+    yield _accept("A fork that waits for a value", rules="A56.6", genesis=two_forks, steps=[_read(EVM, _AWAITED_KEY)])
+    yield _accept(
+        "A malformed pin outside a development network",
+        rules="A56.1",
+        genesis=replace(_fork(_MALFORMED_PIN), is_development=False),
+    )
+    yield _accept(
+        "A malformed pin on a built-in rollup", rules="A56.1", genesis=_fork(_MALFORMED_PIN, first=samples.ALPHA)
+    )
 
-    def give(genesis: Genesis, *steps: list[object]) -> Json:
-        upstreams = {
-            str(rollup_id): {
-                key: to_hex(Account(rollup_id).to_bytes() if key[0] == "a" else fill(rollup_id)) for key in keys
-            }
-            | {slow: None}
-            for rollup_id in (EVM, OTHER_EVM)
-            if steps
-        }
-        return {"genesis": to_wire(genesis), "upstreams": upstreams, "steps": steps}
-
-    both = _fork(pin, later)
-    valid = [
-        ("A fork beside an ordinary rollup, which takes its time,", "4 5", give(_fork(pin))),
-        ("A fork that reads only covered keys upstream", "2", give(both, *([OTHER_EVM, k] for k in (*keys, absent)))),
-        ("A fork with tombstones for covered keys", "3", give(both, *([EVM, key, "0x"] for key in accounts))),
-        ("A fork that overwrites a slot", "2", give(both, [EVM, accounts[3], "0x07"], [OTHER_EVM, accounts[3]])),
-        ("A fork that waits for a value", "6", give(both, [EVM, slow])),
-        ("A malformed pin outside a development network", "1", give(replace(_fork(1), is_development=False))),
-        ("A malformed pin on a built-in rollup", "1", give(_fork(1, first=samples.ALPHA))),
-    ]
-    invalid = [
-        ("A pin of too high a block", "1", give(_fork(pin._replace(number=2**53 + 1)))),
-        ("A pin of too late a time", "1", give(_fork(pin._replace(timestamp=2**40 + 1)))),
-        ("A pin with too low a gas limit", "1", give(_fork(pin._replace(gas_limit=4_999)))),
-        ("A pin with too high a base fee", "1", give(_fork(pin._replace(base_fee=2**63)))),
-        ("A pin that ends after its timestamp", "1", give(_fork(pin[:4]))),
-        ("A pin with an L1", "1", give(add_l1(both))),
-        ("A pin with a predecessor", "1", give(samples.make_continuation(both))),
-    ]
-    return samples.expand_rules("A56", samples.list_validity_cases(_run, lambda given: given, valid, invalid))
+    yield _refuse("A pin of too high a block", _fork(_PIN._replace(number=2**53 + 1)))
+    yield _refuse("A pin of too late a time", _fork(_PIN._replace(timestamp=2**40 + 1)))
+    yield _refuse("A pin with too low a gas limit", _fork(_PIN._replace(gas_limit=4_999)))
+    yield _refuse("A pin with too high a base fee", _fork(_PIN._replace(base_fee=2**63)))
+    yield _refuse("A pin that ends after its timestamp", _fork(_PIN[:4]))
+    yield _refuse("A pin with an L1", add_l1(two_forks))
+    yield _refuse("A pin with a predecessor", samples.make_continuation(two_forks))
 
 
 HANDLERS = [

@@ -16,38 +16,57 @@ def _compute_message(genesis: Genesis, rollup: int, height: int, root: str) -> b
 
 
 def _select(given: Json) -> Json:
+    """Return the offered roots that are certified or, without a certified root, signed by enough executors."""
     genesis = samples.read_genesis(given)
     rollup = genesis.get_rollup(given["rollup"])
     signers = {root: set[bytes]() for _, root, _, _ in given["offers"]}
     if given["certified_root"] is not None:
         return {"roots": [root for root in signers if root == given["certified_root"]]}
-    for height, root, key, signature in given["offers"]:
-        is_signed = verify(from_hex(key), _compute_message(genesis, rollup.id, height, root), from_hex(signature))
-        if is_signed and given["last_change"] <= height <= given["height"]:
-            signers[root] |= {from_hex(key)} & {executor.public_key for executor in rollup.executors}
+    executor_keys = {executor.public_key for executor in rollup.executors}
+    for height, root, encoded_key, signature in given["offers"]:
+        key = from_hex(encoded_key)
+        is_signed = verify(key, _compute_message(genesis, rollup.id, height, root), from_hex(signature))
+        is_current = given["last_change"] <= height <= given["height"]
+        if is_signed and is_current and key in executor_keys:
+            signers[root].add(key)
     return {"roots": sorted(root for root in signers if len(signers[root]) >= rollup.executor_threshold)}
 
 
-def _offer(name: str, height: int, byte: int = 1, signer: str = "") -> Json:
-    root = to_hex(fill(byte))
-    signature = sign(samples.get_seed(f"gamma-{signer or name}"), _compute_message(GENESIS, EXTERNAL, height, root))
-    return [height, root, to_hex(samples.get_key(f"gamma-{name}")), to_hex(signature)]
+_ROOT = to_hex(fill(1))
+_OTHER_ROOT = to_hex(fill(2))
+
+
+def _offer(executor: str, height: int, root: str = _ROOT, signer: str = "") -> Json:
+    """Return an offer in the executor's name, which another `signer` can forge."""
+    signature = sign(samples.get_seed(signer or executor), _compute_message(GENESIS, EXTERNAL, height, root))
+    return [height, root, to_hex(samples.get_key(executor)), to_hex(signature)]
+
+
+def _make_case(name: str, offer: Json, *, accepted: list[str], certified_root: str | None = None) -> Case:
+    """Return a case with this offer and one valid offer of each root. The threshold is two."""
+    given = {
+        "genesis": samples.to_wire(GENESIS),
+        "rollup": EXTERNAL,
+        "last_change": 5,
+        "height": 9,
+        "certified_root": certified_root,
+        "offers": [_offer("gamma-a", height=5), offer, _offer("gamma-c", height=7, root=_OTHER_ROOT)],
+    }
+    assert _select(given)["roots"] == accepted, name
+    return Case(name, "A49.2", given, is_negative=not accepted)
 
 
 def _list_cases() -> Iterator[Case]:
-    for name, second, certified, is_negative in (
-        ("Two executors suffice, at the last change and at the snapshot", _offer("b", 9), None, False),
-        ("A certified root overrules a threshold", _offer("b", 9), to_hex(fill(2)), False),
-        ("An offer from before the last change does not count", _offer("b", 4), None, True),
-        ("An offer from after the snapshot does not count", _offer("b", 10), None, True),
-        ("An executor counts once", _offer("a", 6), None, True),
-        ("A stranger does not count", _offer("x", 6), None, True),
-        ("A false signature does not count", _offer("b", 6, signer="a"), None, True),
-    ):
-        given = {"genesis": samples.to_wire(GENESIS), "rollup": EXTERNAL, "last_change": 5, "height": 9}
-        given |= {"certified_root": certified, "offers": [_offer("a", 5), second, _offer("c", 7, 2)]}
-        assert bool(_select(given)["roots"]) != is_negative, name
-        yield Case(name, "A49.2", given, is_negative)
+    valid = _offer("gamma-b", height=9)
+    yield _make_case("Two executors suffice, at the last change and at the snapshot", valid, accepted=[_ROOT])
+    yield _make_case(
+        "A certified root overrules a threshold", valid, certified_root=_OTHER_ROOT, accepted=[_OTHER_ROOT]
+    )
+    yield _make_case("An offer from before the last change does not count", _offer("gamma-b", height=4), accepted=[])
+    yield _make_case("An offer from after the snapshot does not count", _offer("gamma-b", height=10), accepted=[])
+    yield _make_case("An executor counts once", _offer("gamma-a", height=6), accepted=[])
+    yield _make_case("A stranger does not count", _offer("gamma-x", height=6), accepted=[])
+    yield _make_case("A false signature does not count", _offer("gamma-b", height=6, signer="gamma-a"), accepted=[])
 
 
 HANDLERS = [
