@@ -6,15 +6,12 @@ asserted in block 3, and is then final at the end of block 6.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Any
 
-from eth_hash.auto import keccak
-
 from sequencer_spec.encoding import encode
 from sequencer_spec.execution.claims import WITHDRAWALS_ADDRESS
-from sequencer_spec.execution.evm.rollup import Account
 from sequencer_spec.execution.security.execution import list_executed, make_true_assertion
 from sequencer_spec.execution.security.rollup import SecuredRollup
 from sequencer_spec.execution.security.steps import run_step
@@ -31,8 +28,8 @@ from sequencer_spec.generators.execution.network import (
     ZETA,
     make_genesis,
 )
-from sequencer_spec.generators.execution.scenario import Scenario, leg, op
-from sequencer_spec.generators.execution.wrappers import REMOTE, pay
+from sequencer_spec.generators.execution.scenario import Scenario, leg, op, system_leg
+from sequencer_spec.generators.execution.wrappers import REMOTE
 from sequencer_spec.generators.samples import fill, get_key
 from sequencer_spec.types.attestation import Assertion
 from sequencer_spec.types.bundle import Leg
@@ -48,8 +45,19 @@ PAYEE = b"\x77" * 20
 SEAT_KEY = get_key("delta-a")
 PAY = leg(DELTA, op("transfer", "usd", BOB, 5))
 SEND = leg(DELTA, op("send", ALPHA, "usd", BOB, 5))
-THEFT = Transfer(DELTA, ALPHA, "usd", ALICE, BOB, 900, fill(1), 0, 0)
+THEFT = Transfer(
+    source=DELTA,
+    destination=ALPHA,
+    asset="usd",
+    sender=ALICE,
+    to=BOB,
+    amount=900,
+    bundle_id=fill(1),
+    leg=0,
+    operation=0,
+)
 FAULTY = {BOB, CAROL}
+"""The accounts that are slashed if the default signers lie."""
 
 
 def make_secured_genesis(has_evm: bool = False, is_secured: bool = True, **options: Any) -> Genesis:
@@ -65,74 +73,77 @@ def make_secured_genesis(has_evm: bool = False, is_secured: bool = True, **optio
             state |= {f"kv/{index}": 1 for index in range(8)}
             seats[:2] = replace(seats[0], account=BOB), replace(seats[1], account=CAROL)
         elif rollup.id == REMOTE:
-            code_hash = keccak(WITHDRAWAL_PROGRAM)
-            state |= {f"a/{WITHDRAWALS_ADDRESS.hex()}": Account(1, 0, code_hash).to_bytes()}
-            state |= {f"c/{code_hash.hex()}/0": WITHDRAWAL_PROGRAM}
+            state |= wrappers.make_contract_state(WITHDRAWALS_ADDRESS, WITHDRAWAL_PROGRAM)
             if genesis.l1 is not None:
-                del state[f"a/{pay(REMOTE).sender.hex()}"]
+                del state[f"a/{wrappers.ALICE_ADDRESS.hex()}"]
         rollup = replace(rollup, state=tuple(sorted(state.items())), executors=tuple(seats))
         return replace(rollup, gas_per_second=4_000_000, security=Security.OPTIMISTIC)
 
-    secured = (DELTA, ZETA, REMOTE) * is_secured
-    return replace(
-        genesis, rollups=tuple(secure(rollup) if rollup.id in secured else rollup for rollup in genesis.rollups)
-    )
+    if not is_secured:
+        return genesis
+    rollups = (secure(rollup) if rollup.id in (DELTA, ZETA, REMOTE) else rollup for rollup in genesis.rollups)
+    return replace(genesis, rollups=tuple(rollups))
 
 
-def escape(s: Scenario, *legs: Leg, **options: Any) -> Digest:
+def escape(scenario: Scenario, *legs: Leg, **options: Any) -> Digest:
     """Add a bundle that needs no verdict (W3)."""
-    return s.bundle(*legs, within=0, **options)
+    return scenario.bundle(*legs, within=0, **options)
 
 
-def get_progress(s: Scenario) -> SecuredRollup:
+def get_progress(scenario: Scenario) -> SecuredRollup:
     """Return what validators keep of delta."""
-    return s.state.secured[DELTA]
+    return scenario.state.secured[DELTA]
 
 
-def get_truth(s: Scenario, segment: int = 0, rollup: RollupId = DELTA) -> Assertion:
+def get_truth(scenario: Scenario, segment: int = 0, rollup: RollupId = DELTA) -> Assertion:
     """Return the assertion that a correct executor makes."""
-    return make_true_assertion(s.state, rollup, segment)
+    return make_true_assertion(scenario.state, rollup, segment)
 
 
-def add_assertion(s: Scenario, assertion: Assertion, text: str = "true", **options: Any) -> Assertion:
+def add_assertion(scenario: Scenario, assertion: Assertion, text: str = "true", **options: Any) -> Assertion:
     """Certify an assertion, and return it."""
-    s.certify(assertion, f"{text} assertion on segment {assertion.segment}", **options)
+    scenario.certify(assertion, f"{text} assertion on segment {assertion.segment}", **options)
     return assertion
 
 
-def add_lie(s: Scenario, *results: StepResult, segment: int = 0) -> Assertion:
+def add_lie(scenario: Scenario, *results: StepResult, segment: int = 0) -> Assertion:
     """Certify an assertion that continues its predecessor with these results."""
-    return add_assertion(s, Assertion(DELTA, 1, segment, get_progress(s).asserted_root, results), "false")
+    lie = Assertion(DELTA, height=1, segment=segment, start_root=get_progress(scenario).asserted_root, results=results)
+    return add_assertion(scenario, lie, "false")
 
 
-def steal(s: Scenario, step: Leg = PAY) -> Assertion:
+def steal(scenario: Scenario, step: Leg = PAY) -> Assertion:
     """Make a step, and in the second block after it assert its true root with a forged transfer."""
-    s.yes(bundle := s.bundle(step))
-    s.advance(2)
-    return add_lie(s, Applied(get_truth(s).get_root(1), replace(THEFT, bundle_id=bundle)))
+    bundle = scenario.bundle(step)
+    scenario.yes(bundle)
+    scenario.advance(2)
+    true_root = get_truth(scenario).get_root(1)
+    return add_lie(scenario, Applied(true_root, replace(THEFT, bundle_id=bundle)))
 
 
-def make_challenge(s: Scenario, assertion: Assertion, index: int = 0, before: State | None = None) -> Challenge:
-    """Return a challenge whose witness is taken from the true state, unless another is given."""
-    executed = list_executed(s.state, DELTA, assertion.segment)
+def make_challenge(scenario: Scenario, assertion: Assertion, index: int = 0, before: State | None = None) -> Challenge:
+    """Return a challenge of the step at `index`. Its witness comes from the true state, or else from `before`."""
+    executed = list_executed(scenario.state, DELTA, assertion.segment)
     tree = PartialTree.from_state(before or executed[index].before)
     step = executed[index].step
-    run_step(tree, step, DELTA, s.state.rollups)
-    return Challenge(assertion, tuple(run.step.digest for run in executed), index, step, tuple(tree.loaded))
+    run_step(tree, step, DELTA, scenario.state.rollups)
+    step_digests = tuple(execution.step.digest for execution in executed)
+    return Challenge(assertion, step_digests, index, step, witness=tuple(tree.loaded))
 
 
-def send_part(s: Scenario, size: int, offset: int, part: bytes, payer: bytes = ALICE, **options: Any) -> Digest:
-    """Add one part of an upload."""
-    return s.bundle(leg(0, op("upload", size, offset), signer=payer, entries=[part]), payer=payer, **options)
+def send_part(scenario: Scenario, size: int, offset: int, part: bytes, payer: bytes = ALICE, **options: Any) -> Digest:
+    """Add one part of an upload that has `size` bytes in all."""
+    return scenario.bundle(system_leg("upload", size, offset, signer=payer, entries=[part]), payer=payer, **options)
 
 
-def upload(s: Scenario, content: UploadContent, payer: bytes = ALICE, expect: str = "COMMIT") -> None:
+def upload(scenario: Scenario, content: UploadContent, payer: bytes = ALICE, expect: str = "COMMIT") -> None:
     """Add an upload in one part."""
     data = encode(content)
-    send_part(s, len(data), 0, data, payer, expect=expect)
+    send_part(scenario, size=len(data), offset=0, part=data, payer=payer, expect=expect)
 
 
-def expect_progress(s: Scenario, final: int = 0, frauds: int = 0, slashed: Sequence[bytes] | set[bytes] = ()) -> None:
-    """Check that a case shows what its name says."""
-    found = {account for account, stake in s.state.staking.stakes.items() if stake.is_slashed}
-    assert (get_progress(s).final, get_progress(s).frauds, found) == (final, frauds, set(slashed))
+def expect_progress(scenario: Scenario, final: int = 0, frauds: int = 0, slashed: Collection[bytes] = ()) -> None:
+    """Check the numbers of delta's final segments and proven frauds, and which accounts are slashed."""
+    assert get_progress(scenario).final == final
+    assert get_progress(scenario).frauds == frauds
+    assert {account for account, stake in scenario.state.staking.stakes.items() if stake.is_slashed} == set(slashed)
