@@ -11,6 +11,7 @@ from msgspec import Struct
 from sequencer.api.encoding import Hex, to_hex
 from sequencer.api.erc7796 import expand_evm_conditions
 from sequencer.api.ethereum import Data, LogFields, Quantity
+from sequencer.protocol.errors import LocalError
 from sequencer.protocol.ethereum.authorization import Authorization
 from sequencer.protocol.ethereum.transaction import (
     ADDRESS_BYTES,
@@ -53,6 +54,11 @@ class Call:
     """A higher value buys priority in the mempool while the rollup is congested."""
     authorizations: tuple[Authorization, ...] = ()
     """Signed EIP-7702 authorizations. A leg of a bundle cannot have any."""
+
+    def __post_init__(self) -> None:
+        for name in ("to", "data"):
+            if isinstance(getattr(self, name), str):
+                raise LocalError(f"{name}: expected bytes, got text; convert hex with bytes.fromhex(text[2:])")
 
     @property
     def sender(self) -> bytes:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from sequencer import sdk
+from sequencer.sdk.evm import Call
 from tests.support.core.execution import GENESIS
 
 ALICE = sdk.Account(bytes(32))
@@ -43,6 +44,13 @@ def test_leg_with_a_wrong_argument_is_refused(arguments: tuple[Any, ...], messag
 def test_request_with_a_wrong_argument_is_refused(method: str, arguments: tuple[Any, ...], message: str) -> None:
     with sdk.SyncClient("http://127.0.0.1:1", GENESIS) as client, pytest.raises(sdk.LocalError, match=message):
         getattr(client, method)(*arguments)
+
+
+@pytest.mark.parametrize("field", ["to", "data"])
+def test_call_with_hex_text_in_place_of_bytes_is_refused(field: str) -> None:
+    fields: dict[str, Any] = {"to": bytes(20), field: "0x" + "11" * 20}
+    with pytest.raises(sdk.LocalError, match=f"^{field}:"):
+        Call("evm-a", **fields)
 
 
 def test_account_as_a_recipient_is_refused() -> None:
