@@ -73,7 +73,11 @@ class Fork(NamedTuple):
         return {key: encode_write(key, read_bytes(state, key)) for key in state}
 
     def _merge_account(self, address: bytes, local: EvmAccount) -> EvmAccount:
-        """Return the upstream's account with the balance of a funded account, or with the code of a contract."""
+        """Combine a local account with the upstream's account at the same address.
+
+        A local account without code supplies only its balance. A local contract supplies its code and a higher nonce if
+        the upstream has no code there, or if it is in `_REPLACED_CONTRACTS`. Any other upstream contract is unchanged.
+        """
         upstream = read_account(self.entries, address)
         if local.code_hash == EMPTY_CODE_HASH:
             return upstream._replace(balance=local.balance)

@@ -107,7 +107,12 @@ class Miner:
         return Accepted(bundle.id, is_known=False)
 
     def _suits_mempool(self, bundle: EvmBundle, runner: EvmRunner) -> bool:
-        """Return whether the item can run in the next block, or competes for a nonce with one in the mempool."""
+        """Return whether the item goes to the mempool at once, instead of waiting to be mined.
+
+        An item with a used or pending nonce always does, so that the mempool refuses it or replaces its rival. Any
+        other needs its senders' next nonces, no waiting rival, and room in a batch and in the next block. Even then it
+        waits if automatic mining is off, or if another call has the turn.
+        """
         offsets = [first - self._backend.get_pending_sequence(*key) for key, first in dict(bundle.nonces[::-1]).items()]
         if min(offsets) < 0:
             return True

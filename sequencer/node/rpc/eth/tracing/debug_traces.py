@@ -10,7 +10,7 @@ from sequencer.node.http.cpu_budget import run_metered_thread
 from sequencer.node.rpc.eth.calls import open_state
 from sequencer.node.rpc.eth.chain import EthChain, make_error
 from sequencer.node.rpc.eth.tracing.chain_view import ALL_CHAINS
-from sequencer.node.rpc.eth.tracing.parity_traces import locate_calls, mark_undone
+from sequencer.node.rpc.eth.tracing.parity_traces import locate_calls
 from sequencer.node.rpc.eth.tracing.recorder import (
     NOT_RUN,
     UNDONE,
@@ -97,8 +97,6 @@ def _drop_reverted_logs(json: bytes, options: api.TraceOptions) -> Raw:
 
 
 def _mark_undone(json: bytes, options: api.TraceOptions) -> Raw:
-    if options.tracer == "flatCallTracer":
-        return encode(mark_undone(json))
     if options.tracer == "callTracer":
         return set_members(json, {"error": UNDONE})
     if options.tracer:

@@ -218,14 +218,14 @@ def _make_tracer(chain: EthChain, types: api.TraceTypes) -> Tracer:
     return Tracer(True, encode_json(sorted(types)), chain.limits.max_trace_bytes)
 
 
-def mark_undone(calls: bytes | Raw) -> list[Raw]:
+def _mark_undone(calls: bytes | Raw) -> list[Raw]:
     """Return the elements of a JSON array of calls, with the error of an aborted bundle in the outermost one."""
     parts = split_array(calls)
     return [set_members(call, {"error": UNDONE}) for call in parts[:1]] + parts[1:]
 
 
 def _split_calls(trace: TransactionTrace, calls: bytes | Raw) -> list[Raw]:
-    return mark_undone(calls) if trace.is_undone else split_array(calls)
+    return _mark_undone(calls) if trace.is_undone else split_array(calls)
 
 
 def _check_types(types: api.TraceTypes, has_crossed: bool) -> None:
