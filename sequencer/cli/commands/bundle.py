@@ -44,6 +44,7 @@ from sequencer.cli.tracing.ids import complete_id, make_account_error
 from sequencer.protocol.errors import SequencerError
 
 if TYPE_CHECKING:
+    from sequencer.api.results.traces import BundleReceiptResponse, GossipObservation
     from sequencer.cli.sending.wallet import Wallet
     from sequencer.sdk.blocking import SyncClient
     from sequencer.sdk.client import Client
@@ -232,11 +233,13 @@ def simulate(
     if not is_signed(draft):
         transaction = run_with_wallet(url, keys, passphrase_file, lambda wallet: wallet.complete(draft))
     with connect(url) as client:
-        response = to_json(client.simulate_transaction(transaction))
+        simulation = client.simulate_transaction(transaction)
+    response = to_json(simulation)
     if not as_json:
-        response["failures"] = list(map(format_failure, response["failures"]))
-        if rejection := response.pop("rejection"):
-            text = describe_rejection(rejection["reason"], rejection["path"], rejection["detail"])
+        response["failures"] = list(map(format_failure, simulation.failures))
+        del response["rejection"]
+        if (rejection := simulation.rejection) is not None:
+            text = describe_rejection(rejection.reason, rejection.path, rejection.detail)
             response |= {"reason": "", "rejection": text}
     print_outcome(response, as_json)
 
@@ -255,6 +258,9 @@ def trace(
 
     For Ethereum transactions, also show the calls, events, messages and errors on all chains as one tree.
     """
+    from msgspec import structs
+
+    from sequencer.api.encoding import to_hex, to_json
     from sequencer.cli.tracing import call_tree
     from sequencer.cli.tracing.abi_decoder import AbiDecoder, load_decoder
 
@@ -263,17 +269,22 @@ def trace(
         receipt = _find_trace(client, bundle_id)
         legs = client.run(call_tree.fetch_legs, receipt, bundle_id)
     decoder = load_decoder(abi or ()) if legs else AbiDecoder()
-    tree = call_tree.format_tree(legs, receipt["status"] == "committed", decoder)
-    receipt["gossip"] = _fetch_devnet_gossip(url, receipt["id"]) or receipt["gossip"]
+    tree = call_tree.format_tree(legs, receipt.status.value == "committed", decoder)
+    receipt = structs.replace(receipt, gossip=_fetch_devnet_gossip(url, to_hex(receipt.id)) or receipt.gossip)
     steps = call_tree.name_custom_error(format_steps(receipt), legs, decoder)
     if as_json:
-        print_json({**receipt, "explanation": explain(receipt), "steps": steps, "call_tree": tree})
+        print_json({**to_json(receipt), "explanation": explain(receipt), "steps": steps, "call_tree": tree})
         return
-    fields = {name: receipt[name] for name in ("id", "status", "fee", "is_final")}
+    fields = {
+        "id": to_hex(receipt.id),
+        "status": receipt.status.value,
+        "fee": to_json(receipt.fee),
+        "is_final": receipt.is_final,
+    }
     if list_ethereum_legs(receipt):
         del fields["fee"]  # These legs pay for gas instead.
-    elif receipt["id"] != bundle_id:
-        fields |= {"id": bundle_id, "wrapper_id": receipt["id"]}
+    elif to_hex(receipt.id) != bundle_id:
+        fields |= {"id": bundle_id, "wrapper_id": to_hex(receipt.id)}
     print_result(fields)
     for line in (*call_tree.name_custom_error(format_legs(receipt), legs, decoder), *steps):
         print_line(f"  {line}")
@@ -281,32 +292,34 @@ def trace(
         print_line("\n".join(("", *tree)))
 
 
-def _find_trace(client: SyncClient, item_id: str) -> dict[str, Any]:
+def _find_trace(client: SyncClient, item_id: str) -> BundleReceiptResponse:
     """Return the trace of a bundle, or that of the wrapper which carries an Ethereum transaction or bundle."""
     receipt = _fetch_trace(client, item_id)
-    if receipt["status"] != "unknown":
+    if receipt.status.value != "unknown":
         return receipt
     if client.call("seq_getAccount", {"address": item_id})["fee_balance"] != "0":
         raise make_account_error(item_id)
-    require_known(client, item_id, receipt["status"])
+    require_known(client, item_id, receipt.status.value)
     return receipt
 
 
-def _fetch_trace(client: SyncClient, bundle_id: str) -> dict[str, Any]:
-    """Return the trace of a bundle in the JSON form of `seq_getBundleReceipt`."""
+def _fetch_trace(client: SyncClient, bundle_id: str) -> BundleReceiptResponse:
+    """Return the trace of the bundle with this id in hex."""
     from sequencer.api import methods
-    from sequencer.api.encoding import to_json
 
     parameters = methods.GET_BUNDLE_RECEIPT.read_params({"id": bundle_id})
-    return dict(to_json(client.get_trace(parameters.id)))
+    return client.get_trace(parameters.id)
 
 
-def _fetch_devnet_gossip(url: str | None, bundle_id: str) -> list[Mapping[str, Any]]:
+def _fetch_devnet_gossip(url: str | None, bundle_id: str) -> tuple[GossipObservation, ...]:
     """Return what all nodes have observed of a bundle's gossip, or nothing unless the user's devnet has this node."""
+    from sequencer.api.encoding import from_json
+    from sequencer.api.results.traces import GossipObservation
+
     if devnet := find_devnet(list_urls(url)[0]):
         with suppress(SequencerError), connect(devnet["control"]) as control:
-            return list(control.call("cluster_gossip", {"id": bundle_id}))
-    return []
+            return from_json(control.call("cluster_gossip", {"id": bundle_id}), tuple[GossipObservation, ...])
+    return ()
 
 
 @app.command()
@@ -326,23 +339,25 @@ def cancel(
     Sends an empty bundle with the same sequence number, which still costs a fee. Only the one that is ordered first
     takes effect.
     """
+    from sequencer.api.encoding import to_hex
+
     if bundle_id is not None:
         with connect(url) as client:
             receipt = _fetch_trace(client, bundle_id)
-        if receipt["status"] != "pending" or receipt["ordered_at"] is not None:
-            message = f"cannot cancel {bundle_id}: it is not waiting to be ordered (status: {receipt['status']})"
+        if receipt.status.value != "pending" or receipt.ordered_at is not None:
+            message = f"cannot cancel {bundle_id}: it is not waiting to be ordered (status: {receipt.status.value})"
             raise CommandError(message, "not_cancellable")
-        if not list_ethereum_legs(receipt) and receipt["id"] != bundle_id.lower():
-            message = f"cannot cancel {bundle_id}: only the payer of its wrapper {receipt['id']} can, with that id"
+        if not list_ethereum_legs(receipt) and to_hex(receipt.id) != bundle_id.lower():
+            message = f"cannot cancel {bundle_id}: only the payer of its wrapper {to_hex(receipt.id)} can, with that id"
             raise CommandError(message, "not_cancellable")
         if list_ethereum_legs(receipt):
             message = (
                 f"cannot cancel {bundle_id} here; send an Ethereum transaction with the same nonce and higher fees"
             )
             raise CommandError(message, "not_cancellable")
-        payer = receipt["payer"]
-        nonce_key = receipt["nonce_key"]
-        sequence = receipt["sequence"]
+        payer = None if receipt.payer is None else to_hex(receipt.payer)
+        nonce_key = receipt.nonce_key or 0
+        sequence = receipt.sequence
     if payer is None or sequence is None:
         raise CommandError("pass a bundle ID, or both --payer and --sequence")
     with connect(url) as client:

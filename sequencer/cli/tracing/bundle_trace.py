@@ -7,88 +7,93 @@ external rollups arrive in certificates signed by their executors. The bundle co
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING
 
 from typer import Exit
 
 from sequencer.cli.common import ExitCode
 from sequencer.cli.output import print_result
 
-_ETHEREUM_ADDRESS_LENGTH = 42
+if TYPE_CHECKING:
+    from sequencer.api.results.common import FailureInfo
+    from sequencer.api.results.traces import BundleReceiptResponse, GossipObservation, LegTrace, VerdictCertificateInfo
+
+_ETHEREUM_ADDRESS_BYTES = 20
 
 
-def list_ethereum_legs(receipt: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def list_ethereum_legs(receipt: BundleReceiptResponse) -> list[LegTrace]:
     """Return the legs if they are Ethereum transactions."""
-    return [leg for leg in receipt.get("legs") or () if len(leg["signer"]) == _ETHEREUM_ADDRESS_LENGTH]
+    return [leg for leg in receipt.legs or () if len(leg.signer) == _ETHEREUM_ADDRESS_BYTES]
 
 
-def format_legs(receipt: Mapping[str, Any]) -> list[str]:
+def format_legs(receipt: BundleReceiptResponse) -> list[str]:
     """Return a heading for each leg, followed by the indented lines in which the node has described the leg."""
     lines = []
-    for leg in receipt["legs"] or ():
-        place = f"leg {leg['index']} on {leg['rollup']}"
+    for leg in receipt.legs or ():
+        place = f"leg {leg.index} on {leg.rollup}"
         if leg in list_ethereum_legs(receipt):
-            lines.append(f"{place}: transaction {leg['leg_hash']} from {leg['signer']}")
-        elif leg["signer_name"]:
-            lines.append(f"{place}, signed by {leg['signer_name']} ({leg['signer']})")
+            lines.append(f"{place}: transaction 0x{leg.leg_hash.hex()} from 0x{leg.signer.hex()}")
+        elif leg.signer_name:
+            lines.append(f"{place}, signed by {leg.signer_name} (0x{leg.signer.hex()})")
         else:
-            lines.append(f"{place}, signed by {leg['signer']}")
-        for line in leg["lines"]:
-            indent = "    " if line["is_failure"] else "  "
-            lines.append(f"{indent}{line['label']}: {line['text']}")
+            lines.append(f"{place}, signed by 0x{leg.signer.hex()}")
+        for line in leg.lines:
+            indent = "    " if line.is_failure else "  "
+            lines.append(f"{indent}{line.label}: {line.text}")
     return [escape(line) for line in lines]
 
 
-def format_steps(receipt: Mapping[str, Any]) -> list[str]:
+def format_steps(receipt: BundleReceiptResponse) -> list[str]:
     """Return one line for each step: gossip, ordering, dependencies, verdicts and the decision."""
     from sequencer.api.errors import describe_code
 
-    steps = _format_gossip(receipt["gossip"])
-    if (position := receipt["ordered_at"]) is not None:
-        batch = f", in a batch of {receipt['batched_by']}" if receipt["batched_by"] else ""
-        steps.append(f"height {position['height']}: ordered at index {position['index']}{batch}")
-    if receipt["is_decrypted"]:
+    steps = _format_gossip(receipt.gossip)
+    if (position := receipt.ordered_at) is not None:
+        batch = f", in a batch of {receipt.batched_by}" if receipt.batched_by else ""
+        steps.append(f"height {position.height}: ordered at index {position.index}{batch}")
+    if receipt.is_decrypted:
         steps.append("decrypted after its block was finalized")
-    if receipt["plaintext_id"]:
-        steps.append(f"decrypted to {receipt['plaintext_id']}")
-    steps += [f"depends on bundle {dependency}" for dependency in receipt["deps"] or ()]
-    steps += [f"{wait['rollup']} waited for the earlier bundle {wait['id']}" for wait in receipt["waited_for"]]
-    embedded = {leg["rollup"]: leg for leg in receipt["legs"] or () if leg["source"] == "embedded"}
+    if receipt.plaintext_id:
+        steps.append(f"decrypted to 0x{receipt.plaintext_id.hex()}")
+    steps += [f"depends on bundle 0x{dependency.hex()}" for dependency in receipt.deps or ()]
+    steps += [f"{wait.rollup} waited for the earlier bundle 0x{wait.id.hex()}" for wait in receipt.waited_for]
+    embedded = {leg.rollup: leg for leg in receipt.legs or () if leg.source == "embedded"}
     steps += [f"{_format_verdict(leg, receipt)}, computed by the validators" for leg in embedded.values()]
-    for certificate in receipt["certificates"]:
-        signers = ", ".join(certificate["signers"])
-        if certificate["accepted"]:
+    for certificate in receipt.certificates:
+        signers = ", ".join(certificate.signers)
+        if certificate.accepted:
             ignored = ""
         else:
-            ignored = f" (ignored: {describe_code(certificate['rejection_reason'])})"
+            ignored = f" (ignored: {describe_code(certificate.rejection_reason)})"
         verdict = _format_verdict(certificate, receipt)
-        steps.append(f"height {certificate['height']}: {verdict}, signed by {signers}{ignored}")
+        steps.append(f"height {certificate.height}: {verdict}, signed by {signers}{ignored}")
     steps += _format_failures(receipt)
     steps += _format_missing_verdicts(receipt)
-    if receipt["decided_at"] is not None:
-        steps.append(f"height {receipt['decided_at']['height']}: {receipt['status']}")
+    if receipt.decided_at is not None:
+        steps.append(f"height {receipt.decided_at.height}: {receipt.status.value}")
     steps.append(explain(receipt))
-    steps += [f"its step on {name} is {status or 'no longer known'}" for name, status in receipt["steps"].items()]
-    if receipt["is_final"]:
-        steps.append(f"Save the proof with `sequencer proof receipt {receipt['id']} --out FILE`.")
+    for rollup, status in receipt.steps.items():
+        steps.append(f"its step on {rollup} is {status.value if status else 'no longer known'}")
+    if receipt.is_final:
+        steps.append(f"Save the proof with `sequencer proof receipt 0x{receipt.id.hex()} --out FILE`.")
     return steps
 
 
-def _format_gossip(observations: Sequence[Mapping[str, Any]]) -> list[str]:
+def _format_gossip(observations: Sequence[GossipObservation]) -> list[str]:
     """Return a line for each observation, with its delay after the first one."""
     lines: list[str] = []
     for observation in observations:
-        delay = f" after {observation['time_ms'] - observations[0]['time_ms']} ms" if lines else ""
-        lines.append(f"gossip: {observation['action']} by {escape(observation['node'])}{delay}")
+        delay = f" after {observation.time_ms - observations[0].time_ms} ms" if lines else ""
+        lines.append(f"gossip: {observation.action} by {escape(observation.node)}{delay}")
     return lines
 
 
-def format_failure(failure: Mapping[str, Any]) -> str:
+def format_failure(failure: FailureInfo) -> str:
     """Describe a failed condition or operation with its expected and actual values."""
     from sequencer.api.errors import describe_failure_values, describe_path
 
-    text = describe_failure_values(failure["code"], failure["expected"], failure["actual"])
-    return escape(f"{describe_path(failure['path'])} on {failure['rollup']}: {text}")
+    text = describe_failure_values(failure.code, failure.expected, failure.actual)
+    return escape(f"{describe_path(failure.path)} on {failure.rollup}: {text}")
 
 
 def escape(text: str) -> str:
@@ -96,34 +101,35 @@ def escape(text: str) -> str:
     return "".join(character if character.isprintable() else ascii(character)[1:-1] for character in text)
 
 
-def explain(receipt: Mapping[str, Any]) -> str:
+def explain(receipt: BundleReceiptResponse) -> str:
     """Explain the bundle's current status in a sentence or two."""
     from sequencer.api.errors import describe_code, explain_abort, explain_decryption_abort
 
-    code = (receipt["reason"] or "").partition(":")[0]
-    match receipt["status"]:
-        case "committed" if receipt["is_encrypted"]:
-            return (
-                f"The plaintext was admitted. See its outcome with `sequencer bundle trace {receipt['plaintext_id']}`."
-            )
-        case "aborted" if receipt["is_encrypted"]:
-            return f"The encrypted bundle paid its fee. {explain_decryption_abort(receipt['reason'])}"
-        case "inadmissible" | "expired" | "replaced" if receipt["is_decrypted"]:
+    reason = receipt.reason or ""
+    code = reason.partition(":")[0]
+    match receipt.status.value:
+        case "committed" if receipt.is_encrypted:
+            plaintext_id = f"0x{receipt.plaintext_id.hex()}" if receipt.plaintext_id else "PLAINTEXT_ID"
+            return f"The plaintext was admitted. See its outcome with `sequencer bundle trace {plaintext_id}`."
+        case "aborted" if receipt.is_encrypted:
+            return f"The encrypted bundle paid its fee. {explain_decryption_abort(reason)}"
+        case "inadmissible" | "expired" | "replaced" if receipt.is_decrypted:
             return explain_decryption_abort(f"BAD_PLAINTEXT:{code}")
         case "committed":
             return "All legs took effect."
         case "expired":
             return "The validity window ended before the bundle was admitted, so it had no effect."
         case "replaced":
-            return f"{receipt['replaced_by'] or 'Another bundle'} used the same sequence number or nonce."
+            rival = f"0x{receipt.replaced_by.hex()}" if receipt.replaced_by else "Another bundle"
+            return f"{rival} used the same sequence number or nonce."
         case "evicted":
             return "The node dropped the bundle. Check its sequence number and fee balance, and send it again."
         case "inadmissible":
             return f"The bundle was ordered but not admitted ({describe_code(code)}). It can be sent again."
-        case "pending" if receipt["ordered_at"] is None:
+        case "pending" if receipt.ordered_at is None:
             return "The bundle is waiting to be ordered."
         case "pending":
-            deadline = "" if receipt["deadline"] is None else f" at least until height {receipt['deadline']}"
+            deadline = "" if receipt.deadline is None else f" at least until height {receipt.deadline}"
             return f"The bundle is waiting for a verdict{deadline}."
         case _:
             pass
@@ -131,7 +137,7 @@ def explain(receipt: Mapping[str, Any]) -> str:
         cost = "each used its nonce and paid for gas"
     else:
         cost = "the fee was charged"
-    return f"{explain_abort(receipt['reason'])} No leg took effect, but {cost}."
+    return f"{explain_abort(reason)} No leg took effect, but {cost}."
 
 
 def explain_reason(result: Mapping[str, object]) -> dict[str, object]:
@@ -156,43 +162,43 @@ def print_outcome(result: Mapping[str, object], as_json: bool) -> None:
         raise Exit(ExitCode.CHECK_FAILED)
 
 
-def _is_abort_reason(receipt: Mapping[str, Any], rollup: str, reason: str) -> bool:
+def _is_abort_reason(receipt: BundleReceiptResponse, rollup: str, reason: str) -> bool:
     """Return whether the bundle aborted for this reason, which the explanation at the end of the trace then states."""
-    return bool(receipt["reason"] == f"NO:{rollup}:{reason}")
+    return receipt.reason == f"NO:{rollup}:{reason}"
 
 
-def _format_verdict(entry: Mapping[str, Any], receipt: Mapping[str, Any]) -> str:
+def _format_verdict(entry: LegTrace | VerdictCertificateInfo, receipt: BundleReceiptResponse) -> str:
     from sequencer.api.errors import describe_failure
 
-    text = f"{entry['rollup']} verdict {entry['verdict']}"
-    if entry["reason"] and not _is_abort_reason(receipt, entry["rollup"], entry["reason"]):
-        text += f" ({describe_failure(entry['reason'])})"
+    text = f"{entry.rollup} verdict {entry.verdict}"
+    if entry.reason and not _is_abort_reason(receipt, entry.rollup, entry.reason):
+        text += f" ({describe_failure(entry.reason)})"
     return text
 
 
-def _format_failures(receipt: Mapping[str, Any]) -> list[str]:
+def _format_failures(receipt: BundleReceiptResponse) -> list[str]:
     """Return a line for each failure, unless the legs show them. The one that aborted the bundle has only values."""
     from sequencer.api.errors import describe_path
 
-    if any(line["is_failure"] for leg in receipt["legs"] or () for line in leg["lines"]):
+    if any(line.is_failure for leg in receipt.legs or () for line in leg.lines):
         return []
     lines = []
-    for failure in receipt["failures"]:
-        reason = f"{failure['code']}@{failure['path'].removeprefix('$.')}"
-        if not _is_abort_reason(receipt, failure["rollup"], reason):
+    for failure in receipt.failures:
+        reason = f"{failure.code}@{failure.path.removeprefix('$.')}"
+        if not _is_abort_reason(receipt, failure.rollup, reason):
             lines.append(format_failure(failure))
-        elif failure["code"] != "UNTAKEN_MESSAGE":
-            place = f"{describe_path(failure['path'])} on {failure['rollup']}"
-            lines.append(escape(f"{place}: expected {failure['expected']}, got {failure['actual']}"))
+        elif failure.code != "UNTAKEN_MESSAGE":
+            place = f"{describe_path(failure.path)} on {failure.rollup}"
+            lines.append(escape(f"{place}: expected {failure.expected}, got {failure.actual}"))
     return lines
 
 
-def _format_missing_verdicts(receipt: Mapping[str, Any]) -> list[str]:
+def _format_missing_verdicts(receipt: BundleReceiptResponse) -> list[str]:
     """Return a line for each rollup that had given no verdict when the bundle aborted."""
-    if receipt["status"] != "aborted" or list_ethereum_legs(receipt):
+    if receipt.status.value != "aborted" or list_ethereum_legs(receipt):
         return []
-    certified = {certificate["rollup"] for certificate in receipt["certificates"] if certificate["accepted"]}
-    missing = [leg["rollup"] for leg in receipt["legs"] or () if not leg["verdict"] and leg["rollup"] not in certified]
-    is_timeout = receipt["reason"].startswith("TIMEOUT")
+    certified = {certificate.rollup for certificate in receipt.certificates if certificate.accepted}
+    missing = [leg.rollup for leg in receipt.legs or () if not leg.verdict and leg.rollup not in certified]
+    is_timeout = (receipt.reason or "").startswith("TIMEOUT")
     ending = "arrived in time" if is_timeout else "was needed, because the bundle aborts anyway"
     return [f"no verdict from {rollup} {ending}" for rollup in dict.fromkeys(missing)]

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias
 
 from sequencer.api.encoding import to_hex
+from sequencer.api.results.traces import BundleReceiptResponse
 from sequencer.cli.tracing.abi_decoder import AbiDecoder, format_bytes
 from sequencer.cli.tracing.bundle_trace import escape
 from sequencer.protocol.ethereum.cross_chain import CALLS_ADDRESS
@@ -36,16 +37,16 @@ class TracedLeg(NamedTuple):
     """Why the node could not trace a leg that ran."""
 
 
-async def fetch_legs(node: RpcCaller, receipt: Mapping[str, Any], digest: str) -> list[TracedLeg]:
+async def fetch_legs(node: RpcCaller, receipt: BundleReceiptResponse, digest: str) -> list[TracedLeg]:
     """Trace the Ethereum transactions in a `seq_getBundleReceipt` response.
 
     `digest` is the id that the user has asked for. In a wrapper of plain transactions, it can select one of them.
     """
-    if receipt["status"] not in ("committed", "aborted"):
+    if receipt.status.value not in ("committed", "aborted"):
         return []
     rollups = (await node.call("seq_status", {}))["rollups"]
     kinds = {rollup["name"]: rollup["kind"] for rollup in rollups if rollup.get("evm_chain_id")}
-    legs = [leg for leg in receipt["legs"] or () if leg["rollup"] in kinds]
+    legs = [leg for leg in receipt.legs or () if leg.rollup in kinds]
     report = await node.call("seq_getRawBundle", [digest]) if legs else None
     traced = []
     for index, outcome in enumerate(report["legs"][:MAX_LEGS] if report else ()):
@@ -53,17 +54,17 @@ async def fetch_legs(node: RpcCaller, receipt: Mapping[str, Any], digest: str) -
         calls = None
         problem = ""
         if outcome["status"] != "skipped" and "call" not in outcome:
-            config = {"withLog": True} | ({"allChains": True} if kinds[leg["rollup"]] == "embedded" else {})
+            config = {"withLog": True} | ({"allChains": True} if kinds[leg.rollup] == "embedded" else {})
             parameters = [outcome["hash"], {"tracer": "callTracer", "tracerConfig": config}]
             try:
-                calls = await node.call("debug_traceTransaction", parameters, f"evm/{leg['rollup']}")
+                calls = await node.call("debug_traceTransaction", parameters, f"evm/{leg.rollup}")
             except ResponseError as error:
                 problem = error.message
-        if leg["leg_hash"] == outcome["hash"]:
-            sender = leg["signer"]
+        if to_hex(leg.leg_hash) == outcome["hash"]:
+            sender = to_hex(leg.signer)
         else:  # The signer of a wrapper's leg is its payer.
             sender = calls["from"] if calls else outcome.get("call", {}).get("sender")
-        traced.append(TracedLeg(leg["index"], leg["rollup"], sender, outcome, calls, problem))
+        traced.append(TracedLeg(leg.index, leg.rollup, sender, outcome, calls, problem))
     return traced
 
 

@@ -7,7 +7,9 @@ from typing import Any
 
 from msgspec import structs
 
+from sequencer.api.encoding import from_json
 from sequencer.api.erc7796 import expand_evm_conditions
+from sequencer.api.results.traces import BundleReceiptResponse
 from sequencer.cli.tracing.bundle_trace import format_legs, format_steps
 from sequencer.cli.verification import OfflineVerifier, verify_path, verify_response
 from sequencer.protocol.ethereum.hashing import keccak
@@ -60,7 +62,8 @@ async def test_abort_is_explained_and_proven_after_a_restart(node: EthNode, tmp_
     assert receipt["bundleHash"] == report["bundleHash"]
     assert all(fact in receipt["abortReason"] for fact in ("evm-b", "leg 1", "no way"))
     trace = await node.call("seq_getBundleReceipt", hashes[0], path="/")
-    steps = "\n".join((*format_legs(trace), *format_steps(trace)))
+    decoded = from_json(trace, BundleReceiptResponse)
+    steps = "\n".join((*format_legs(decoded), *format_steps(decoded)))
     assert trace["id"] == report["bundleHash"]
     for digest in (trace["id"], hashes[1], receipt["blockHash"]):
         assert await node.call("seq_findIds", digest[:11], path="/") == [digest]

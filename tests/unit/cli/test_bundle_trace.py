@@ -5,17 +5,24 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
-from sequencer.api.encoding import to_json
+from sequencer.api.results.common import FailureInfo
+from sequencer.api.results.submissions import BundleStatus
+from sequencer.api.results.traces import BundleReceiptResponse, LogPosition, WaitInfo
 from sequencer.cli.tracing.bundle_trace import explain, format_steps
 from sequencer.node.rpc.methods.bundles import make_bundle_receipt
 from tests.integration.rpc.test_bundle_receipt import make_external_trace
 from tests.support.core.external_rollups import EXTERNAL_GENESIS
 
 
+def make_receipt(**changes: Any) -> BundleReceiptResponse:
+    """Return the trace of a bundle on alpha and delta that delta has refused, with these fields changed."""
+    return replace(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS, {}), **changes)
+
+
 def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -> None:
-    receipt: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS, {}))
-    receipt["waited_for"] = [{"rollup": "delta", "id": "0x12"}]
+    receipt = make_receipt(waited_for=(WaitInfo("delta", b"\x12"),))
     expected = [
         ("height 7", "index 2"),
         ("delta", "0x12"),
@@ -29,17 +36,19 @@ def test_external_bundle_lists_ordering_waits_verdicts_and_decision_in_order() -
         assert all(fact in step for fact in facts), step
 
 
-def make_receipt_without_certificates(reason: str) -> Any:
-    receipt: Any = to_json(make_bundle_receipt(make_external_trace(), None, EXTERNAL_GENESIS, {}))
-    receipt["legs"][1] |= {"verdict": None, "source": None, "reason": None, "lines": []}
-    return receipt | {"reason": reason, "certificates": []}
+def make_receipt_without_certificates(abort_reason: str, **embedded_changes: Any) -> BundleReceiptResponse:
+    legs = make_receipt().legs
+    assert legs is not None
+    embedded = replace(legs[0], **embedded_changes)
+    external = replace(legs[1], verdict=None, source=None, reason=None, lines=())
+    return make_receipt(reason=abort_reason, certificates=(), legs=(embedded, external))
 
 
 def test_refusal_is_explained_once_and_needs_no_other_verdict() -> None:
     path = "legs[0].conditions[0]"
-    receipt = make_receipt_without_certificates(f"NO:alpha:TOO_LOW@{path}")
-    receipt["legs"][0] |= {"verdict": "no", "reason": f"TOO_LOW@{path}"}
-    receipt["failures"] = [{"rollup": "alpha", "code": "TOO_LOW", "path": f"$.{path}", "expected": "5", "actual": "3"}]
+    receipt = make_receipt_without_certificates(f"NO:alpha:TOO_LOW@{path}", verdict="no", reason=f"TOO_LOW@{path}")
+    failure = FailureInfo(rollup="alpha", code="TOO_LOW", path=f"$.{path}", expected="5", actual="3")
+    receipt = replace(receipt, failures=(failure,))
     text = "\n".join(format_steps(receipt))
     assert text.count("the amount is too low") == 1
     assert "expected 5, got 3" in text
@@ -55,11 +64,11 @@ def test_timeout_names_only_the_rollup_whose_verdict_is_missing() -> None:
     ("fields", "keywords"),
     [
         ({"status": "committed", "reason": ""}, ["All legs"]),
-        ({"status": "committed", "is_encrypted": True, "plaintext_id": "0x55"}, ["admitted", "trace 0x55"]),
+        ({"status": "committed", "is_encrypted": True, "plaintext_id": b"\x55"}, ["admitted", "trace 0x55"]),
         ({"status": "aborted", "is_encrypted": True, "reason": "WRONG_RECIPIENTS"}, ["committee", "again"]),
         ({"status": "inadmissible", "is_decrypted": True, "reason": "UNFUNDED"}, ["public", "both fees"]),
         ({"status": "expired"}, ["window"]),
-        ({"status": "replaced", "replaced_by": "0x77"}, ["0x77", "sequence"]),
+        ({"status": "replaced", "replaced_by": b"\x77"}, ["0x77", "sequence"]),
         ({"status": "replaced", "replaced_by": None}, ["Another", "sequence"]),
         ({"status": "inadmissible", "reason": "SEQUENCE_GAP"}, ["sequence gap", "ordered"]),
         ({"status": "aborted", "reason": "TIMEOUT:gamma"}, ["gamma", "verdict"]),
@@ -67,9 +76,9 @@ def test_timeout_names_only_the_rollup_whose_verdict_is_missing() -> None:
         ({"status": "aborted", "reason": "NO:b:MY_CODE@legs[1].entries[0]"}, ["b refused entry 0 of leg 1: my code."]),
         ({"status": "aborted", "reason": "DEP:ab12"}, ["dependency", "ab12"]),
         ({"status": "pending", "ordered_at": None}, ["waiting", "ordered"]),
-        ({"status": "pending", "ordered_at": {"height": 1}, "deadline": 9}, ["waiting", "height 9"]),
+        ({"status": "pending", "ordered_at": LogPosition(height=1), "deadline": 9}, ["waiting", "height 9"]),
     ],
 )
 def test_explanation_names_the_cause_of_each_status(fields: dict[str, Any], keywords: list[str]) -> None:
-    explanation = explain({"reason": None, "is_encrypted": False, "is_decrypted": False, **fields})
+    explanation = explain(make_receipt(**fields | {"status": BundleStatus(fields["status"])}))
     assert all(keyword in explanation for keyword in keywords), explanation
