@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 
 from examples.session import ExampleSession, run_as_script, run_example
@@ -28,11 +28,13 @@ from sequencer.sdk.evm import (
     verify_proof,
 )
 
-TRADER, RIVAL = derive_key(8), derive_key(9)
+TRADER = derive_key(8)
+RIVAL = derive_key(9)
 """The private keys of the last two funded accounts. The rival also deploys the contracts."""
 UNIT = 10**18
 POOL_GOLD = 10_000 * UNIT
-LOW_PRICE, HIGH_PRICE = 100, 110
+LOW_PRICE = 100
+HIGH_PRICE = 110
 """The initial dollars per unit of gold in the two pools."""
 INVENTORY = 100_000 * UNIT
 """The trader's initial amount of each token on each chain."""
@@ -74,10 +76,10 @@ async def deploy_market(evm: EvmClient, rollup: str, price: int) -> Market:
     async def deploy(name: str, signature: str, *arguments: object) -> bytes:
         return await evm.deploy(rollup, load_contract(name).bytecode + encode_call(signature, *arguments), key=RIVAL)
 
-    dollar, gold = [
-        await deploy("Token", "(string,string,address,uint256)", name, name.upper(), get_address(RIVAL), 10**9 * UNIT)
-        for name in ("Dollar", "Gold")
-    ]
+    token_constructor = "(string,string,address,uint256)"
+    supply = 10**9 * UNIT
+    dollar = await deploy("Token", token_constructor, "Dollar", "DOLLAR", get_address(RIVAL), supply)
+    gold = await deploy("Token", token_constructor, "Gold", "GOLD", get_address(RIVAL), supply)
     pool = await deploy("Pool", "(address,address)", dollar, gold)
     calls = []
     for token, reserve in ((dollar, price * POOL_GOLD), (gold, POOL_GOLD)):
@@ -104,12 +106,12 @@ class Attempt:
     def to_json(self) -> dict[str, object]:
         items = [
             {
-                "id": "0x" + each.item.id.hex(),
-                "outcome": "COMMIT" if each.is_committed else "ABORT",
-                "error": each.error,
+                "id": "0x" + outcome.item.id.hex(),
+                "outcome": "COMMIT" if outcome.is_committed else "ABORT",
+                "error": outcome.error,
             }
-            for each in self.outcomes
-            if each.item is not None
+            for outcome in self.outcomes
+            if outcome.item is not None
         ]
         return {"items": items, "dollars": str(self.dollars), "gold": str(self.gold)}
 
@@ -125,24 +127,21 @@ class Arbitrage:
 
     async def attempt(self, *, is_bundled: bool, is_contested: bool) -> Attempt:
         """Sign both swaps at the current prices and send them. If `is_contested`, the rival trades in between."""
-        dollars, gold = await self._get_holdings()
-        amount = await self.cheap.quote(self.cheap.dollar, STAKE)
-        legs = [
-            self.cheap.make_swap(TRADER, self.cheap.dollar, STAKE, amount),
-            self.expensive.make_swap(TRADER, self.expensive.gold, amount, STAKE),
-        ]
+        dollars_before, gold_before = await self._get_holdings()
+        quoted_gold = await self.cheap.quote(self.cheap.dollar, STAKE)
+        purchase = self.cheap.make_swap(TRADER, self.cheap.dollar, amount=STAKE, minimum=quoted_gold)
+        sale = self.expensive.make_swap(TRADER, self.expensive.gold, amount=quoted_gold, minimum=STAKE)
         if is_bundled:
-            items = {"bundle": await self.evm.sign_bundle(legs)}
+            items = {"bundle": await self.evm.sign_bundle([purchase, sale])}
         else:
-            names = (f"purchase on {self.cheap.rollup}", f"sale on {self.expensive.rollup}")
-            items = {name: await self.evm.sign_transaction(leg) for name, leg in zip(names, legs, strict=True)}
-        if is_contested:
-            async with self._lower_price():
-                outcomes = [await self._send(name, item) for name, item in items.items()]
-        else:
+            items = {
+                f"purchase on {self.cheap.rollup}": await self.evm.sign_transaction(purchase),
+                f"sale on {self.expensive.rollup}": await self.evm.sign_transaction(sale),
+            }
+        async with self._lower_price() if is_contested else nullcontext():
             outcomes = [await self._send(name, item) for name, item in items.items()]
         dollars_after, gold_after = await self._get_holdings()
-        result = Attempt(tuple(outcomes), dollars_after - dollars, gold_after - gold)
+        result = Attempt(tuple(outcomes), dollars=dollars_after - dollars_before, gold=gold_after - gold_before)
         self.session.log(f"  Her result: {result.dollars / UNIT:+,.2f} dollars and {result.gold / UNIT:+,.2f} gold.")
         return result
 
@@ -168,23 +167,28 @@ class Arbitrage:
         await self.evm.transact(market.make_swap(RIVAL, market.dollar, proceeds, 0))
 
     async def _get_holdings(self) -> tuple[int, int]:
-        markets, trader = (self.cheap, self.expensive), get_address(TRADER)
-        return (
-            sum([await market.get_balance(market.dollar, trader) for market in markets]),
-            sum([await market.get_balance(market.gold, trader) for market in markets]),
-        )
+        """Return the trader's dollars and gold on both chains combined."""
+        trader = get_address(TRADER)
+        dollars = 0
+        gold = 0
+        for market in (self.cheap, self.expensive):
+            dollars += await market.get_balance(market.dollar, trader)
+            gold += await market.get_balance(market.gold, trader)
+        return dollars, gold
 
 
 async def run(session: ExampleSession) -> dict[str, object]:
     """Attempt the trade three times, and check the trader's balances after each."""
-    genesis, log = session.client.genesis, session.log
+    genesis = session.client.genesis
+    log = session.log
     rollups = [rollup.name for rollup in genesis.rollups if rollup.is_embedded_evm]
     if len(rollups) < 2:
         raise LocalError("this example needs two embedded EVM rollups; start a network with `sequencer devnet --evm`")
     async with session.make_evm_client() as evm:
         log(f"Deploying pools in which gold costs {LOW_PRICE} on {rollups[0]} and {HIGH_PRICE} on {rollups[1]}.")
         cheap = await deploy_market(evm, rollups[0], LOW_PRICE)
-        arbitrage = Arbitrage(session, evm, cheap, await deploy_market(evm, rollups[1], HIGH_PRICE))
+        expensive = await deploy_market(evm, rollups[1], HIGH_PRICE)
+        arbitrage = Arbitrage(session, evm, cheap, expensive)
         log("\nThe trader signs a purchase and a sale, and sends them separately.")
         separate = await arbitrage.attempt(is_bundled=False, is_contested=True)
         log("\nThe price recovers. She signs the same trade as one bundle.")

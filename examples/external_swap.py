@@ -71,21 +71,24 @@ async def run(session: ExampleSession) -> dict[str, object]:
 
 async def swap(session: ExampleSession, route: Route, minimum: int) -> BundleResult:
     """Send a bundle that swaps, burns the swap's output, and mints the same amount on the payout rollup."""
-    alice, out = session.alice, OutputReference(0, "out")
+    alice = session.alice
+    proceeds = OutputReference(0, "out")
     builder = session.make_builder()
     builder.add_leg(route.pool, alice, [operation("swap", "gold", "silver", GOLD, minimum)])
-    builder.add_leg(route.pool, alice, [operation("burn", "silver", out)])
-    builder.add_leg(route.payout, alice, [operation("mint", "silver", alice.address, out)])
+    builder.add_leg(route.pool, alice, [operation("burn", "silver", proceeds)])
+    builder.add_leg(route.payout, alice, [operation("mint", "silver", alice.address, proceeds)])
     return await session.send(builder, url=session.executors.get(route.payout))
 
 
 async def get_holdings(session: ExampleSession, route: Route) -> SwapBalances:
-    """Read Alice's balances."""
-    gold, silver = [await session.get_balance(route.pool, asset, session.alice) for asset in ("gold", "silver")]
+    """Read Alice's balances. That on the payout rollup is None if the nodes refuse to read it."""
+    gold = await session.get_balance(route.pool, "gold", session.alice)
+    silver = await session.get_balance(route.pool, "silver", session.alice)
     try:
-        return SwapBalances(gold, silver, await session.get_balance(route.payout, "silver", session.alice))
+        payout_silver = await session.get_balance(route.payout, "silver", session.alice)
     except ResponseError:
-        return SwapBalances(gold, silver, None)
+        payout_silver = None
+    return SwapBalances(gold, silver, payout_silver)
 
 
 def is_swapped(before: SwapBalances, after: SwapBalances) -> bool:

@@ -21,15 +21,15 @@ GOLD = 10
 async def run(session: ExampleSession) -> dict[str, object]:
     """Send a payment that meets the minimum, then one that does not."""
     pair = find_pair(session)
-    total = await get_total(session, pair) - GOLD
-    session.log(f"Alice pays {GOLD} gold, provided that she keeps {total:,} on {' and '.join(pair)} combined.")
-    paid = await pay(session, pair, total)
+    minimum = await get_total(session, pair) - GOLD
+    session.log(f"Alice pays {GOLD} gold, provided that she keeps {minimum:,} on {' and '.join(pair)} combined.")
+    paid = await pay(session, pair, minimum)
     session.report(paid)
     remaining = await get_total(session, pair)
-    session.log(f"\nShe tries to pay {GOLD} more, which would leave her with less than {total:,}.")
-    aborted = await pay(session, pair, total)
+    session.log(f"\nShe tries to pay {GOLD} more, which would leave her with less than {minimum:,}.")
+    aborted = await pay(session, pair, minimum)
     session.report(aborted)
-    passed = paid.receipt.status is Status.COMMIT and remaining == total
+    passed = paid.receipt.status is Status.COMMIT and remaining == minimum
     passed &= aborted.receipt.status is Status.ABORT and await get_total(session, pair) == remaining
     session.log(f"\nAlice has {remaining:,} gold. Cross-rollup condition check: {'passed' if passed else 'FAILED'}.")
     return {"passed": passed, "paid": paid.outcome, "aborted": aborted.outcome, "failures": aborted.failures}
@@ -54,10 +54,13 @@ async def pay(session: ExampleSession, pair: tuple[str, str], minimum: int) -> B
     builder = session.make_builder()
     builder.add_leg(pair[0], alice, [operation("transfer", "gold", session.bob.address, GOLD), read])
     builder.add_leg(pair[1], alice, [read])
-    capable = [each for each in session.client.genesis.rollups if require.name in find_standard_operations(each)]
-    builder.add_leg(capable[-1].name, alice, [require])
-    # Only a node that executes the last rollup can tell the sum that was too low.
-    return await session.send(builder, url=session.executors.get(capable[-1].name))
+    # Any built-in rollup can check the sum, even one that holds neither balance.
+    rollups = session.client.genesis.rollups
+    candidates = [rollup.name for rollup in rollups if require.name in find_standard_operations(rollup)]
+    checking_rollup = candidates[-1]
+    builder.add_leg(checking_rollup, alice, [require])
+    # Only a node that executes that rollup can tell the sum that was too low.
+    return await session.send(builder, url=session.executors.get(checking_rollup))
 
 
 def main(urls: Sequence[str], is_json: bool = False, executors: Mapping[str, str] | None = None) -> int:

@@ -12,7 +12,9 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
+from typing import NamedTuple
 
 import trio
 
@@ -21,31 +23,52 @@ from sequencer.sdk.abi import encode_call
 from sequencer.sdk.evm import Call, EvmClient, Outcome, derive_key, get_address, load_contract
 from sequencer.testing import Devnet
 
-EXTERNAL, EMBEDDED, BUILT_IN, DATA = "outer", "inner", "bank", "notes"
-KEY, OTHER_KEY = derive_key(0), derive_key(1)
+EXTERNAL = "outer"
+EMBEDDED = "inner"
+BUILT_IN = "bank"
+DATA = "notes"
+KEY = derive_key(0)
+OTHER_KEY = derive_key(1)
 HOLDER = get_address(KEY)
-SUPPLY, TOKENS, GOLD, GAS = 1_000, 10, 5, 200_000
+SUPPLY = 1_000
+TOKENS = 10
+GOLD = 5
+GAS = 200_000
 WAIT_SECONDS = 120.0
 
 
+class Holdings(NamedTuple):
+    """The holder's tokens on both EVM rollups, and Bob's gold."""
+
+    external_tokens: int
+    embedded_tokens: int
+    gold: int
+
+
+@dataclass(frozen=True, slots=True)
 class Scenario:
     """The accounts and the token that the bundles use."""
 
-    def __init__(self, evm: EvmClient, alice: Account, bob: Account, token: bytes) -> None:
-        self.evm, self.alice, self.bob, self.token = evm, alice, bob, token
+    evm: EvmClient
+    alice: Account
+    bob: Account
+    token: bytes
 
     def make_parts(self, failing: str = "") -> list[Call | BundleBuilder]:
         """Return the bundle, with a fault in its leg on the rollup `failing`."""
-        source, destination = (self.evm.get_rollup(name).chain_id for name in (EXTERNAL, EMBEDDED))
         tokens = SUPPLY + 1 if failing == EXTERNAL else TOKENS
-        bridge = encode_call("bridge(uint256,address,uint256)", destination, HOLDER, tokens)
-        claim = encode_call("claim(uint256,address)", source, bytes(20) if failing == EMBEDDED else HOLDER)
-        payment = operation("transfer", "gold", self.bob.address, 10**18 if failing == BUILT_IN else GOLD)
-        others = BundleBuilder(self.evm.client.genesis).add_leg(BUILT_IN, self.alice, [payment])
+        claimant = bytes(20) if failing == EMBEDDED else HOLDER
+        gold = 10**18 if failing == BUILT_IN else GOLD
+
+        bridge = encode_call("bridge(uint256,address,uint256)", self.evm.get_rollup(EMBEDDED).chain_id, HOLDER, tokens)
+        claim = encode_call("claim(uint256,address)", self.evm.get_rollup(EXTERNAL).chain_id, claimant)
+        other_legs = BundleBuilder(self.evm.client.genesis)
+        other_legs.add_leg(BUILT_IN, self.alice, [operation("transfer", "gold", self.bob.address, gold)])
+        other_legs.add_data(DATA, self.alice, [b"paid for the bridged tokens"])
         return [
             Call(EXTERNAL, self.token, bridge, key=KEY, gas=GAS),
             Call(EMBEDDED, self.token, claim, key=KEY, gas=GAS),
-            others.add_data(DATA, self.alice, [b"paid for the bridged tokens"]),
+            other_legs,
         ]
 
     async def send(self, failing: str = "") -> Outcome:
@@ -56,11 +79,14 @@ class Scenario:
     async def read_tokens(self, rollup: str) -> int:
         return int(await self.evm.read(rollup, self.token, "balanceOf(address)(uint256)", HOLDER))
 
-    async def read_holdings(self) -> tuple[int, int, int]:
-        """Return the holder's tokens on both EVM rollups, and Bob's gold."""
+    async def read_holdings(self) -> Holdings:
         key = make_balance_key("gold", self.bob.address)
         gold = await self.evm.client.call("seq_getState", {"rollup": BUILT_IN, "key": key})
-        return await self.read_tokens(EXTERNAL), await self.read_tokens(EMBEDDED), int(gold["value"])
+        return Holdings(
+            external_tokens=await self.read_tokens(EXTERNAL),
+            embedded_tokens=await self.read_tokens(EMBEDDED),
+            gold=int(gold["value"]),
+        )
 
 
 async def deploy_token(evm: EvmClient, rollups: list[str]) -> bytes:
@@ -76,19 +102,24 @@ async def deploy_token(evm: EvmClient, rollups: list[str]) -> bytes:
 async def run(devnet: Devnet, log: Callable[[str], object]) -> dict[str, object]:
     """Send the bundles through the validator, and return the result."""
     async with EvmClient(devnet.ready["rpc"]) as evm:
-        accounts = {each.name: Account(each.seed) for each in await evm.client.get_dev_accounts()}
-        scenario = Scenario(evm, accounts["alice"], accounts["bob"], await deploy_token(evm, [EXTERNAL, EMBEDDED]))
-        gold = (await scenario.read_holdings())[2]
-        log(f"One bundle bridges {TOKENS} tokens from {EXTERNAL} to {EMBEDDED}, pays gold and publishes a note.")
-        outcome, expected = await scenario.send(), (SUPPLY - TOKENS, TOKENS, gold + GOLD)
-        log(f"  It {'committed' if outcome.is_committed else 'aborted'} at height {outcome.height}.")
-        passed, reasons = outcome.is_committed and await scenario.read_holdings() == expected, []
+        accounts = {account.name: Account(account.seed) for account in await evm.client.get_dev_accounts()}
+        token = await deploy_token(evm, [EXTERNAL, EMBEDDED])
+        scenario = Scenario(evm, accounts["alice"], accounts["bob"], token)
+        before = await scenario.read_holdings()
+        expected = Holdings(external_tokens=SUPPLY - TOKENS, embedded_tokens=TOKENS, gold=before.gold + GOLD)
 
+        log(f"One bundle bridges {TOKENS} tokens from {EXTERNAL} to {EMBEDDED}, pays gold and publishes a note.")
+        outcome = await scenario.send()
+        log(f"  It {'committed' if outcome.is_committed else 'aborted'} at height {outcome.height}.")
+        passed = outcome.is_committed and await scenario.read_holdings() == expected
+
+        reasons = []
         for failing in (EXTERNAL, EMBEDDED, BUILT_IN):
             log(f"\nThe same bundle with a fault in its leg on {failing}:")
-            reasons.append(reason := (await scenario.send(failing)).reason)
-            log(f"  {explain_abort(reason)}")
-            passed &= reason.startswith(f"NO:{failing}:") and await scenario.read_holdings() == expected
+            outcome = await scenario.send(failing)
+            reasons.append(outcome.reason)
+            log(f"  {explain_abort(outcome.reason)}")
+            passed &= outcome.reason.startswith(f"NO:{failing}:") and await scenario.read_holdings() == expected
 
         log(f"\nThe executor of {EXTERNAL} is killed, and the bundle is sent again.")
         item = await evm.sign_wrapper(scenario.make_parts(), scenario.alice)
@@ -96,9 +127,10 @@ async def run(devnet: Devnet, log: Callable[[str], object]) -> dict[str, object]
         await evm.submit(item)
         payment = await evm.transact(Call(EMBEDDED, HOLDER, key=OTHER_KEY, value=1), seconds=WAIT_SECONDS)
         log(f"  A payment on {EMBEDDED} committed at height {payment.height} without it.")
-        reasons.append(reason := (await evm.wait(item, WAIT_SECONDS)).reason)
-        log(f"  The bundle aborted. {explain_abort(reason)}")
-        passed &= reason == f"TIMEOUT:{EXTERNAL}" and await scenario.read_tokens(EMBEDDED) == TOKENS
+        outcome = await evm.wait(item, WAIT_SECONDS)
+        reasons.append(outcome.reason)
+        log(f"  The bundle aborted. {explain_abort(outcome.reason)}")
+        passed &= outcome.reason == f"TIMEOUT:{EXTERNAL}" and await scenario.read_tokens(EMBEDDED) == TOKENS
     log(f"\nAtomicity check: {'passed' if passed else 'FAILED'}.")
     return {"passed": passed, "aborts": reasons}
 

@@ -25,7 +25,8 @@ from sequencer.sdk import (
     operation,
 )
 
-GOLD, SILVER = 100, 250
+GOLD = 100
+SILVER = 250
 IMPOSSIBLE_MINIMUM = 10**15
 """More silver than Bob has."""
 
@@ -44,11 +45,11 @@ class Holdings:
     def after_swap(self) -> Holdings:
         """Return the expected state after a successful exchange."""
         return Holdings(
-            self.alice_gold - GOLD,
-            self.alice_silver + SILVER,
-            self.bob_gold + GOLD,
-            self.bob_silver - SILVER,
-            self.alice_nonce + 1,
+            alice_gold=self.alice_gold - GOLD,
+            alice_silver=self.alice_silver + SILVER,
+            bob_gold=self.bob_gold + GOLD,
+            bob_silver=self.bob_silver - SILVER,
+            alice_nonce=self.alice_nonce + 1,
         )
 
 
@@ -62,28 +63,33 @@ class Exchange:
 
     async def make_bundle(self, silver_minimum: int) -> BundleBuilder:
         """Return a builder with both legs. The second requires Bob to have at least `silver_minimum`."""
-        alice, bob = self.session.alice, self.session.bob
-        nonce = (await self.get_holdings()).alice_nonce
+        alice = self.session.alice
+        bob = self.session.bob
+        holdings = await self.get_holdings()
         builder = self.session.make_builder()
         builder.add_leg(
-            self.gold_rollup, alice, [operation("transfer", "gold", bob.address, GOLD)], [NonceIs(alice.address, nonce)]
+            self.gold_rollup,
+            alice,
+            operations=[operation("transfer", "gold", bob.address, GOLD)],
+            conditions=[NonceIs(alice.address, holdings.alice_nonce)],
         )
         builder.add_leg(
             self.silver_rollup,
             bob,
-            [operation("transfer", "silver", alice.address, SILVER)],
-            [AtLeast(make_balance_key("silver", bob.address), silver_minimum)],
+            operations=[operation("transfer", "silver", alice.address, SILVER)],
+            conditions=[AtLeast(make_balance_key("silver", bob.address), silver_minimum)],
         )
         return builder
 
     async def get_holdings(self) -> Holdings:
+        """Read the balances of both parties, and Alice's nonce."""
         session = self.session
         return Holdings(
-            await session.get_balance(self.gold_rollup, "gold", session.alice),
-            await session.get_balance(self.silver_rollup, "silver", session.alice),
-            await session.get_balance(self.gold_rollup, "gold", session.bob),
-            await session.get_balance(self.silver_rollup, "silver", session.bob),
-            await session.get_amount(self.gold_rollup, make_account_nonce_key(session.alice.address)),
+            alice_gold=await session.get_balance(self.gold_rollup, "gold", session.alice),
+            alice_silver=await session.get_balance(self.silver_rollup, "silver", session.alice),
+            bob_gold=await session.get_balance(self.gold_rollup, "gold", session.bob),
+            bob_silver=await session.get_balance(self.silver_rollup, "silver", session.bob),
+            alice_nonce=await session.get_amount(self.gold_rollup, make_account_nonce_key(session.alice.address)),
         )
 
 
@@ -103,16 +109,21 @@ class Attempt:
 async def attempt(exchange: Exchange, silver_minimum: int) -> Attempt:
     """Send one bundle, wait until it is final, and record its effects."""
     session = exchange.session
-    before, account_before = await exchange.get_holdings(), await session.client.get_account(session.alice.address)
-    sent = await session.send(await exchange.make_bundle(silver_minimum), [session.bob])
-    after, account_after = await exchange.get_holdings(), await session.client.get_account(session.alice.address)
+    holdings_before = await exchange.get_holdings()
+    payer_before = await session.client.get_account(session.alice.address)
+
+    bundle = await exchange.make_bundle(silver_minimum)
+    sent = await session.send(bundle, [session.bob])
+
+    holdings_after = await exchange.get_holdings()
+    payer_after = await session.client.get_account(session.alice.address)
     return Attempt(
-        sent.receipt,
-        sent.failures,
-        before,
-        after,
-        account_before.fee_balance - account_after.fee_balance,
-        account_after.sequences[0] - account_before.sequences[0],
+        receipt=sent.receipt,
+        failures=sent.failures,
+        before=holdings_before,
+        after=holdings_after,
+        fee=payer_before.fee_balance - payer_after.fee_balance,
+        sequences_used=payer_after.sequences[0] - payer_before.sequences[0],
     )
 
 
@@ -152,23 +163,22 @@ async def run(session: ExampleSession) -> dict[str, object]:
 
 def describe(result: Attempt) -> str:
     """Format the state before and after an attempt as a table, followed by its receipt."""
-    rows: list[tuple[str, ...]] = [("", "alice gold", "alice silver", "bob gold", "bob silver", "alice's nonce")]
-    rows += [
-        (name, *map(str, astuple(holdings))) for name, holdings in (("before", result.before), ("after", result.after))
-    ]
     receipt = result.receipt
-    signers = len(receipt.signers)
-    return "\n".join(
-        [
-            *(
-                "  " + "".join(f"{cell:>14}" if column else f"{cell:<8}" for column, cell in enumerate(row))
-                for row in rows
-            ),
-            f"  0x{receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}",
-            f"  receipt verified against {signers} signatures on the commitment of height {receipt.certified_height}",
-            *(f"  {failure}" for failure in result.failures),
-        ]
-    )
+    signer_count = len(receipt.signers)
+    lines = [
+        format_row("", ("alice gold", "alice silver", "bob gold", "bob silver", "alice's nonce")),
+        format_row("before", astuple(result.before)),
+        format_row("after", astuple(result.after)),
+        f"0x{receipt.bundle_id.hex()[:16]}…: {describe_outcome(receipt)}",
+        f"receipt verified against {signer_count} signatures on the commitment of height {receipt.certified_height}",
+        *result.failures,
+    ]
+    return "\n".join(f"  {line}" for line in lines)
+
+
+def format_row(label: str, cells: Sequence[object]) -> str:
+    """Return one line of a table, whose cells are aligned to the right."""
+    return f"{label:<8}" + "".join(f"{cell:>14}" for cell in cells)
 
 
 def to_json(result: Attempt) -> dict[str, object]:

@@ -23,21 +23,43 @@ async def run(session: ExampleSession) -> dict[str, object]:
     """Send the transfer, wait for its delivery, and check that it is not delivered again."""
     source = session.find_rollup("send")
     destination = session.find_rollup("send", exclude=(source,))
-    origin, target = (session.client.genesis.get_rollup_by_name(name).id for name in (source, destination))
+    source_id = session.client.genesis.get_rollup_by_name(source).id
+    destination_id = session.client.genesis.get_rollup_by_name(destination).id
     bob_before = await session.get_balance(destination, "gold", session.bob)
     session.log(f"Alice sends {GOLD} gold from {source} to Bob on {destination}.")
-    send = operation("send", target, "gold", session.bob.address, GOLD)
-    sent = await session.send(session.make_builder().add_leg(source, session.alice, [send]))
+    builder = session.make_builder()
+    builder.add_leg(source, session.alice, [operation("send", destination_id, "gold", session.bob.address, GOLD)])
+    sent = await session.send(builder)
     session.report(sent)
-    position = (sent.receipt.bundle_id, 0, 0)  # The bundle id, leg index and operation index.
-    transfer_id = Transfer(origin, target, "gold", session.alice.address, session.bob.address, GOLD, *position).id
-    arrived = (await session.client.wait_for_final(transfer_id)).decided_height
-    session.log(f"  transfer 0x{transfer_id.hex()[:16]}… arrived at height {arrived}, sent at {sent.receipt.height}")
-    await wait_for_height(session, arrived + HEIGHTS_AFTER)
+
+    # The delivery is an item of its own, whose id follows from the operation that has caused it.
+    transfer = Transfer(
+        source=source_id,
+        destination=destination_id,
+        asset="gold",
+        sender=session.alice.address,
+        to=session.bob.address,
+        amount=GOLD,
+        bundle_id=sent.receipt.bundle_id,
+        leg=0,
+        operation=0,
+    )
+    delivery = await session.client.wait_for_final(transfer.id)
+    arrival_height = delivery.decided_height
+    session.log(
+        f"  transfer 0x{transfer.id.hex()[:16]}… arrived at height {arrival_height}, sent at {sent.receipt.height}"
+    )
+
+    await wait_for_height(session, arrival_height + HEIGHTS_AFTER)
     is_credited_once = await session.get_balance(destination, "gold", session.bob) == bob_before + GOLD
     passed = sent.receipt.status is Status.COMMIT and is_credited_once
     session.log(f"\nExactly-once check after {HEIGHTS_AFTER} more blocks: {'passed' if passed else 'FAILED'}.")
-    return {"passed": passed, "transfer": "0x" + transfer_id.hex(), "sent": sent.receipt.height, "arrived": arrived}
+    return {
+        "passed": passed,
+        "transfer": "0x" + transfer.id.hex(),
+        "sent": sent.receipt.height,
+        "arrived": arrival_height,
+    }
 
 
 async def wait_for_height(session: ExampleSession, height: Height) -> None:
