@@ -9,10 +9,10 @@ use revm::context_interface::journaled_state::JournalCheckpoint;
 use revm::interpreter::{CallInput, CallInputs};
 use revm::primitives::{Address, B256, U256};
 
-use crate::execution::{Context, Evm, convert_block, convert_logs};
+use crate::evm::{Evm, convert_block, convert_logs};
 use crate::host::{Host, Query};
 use crate::messages::{Block, CalledChain, CrossingRules};
-use crate::state::list_changes;
+use crate::state::{Context, list_changes};
 
 /// The chain id in 32 bytes, the sender and the target precede the calldata.
 const HEADER_BYTES: usize = 72;

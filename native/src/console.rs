@@ -2,8 +2,8 @@
 
 use revm::interpreter::CallInputs;
 
-use crate::execution::Context;
 use crate::messages::{ConsoleOptions, ConsoleOutput};
+use crate::state::Context;
 
 pub struct Console {
     /// `max_bytes` counts down.

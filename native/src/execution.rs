@@ -3,31 +3,25 @@
 use std::error::Error;
 
 use corosensei::Yielder;
+use revm::context::TxEnv;
 use revm::context::either::Either;
 use revm::context::result::{ExecutionResult, ResultAndState};
 use revm::context::transaction::{
     AccessList, AccessListItem, Authorization, RecoveredAuthority, RecoveredAuthorization,
 };
-use revm::context::{BlockEnv, TxEnv};
 use revm::database_interface::WrapDatabaseRef;
-use revm::handler::{EthFrame, EthPrecompiles, Handler, MainnetContext, instructions::EthInstructions};
-use revm::interpreter::interpreter::EthInterpreter;
-use revm::primitives::{B256, Log, U256, hardfork::SpecId};
-use revm_inspectors::tracing::DebugInspector;
+use revm::handler::{EthPrecompiles, Handler};
+use revm::primitives::{B256, U256, hardfork::SpecId};
 
 use crate::chains::Chains;
 use crate::console::Console;
+use crate::evm::{Evm, Instructions, convert_block, convert_logs};
 use crate::frames::PausingHandler;
 use crate::host::{Host, Suspension};
 use crate::messages::{self, CalledChain, ConsoleOutput, Request, Response};
 use crate::precompiles::Precompiles;
-use crate::state::{State, list_changes};
-use crate::tracing::{Meter, Tracer};
-
-pub type Context<'a> = MainnetContext<WrapDatabaseRef<State<'a>>>;
-type Instructions<'a> = EthInstructions<EthInterpreter, Context<'a>>;
-pub type Evm<'a> =
-    revm::context::Evm<Context<'a>, (Meter<'a>, DebugInspector), Instructions<'a>, Precompiles, EthFrame>;
+use crate::state::{Context, State, list_changes};
+use crate::tracing::Tracer;
 
 /// The body of the coroutine. It returns the encoded response, or why the request is invalid.
 pub fn execute(request: Request, yielder: &Yielder<Vec<u8>, Suspension>) -> Result<Vec<u8>, String> {
@@ -68,22 +62,6 @@ fn run<'a>(request: Request, host: &'a Host<'a>) -> Result<Response, Box<dyn Err
         response.trace = tracer.finish(State(host), evm.ctx.tx, evm.ctx.block, outcome)?.into();
     }
     Ok(response)
-}
-
-pub fn convert_logs(logs: &[Log]) -> Vec<messages::Log> {
-    logs.iter().map(|log| (log.address, log.topics().to_vec(), log.data.data.clone())).collect()
-}
-
-pub fn convert_block(block: &messages::Block) -> BlockEnv {
-    BlockEnv {
-        number: U256::from(block.number),
-        beneficiary: block.coinbase,
-        timestamp: U256::from(block.timestamp),
-        gas_limit: block.gas_limit,
-        basefee: block.base_fee,
-        prevrandao: Some(block.prev_randao),
-        ..Default::default()
-    }
 }
 
 fn convert_transaction(transaction: messages::Transaction, chain_id: u64) -> Result<TxEnv, &'static str> {

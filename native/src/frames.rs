@@ -9,7 +9,7 @@ use revm::interpreter::{FrameInput, interpreter_action::FrameInit, interpreter_t
 
 use crate::chains::Chains;
 use crate::console::Console;
-use crate::execution::Evm;
+use crate::evm::Evm;
 use crate::host::Host;
 
 type Error = EVMError<Infallible>;

@@ -7,6 +7,7 @@
 
 mod chains;
 mod console;
+mod evm;
 mod execution;
 mod frames;
 mod host;

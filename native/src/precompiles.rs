@@ -5,7 +5,7 @@ use revm::handler::{EthPrecompiles, PrecompileProvider, precompile_output_to_int
 use revm::interpreter::{CallInputs, InstructionResult, InterpreterResult};
 use revm::primitives::{AddressSet, hardfork::SpecId};
 
-use crate::execution::Context;
+use crate::state::Context;
 
 const MAX_INLINE_GAS: u64 = 200_000;
 

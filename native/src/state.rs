@@ -3,11 +3,16 @@
 use std::{cell::RefCell, collections::BTreeMap, convert::Infallible};
 
 use revm::DatabaseRef;
+use revm::database_interface::WrapDatabaseRef;
+use revm::handler::MainnetContext;
 use revm::primitives::{Address, B256, Bytes, U256, keccak256};
 use revm::state::{Account, AccountInfo, Bytecode, EvmState};
 
 use crate::host::{Host, Query};
 use crate::messages::AccountChange;
+
+/// revm's view of the running chain, whose state comes from the host.
+pub type Context<'a> = MainnetContext<WrapDatabaseRef<State<'a>>>;
 
 const MAX_CACHED_BYTES: usize = 8 << 20;
 const CACHE_ENTRY_BYTES: usize = 512;
